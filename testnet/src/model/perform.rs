@@ -33,6 +33,7 @@ impl Performer<'_> {
 
             // The hub may refuse a stale file. The later comparison shows whether it changed anything.
             Operation::PublishStale(version) => drop(self.publish(version)),
+            Operation::CorrectLostVersion(version) => self.correct_lost_version(version)?,
             Operation::Correct(version) => self.correct_in_console(version)?,
             Operation::Share(values) => self.publish_values_at_other_hub(values)?,
             Operation::Note(text) => self.add_note(text)?,
@@ -45,6 +46,17 @@ impl Performer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Publishes a correction. If the origin cannot compare it with the withdrawn version, allows it as the error advises.
+    fn correct_lost_version(&self, version: &Version) -> Result<()> {
+        let Err(refusal) = self.publish(version) else { return Ok(()) };
+        if !format!("{refusal:#}").contains("a restore has lost the copy") {
+            return Err(refusal);
+        }
+
+        self.hubs.run_command(Member::At, &format!("withdrawals allow {} --reason {REASON}", self.uuid()?))?;
+        self.publish(version).map(drop)
     }
 
     /// Has another hub publish `values` in a list of its own.

@@ -29,6 +29,15 @@ pub enum SuppressionCause {
     /// Like `Withdrawn`, for an API client that must not learn the withdrawn object's UUID. The service log names it.
     #[error("an object was withdrawn, and this has its content again")]
     WithdrawnUnnamed,
+    /// A new version of a withdrawn object, which cannot be compared with the withdrawn one.
+    #[error(
+        "object `{}` was withdrawn, and this may be the same content: a restore has lost the copy to compare it with",
+        object.hyphenated()
+    )]
+    WithdrawnAndLost {
+        /// The withdrawn object.
+        object: ObjectUuid,
+    },
 }
 
 impl SuppressionCause {
@@ -36,10 +45,16 @@ impl SuppressionCause {
     pub fn remedy(&self) -> String {
         let command = match self {
             Self::Erased => "subject allow VALUE".to_owned(),
-            Self::Withdrawn { object, .. } => format!("withdrawals allow {}", object.hyphenated()),
+            Self::Withdrawn { object, .. } | Self::WithdrawnAndLost { object } => {
+                format!("withdrawals allow {}", object.hyphenated())
+            }
             Self::WithdrawnUnnamed => "withdrawals allow UUID".to_owned(),
         };
-        format!("correct it at its source, or let an operator run `cresset {command} --reason TEXT`")
+        let first_step = match self {
+            Self::WithdrawnAndLost { .. } => "if it is a correction,",
+            _ => "correct it at its source, or",
+        };
+        format!("{first_step} let an operator run `cresset {command} --reason TEXT`")
     }
 
     /// The cause with its remedy, for a client that gets one line.

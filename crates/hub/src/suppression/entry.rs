@@ -71,6 +71,9 @@ pub(super) struct WithdrawnVersionDigests {
     /// Whether this hub withdrew it to erase a value, which has an entry of its own. Absent in entries of 0.4 and earlier.
     #[n(10)]
     pub(super) has_listed_value: Option<bool>,
+    /// Whether a restore had lost some or all of this own version, so that the digests do not cover it.
+    #[n(11)]
+    pub(super) is_incomplete: Option<bool>,
 }
 
 /// The first version that this hub has after a personal-data withdrawal, compared with one withdrawn version.
@@ -103,6 +106,11 @@ impl SuppressionEntry {
 impl WithdrawnVersionDigests {
     pub(super) fn is_personal_data_withdrawal(&self) -> bool {
         self.class.0 == WithdrawReason::PersonalData
+    }
+
+    /// Whether it has more than the digest of the object's UUID.
+    pub(super) fn has_content_digests(&self) -> bool {
+        self.digest_count() > 1
     }
 
     /// The digests under which the version is indexed.

@@ -62,6 +62,19 @@ impl ScreenedObject<'_> {
         withdrawn.is_own && withdrawn.object == self.object.uuid
     }
 
+    /// Whether only content that a restore has lost could tell if this is a correction or the withdrawn version again.
+    pub(super) fn needs_lost_content_of(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
+        if withdrawn.is_incomplete != Some(true) || !self.is_own_withdrawn_object(withdrawn) {
+            return false;
+        }
+
+        // An erased value is refused by itself.
+        if withdrawn.has_listed_value == Some(true) {
+            return false;
+        }
+        !self.has_source_version || withdrawn.is_personal_data_withdrawal()
+    }
+
     /// Whether this is a feed, and something else was withdrawn for personal data.
     pub(super) fn is_feed_unrelated_to_erasure(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
         self.is_edition && !self.is_own_withdrawn_object(withdrawn) && withdrawn.is_personal_data_withdrawal()

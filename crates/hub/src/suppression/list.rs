@@ -188,6 +188,7 @@ mod tests {
             title: None,
             correction: None,
             has_listed_value: None,
+            is_incomplete: None,
         };
         SuppressionEntry { name: name.to_owned(), changed, content: SuppressedContent::Withdrawn(withdrawn) }
     }

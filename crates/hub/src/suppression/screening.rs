@@ -13,6 +13,7 @@ use cresset_protocol::object::cti::{CtiObject, PathStep, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectStatus;
 
 use super::SuppressionService;
 use super::cause::{SuppressionCause, SuppressionMatch};
@@ -22,6 +23,7 @@ use super::key::KeyedDigest;
 use super::list::SuppressionIndex;
 use super::matcher::SubjectValueMatcher;
 use crate::catalog::Query;
+use crate::catalog::ownership::load_own_versions;
 
 /// Served objects that are opened to find one element or value.
 const CANDIDATES_MAX: usize = 8;
@@ -216,8 +218,20 @@ impl SuppressionScreener<'_> {
                 let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
                 return Ok(Some((cause, returned.unit)));
             }
+            if screened.needs_lost_content_of(withdrawn) && !self.has_own_replacement(withdrawn)? {
+                return Ok(Some((SuppressionCause::WithdrawnAndLost { object: withdrawn.object }, None)));
+            }
         }
         Ok(None)
+    }
+
+    /// Whether this hub has published a later version than a withdrawn one, or has withdrawn only some of its copies.
+    fn has_own_replacement(&self, withdrawn: &WithdrawnVersionDigests) -> Result<bool, StoreError> {
+        let copies = load_own_versions(&self.service.catalog, &withdrawn.object)?;
+        Ok(copies.iter().any(|copy| {
+            copy.object.version > withdrawn.version
+                || (copy.object.version == withdrawn.version && copy.standing == ObjectStatus::Own)
+        }))
     }
 
     /// Decides whether a submitted object really brings back a withdrawn version, or merely overlaps with it.

@@ -17,6 +17,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use super::SuppressionService;
 use super::entry::{SuppressedContent, WithdrawnVersionDigests, version_entry_name};
 use super::key::{KeyedDigest, SuppressionKey};
+use crate::catalog::ownership::{has_all_units, load_release_table};
 
 /// Prefix of the rows that name a version without an entry.
 const PENDING: &str = "suppression/pending/";
@@ -28,18 +29,31 @@ pub(crate) fn build_pending_rows<'r>(
 ) -> Vec<(String, Option<Vec<u8>>)> {
     // Skip copies that were never served: no client can send them back, and their ids may belong to somebody else.
     let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
-    let mut copies: Vec<_> = withdrawn.filter(|(record, _)| record.data_key.is_some() && was_served(record)).collect();
+    let (mut copies, unreadable): (Vec<_>, Vec<_>) =
+        withdrawn.filter(|(record, _)| was_served(record)).partition(|(record, _)| record.data_key.is_some());
 
     // Of several views of one version, the fullest is written last.
     copies.sort_by_key(|(record, _)| (record.object.version, record.units));
     let newest: BTreeMap<_, _> = copies.iter().map(|(record, _)| (record.object.uuid, record.object.version)).collect();
 
+    // A later version that a restore has lost still gets an entry, for its UUID.
+    for (record, class) in unreadable {
+        if is_lost_version(record) && newest.get(&record.object.uuid) < Some(&record.object.version) {
+            copies.push((record, class));
+        }
+    }
+
     let row = |(record, class): (&ObjectRecord, WithdrawReason)| {
         let ObjectRef { uuid, version, .. } = record.object;
-        let pending = (record.object, WithdrawCode(class), newest.get(&uuid) == Some(&version));
+        let pending = (record.object, WithdrawCode(class), newest.get(&uuid) <= Some(&version));
         (format!("{PENDING}{uuid}/{}/{}", version.0, class as u8), Some(codec::encode(&pending)))
     };
     copies.into_iter().map(row).collect()
+}
+
+/// Whether a record stands in for a version that a restore has lost. This stays true after its withdrawal.
+fn is_lost_version(record: &ObjectRecord) -> bool {
+    record.data_key.is_none() && record.units == 0
 }
 
 impl SuppressionService {
@@ -93,20 +107,13 @@ impl SuppressionService {
         class: WithdrawCode,
         is_newest: bool,
     ) -> Result<Option<WithdrawnVersionDigests>, StoreError> {
-        let is_up_to_date = self.is_entry_up_to_date(object, class);
         let Some(record) = self.catalog.store.objects.object(object)? else { return Ok(None) };
-        if is_up_to_date {
+        if self.is_entry_up_to_date(&record, class) {
             return Ok(None);
         }
-        let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
 
-        // Note whether our own object has a value that was erased here. That value is blocked separately, and
-        // explains the withdrawal.
+        // Start with the digest of the UUID, which is all that is known of a lost version.
         let is_own = record.origin == self.catalog.me;
-        let listed = self.suppressed_values();
-        let has_listed_value = is_own && !listed.is_empty() && view.units().iter().any(|unit| listed.is_in_unit(&unit));
-
-        // Start with the digest of the UUID; `compute_digests` adds those of the content.
         let mut entry = WithdrawnVersionDigests {
             object: object.uuid,
             version: object.version,
@@ -118,17 +125,44 @@ impl SuppressionService {
             details: Vec::new(),
             title: None,
             correction: None,
-            has_listed_value: Some(has_listed_value),
+            has_listed_value: Some(false),
+            is_incomplete: Some(true),
         };
+        if is_own && is_lost_version(&record) {
+            return Ok(Some(entry));
+        }
+        let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
+
+        // Note whether our own object has a value that was erased here. That value is blocked separately, and
+        // explains the withdrawal.
+        let listed = self.suppressed_values();
+        let has_listed_value = is_own && !listed.is_empty() && view.units().iter().any(|unit| listed.is_in_unit(&unit));
+        entry.has_listed_value = Some(has_listed_value);
+
+        // After a restore, an own copy has only the units that other hubs gave back.
+        let is_incomplete = is_own
+            && !view.is_full()
+            && load_release_table(&self.catalog, &record)?.is_none_or(|table| !has_all_units(&record, &table));
+        entry.is_incomplete = Some(is_incomplete);
+
         entry.compute_digests(&self.key, self.catalog.formats.schema(&record.format), view.units());
         Ok(Some(entry))
     }
 
     /// Whether a version has an entry that a withdrawal of this class must not replace.
-    fn is_entry_up_to_date(&self, object: &ObjectRef, class: WithdrawCode) -> bool {
+    fn is_entry_up_to_date(&self, record: &ObjectRecord, class: WithdrawCode) -> bool {
+        let object = &record.object;
         let list = self.list.read();
         let Some(entry) = list.get(&version_entry_name(&object.uuid, object.version)) else { return false };
         let SuppressedContent::Withdrawn(known) = &entry.content else { return true };
+
+        // Any digests of the content are better than none.
+        if known.has_content_digests() && is_lost_version(record) {
+            return true;
+        }
+        if !known.has_content_digests() && known.class == class {
+            return is_lost_version(record);
+        }
 
         // Personal data outranks every other class, and an error outranks none.
         known.class == class || known.class.0 == WithdrawReason::PersonalData || class.0 == WithdrawReason::Error

@@ -22,6 +22,9 @@ pub(in crate::model) enum Operation {
     Publish(Version),
     /// Sends a file that is outdated or withdrawn. The hub may refuse it, and nothing may change.
     PublishStale(Version),
+    /// Corrects a withdrawn version that a restore may have lost. The hub may ask an operator to allow that first
+    /// (`docs/guides/recovery.md`).
+    CorrectLostVersion(Version),
     /// Makes a version in the console's editor.
     Correct(Version),
     Share(BTreeSet<Marker>),
@@ -170,11 +173,12 @@ impl ObjectState {
             version.to = [Member::Lu, Member::Ee].into();
         }
 
+        let corrects_lost_version = self.is_withdrawn && self.is_file_forgotten;
         self.is_record_lost &= version.time == self.current.time;
         self.is_file_forgotten &= version.time == self.current.time;
         self.last_file = version.clone();
         self.set_current_version_and_holders(version.clone(), situation);
-        Operation::Publish(version)
+        if corrects_lost_version { Operation::CorrectLostVersion(version) } else { Operation::Publish(version) }
     }
 
     /// Makes a version the current one, and decides which hubs must get it.
