@@ -70,9 +70,9 @@ pub(super) fn collect_current_deadlines(lifecycle: &LifecycleService) -> Vec<Dea
     if let Some(own) = all.iter_mut().find(|one| one.kind == DeadlineKind::Certificate && one.at != in_use.0) {
         *own = Deadline::new(own.kind, &own.subject, in_use);
     }
-    if let Some(desk) = lifecycle.renewal.last_issuer_poll_result().filter(|desk| desk.error.is_some()) {
-        let deadline = Deadline::new(DeadlineKind::IssuingService, &desk.address, in_use);
-        all.push(Deadline { cause: desk.error, ..deadline });
+    if let Some(poll) = lifecycle.renewal.last_issuer_poll_result().filter(|poll| poll.error.is_some()) {
+        let deadline = Deadline::new(DeadlineKind::IssuingService, &poll.address, in_use);
+        all.push(Deadline { cause: poll.error, ..deadline });
     }
     all
 }

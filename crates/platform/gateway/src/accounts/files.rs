@@ -111,7 +111,7 @@ impl AccountFiles {
         let is_few = !changed.erases && changed.count() * ACCOUNTS_PER_CHANGE <= index.count();
 
         // `take` clears the base, so that after a failed write the next one rewrites the whole snapshot.
-        let Some(base) = self.base.take().filter(|_| is_few) else {
+        let (Some(base), true) = (self.base.take(), is_few) else {
             return self.write_snapshot_and_clear_changes(index);
         };
 
