@@ -3,6 +3,7 @@
 //! See `cresset_protocol::log::bundle` for the layout. The manifest lists the digests of all other files and is written last, so an
 //! interrupted export is not a valid bundle.
 
+mod backups;
 mod checkpoints;
 mod increment;
 mod writer;
@@ -12,7 +13,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, HeaderDigest, LeafIndex, LogId, RosterVersion, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, LeafIndex, LogId, RosterVersion, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle::{
     BundleManifest, BundledLog, LAYOUT_VERSION, LogPaths, SUSPENSIONS_PATH, Sidecar, SidecarItem, encode_leaves,
     leaf_bundles, policy_path, roster_path, twin_path,
@@ -75,7 +76,7 @@ pub enum OpeningSelection {
 /// Whether to export the backups of other hubs' private log records. Only those hubs and the roster's auditors can decrypt them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupSelection {
-    /// Include all backups. Used when the roster lists an auditor.
+    /// Include the backups of the exported period. Used when the roster lists an auditor.
     Kept,
     /// Include no backups.
     LeftOut,
@@ -191,7 +192,8 @@ impl Store {
 
         // Add the backups that this hub keeps for the log's owner.
         if scope.backups == BackupSelection::Kept && !is_own {
-            self.export_stored_log_backups(writer, record, size)?;
+            let period = self.find_leaves_in_period(&selection.period, &record.id, size)?;
+            self.export_kept_backups(writer, &record.id, size, period)?;
         }
 
         // Finish with any evidence that the owner has signed two histories.
@@ -332,22 +334,6 @@ impl Store {
         let sidecar = build_sidecar(entries);
         if !sidecar.items.is_empty() {
             writer.add_listed_file(&paths.sidecar(number, width), &sidecar.to_bytes())?;
-        }
-        Ok(())
-    }
-
-    fn export_stored_log_backups(&self, writer: &mut BundleWriter, record: &LogRecord, size: TreeSize) -> Result<()> {
-        for (number, width) in leaf_bundles(size) {
-            let start = number * TILE_WIDTH;
-            for (index, entry) in (start..).zip(self.logs.entries(&record.id, start..start + width)?) {
-                if entry.leaf.kind != LeafKind::Private {
-                    continue;
-                }
-                let kept = self.envelopes.kept_backup(&HeaderDigest(entry.leaf.binding.0))?;
-                if let Some((_, backup)) = kept.filter(|(log, _)| *log == record.id) {
-                    writer.add_listed_file(&LogPaths(record.id).backup(LeafIndex(index)), &backup)?;
-                }
-            }
         }
         Ok(())
     }

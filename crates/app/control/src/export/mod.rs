@@ -129,7 +129,7 @@ impl AuditExportService {
         // Log outstanding receipts first, so that the bundle can include them.
         let mut warnings = self.log_receipts_and_collect_warnings(&request, &export);
 
-        let scope = self.build_scope(export.own_log, export.is_unfiltered())?;
+        let scope = self.build_scope(export.own_log, export.hubs.is_empty())?;
         // Other hubs confirm our log by entries in theirs. Load those before the logs are copied, so that the bundle
         // contains every confirmation counted here.
         let confirmations = ConfirmationSnapshot::load(log, &export.own_log)?;
@@ -314,8 +314,8 @@ impl AuditExportService {
         Ok(TitlesFile::collect_readable_titles(&access, objects, wanted)?)
     }
 
-    /// Selects the audit bundle's content. Backups kept for other hubs cannot be filtered, so only a full bundle has them.
-    fn build_scope(&self, own: LogId, is_whole: bool) -> Result<BundleScope, ServiceError> {
+    /// Selects the audit bundle's content. Backups kept for other hubs are encrypted, so they cannot be filtered by hub.
+    fn build_scope(&self, own: LogId, with_backups: bool) -> Result<BundleScope, ServiceError> {
         let LifecycleService { membership, log, .. } = &*self.lifecycle;
         let has_auditor =
             membership.snapshot().associates.iter().any(|member| member.role.may_read(AssociateDataKind::Openings));
@@ -325,7 +325,7 @@ impl AuditExportService {
             own,
             logs: LogSelection::All,
             openings: OpeningSelection::Private,
-            backups: if has_auditor && is_whole { BackupSelection::Kept } else { BackupSelection::LeftOut },
+            backups: if has_auditor && with_backups { BackupSelection::Kept } else { BackupSelection::LeftOut },
             rosters: rosters.iter().map(|(version, signed)| (*version, codec::encode(signed))).collect(),
             suspensions: log.data_dir.load_past_suspensions().map_err(ServiceError::internal)?,
             created: log.now(),

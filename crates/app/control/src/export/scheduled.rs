@@ -1,4 +1,4 @@
-//! Exports incremental audit bundles on a schedule, for `cresset-audit watch`.
+//! Exports incremental audit bundles on a schedule, for `cresset-audit watch` and `replay`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
@@ -15,14 +15,16 @@ use cresset_gateway::connector::{
 use cresset_gateway::{ConnectorDirection, HubFeature, HubInfo, TargetStatus};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::audit_bundle;
+use cresset_protocol::codec;
 use cresset_protocol::ids::LogId;
+use cresset_protocol::log::bundle::file_digest;
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
 use cresset_provenance::export::{BundleDestination, BundleScope, UnfinishedBundle};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use super::AuditExportService;
+use super::{AuditExportService, partners};
 
 /// The file in the data directory that says what has been exported.
 const POSITION_FILE: &str = "audit-export.json";
@@ -65,6 +67,9 @@ struct ExportPosition {
     roster: u64,
     /// Log sizes by log id.
     sizes: BTreeMap<String, u64>,
+    /// The digest of the suspensions and the partners' rosters, which are exported only when they change.
+    #[serde(default)]
+    membership_files: [u8; 32],
 }
 
 impl ExportPosition {
@@ -112,14 +117,25 @@ impl ScheduledExport {
         let previous = self.load_position().unwrap_or_default();
         let mut sizes = previous.parse_exported_log_sizes();
 
-        let mut scope = self.service.build_scope(lifecycle.log.id, /* is_whole */ false)?;
+        let mut scope = self.service.build_scope(lifecycle.log.id, /* with_backups */ false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
-        omit_membership_history(&mut scope, previous.roster.min(roster));
+        let mut partner_files = partners::collect_roster_files(lifecycle, &self.service.catalog)?;
+        let membership_files = file_digest(&codec::encode(&(&scope.suspensions, &partner_files)));
+
+        // Leave out what earlier bundles have.
+        scope.rosters.retain(|(version, _)| version.0 >= previous.roster.min(roster));
+        if membership_files == previous.membership_files {
+            scope.suspensions.clear();
+            partner_files.clear();
+        }
 
         // Writing advances `sizes` past the leaves that the bundle holds.
         let path = directory.join(format!("{prefix}{}_{:06}.tar", scope.created.0, previous.bundles));
         let mut bundle =
             self.service.store.write_increment(BundleDestination::Archive(&path), &scope, &mut sizes, leaves_max)?;
+        for (path, chain) in &partner_files {
+            bundle.add_unlisted(path, chain)?;
+        }
         self.sign_bundle(&mut bundle, &scope)?;
 
         // The export has caught up if `sizes` has reached the end of every log.
@@ -127,8 +143,8 @@ impl ScheduledExport {
 
         // Save the position last, so that a failed export is repeated.
         let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
-        let position =
-            ExportPosition { directory: directory.clone(), bundles: previous.bundles.saturating_add(1), roster, sizes };
+        let bundles = previous.bundles.saturating_add(1);
+        let position = ExportPosition { directory: directory.clone(), bundles, roster, sizes, membership_files };
         self.save_position(&position).map_err(|error| build_write_error(&self.position_file, &error))?;
         Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
     }
@@ -195,12 +211,6 @@ impl ScheduledExport {
         }
         Ok(used)
     }
-}
-
-/// Leaves out all suspensions. Also leaves out the rosters before `first_roster`, which earlier bundles have.
-fn omit_membership_history(scope: &mut BundleScope, first_roster: u64) {
-    scope.rosters.retain(|(version, _)| version.0 >= first_roster);
-    scope.suspensions.clear();
 }
 
 /// The time in the name of a scheduled bundle; `None` for any other file.
