@@ -207,6 +207,8 @@ pub const BUNDLE_FILE_BYTES_MAX: usize = 512 << 20;
 pub const ENVELOPE_RANGES_PER_REQUEST_MAX: usize = 256;
 /// Audit part of a slot leaf: its statements with their seed.
 pub const SLOT_AUDIT_BYTES_MAX: usize = RELEASE_AUDIT_BYTES_MAX;
+/// A hub's own events in one slot leaf, padded to this size; more wait for the next.
+pub const SLOT_EVENTS_BYTES: usize = 512;
 /// Plaintext of one opening backup; what does not fit goes into the next.
 pub const BACKUP_BYTES_MAX: usize = 8 << 20;
 /// Leaves whose openings one backup holds.

@@ -13,6 +13,7 @@ use cresset_control::disk::backup::{back_up, build_backup_response, describe_los
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
 use cresset_gateway::accounts::merge_backup_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
+use cresset_hub::log::events::record_restore;
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
@@ -106,6 +107,9 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     let restored = staged.commit()?;
     warnings.extend(list_restore_warnings(&restored, &config.hub.data_dir));
     warnings.extend(restore_attachments(config, &directory));
+    if let Err(error) = record_restore(data_dir.fence_dir(), system_clock()(), restored.manifest.created) {
+        warnings.push(format!("audit reports will not show this restore; tell your auditor: {error}"));
+    }
 
     // The restored files could name another consortium than the backup's manifest claims. This call then fails.
     data_dir.set_consortium(&consortium)?;

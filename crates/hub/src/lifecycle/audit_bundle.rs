@@ -7,17 +7,24 @@ use cresset_token::KeyStoreError;
 use thiserror::Error;
 
 use super::LifecycleService;
+use crate::log::events::{WaitingEvents, collect_due_events};
 use crate::log::log_keys;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 
-/// Logs the queued receipts and destruction records now instead of in the next time slot, so that an audit bundle includes them.
+/// Logs the queued receipts, destruction records and events now instead of in the next time slot, so that an audit bundle includes them.
 ///
 /// # Errors
 /// If the leaf is not written. The statements then keep waiting.
 pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), HeartbeatError> {
     let log = &lifecycle.log;
     let can_write = log.writer.status().gate_open && !log.leaving.is_requested();
-    if !can_write || lifecycle.store.queues.statements(1)?.is_empty() {
+    if !can_write {
+        return Ok(());
+    }
+
+    collect_due_events(log);
+    let has_statements = !lifecycle.store.queues.statements(1)?.is_empty();
+    if !has_statements && !WaitingEvents::load(&lifecycle.store)?.are_due_before_export() {
         return Ok(());
     }
 

@@ -38,6 +38,7 @@ use cresset_protocol::ids::{HubId, LeafIndex, TreeSize, UnixSeconds};
 use cresset_protocol::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::events::HubEvent;
 use cresset_protocol::log::package::{Package, PackageError};
 use cresset_protocol::log::writer::answers_needed;
 use cresset_provenance::restored::OWN_LOG_LOST as LOST;
@@ -172,7 +173,18 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
+    log_recovery_event(lifecycle, recovered_size)?;
     own_envelopes::schedule_lost_envelope_fetch(lifecycle, recovered_size)?;
+    Ok(())
+}
+
+/// Tells the auditors which leaves came back from peers, in all attempts, because their private records may be lost.
+fn log_recovery_event(lifecycle: &LifecycleService, recovered_size: TreeSize) -> Result<(), StoreError> {
+    if let Some(start) = own_envelopes::load_recovery_start(lifecycle)?
+        && start < recovered_size.0
+    {
+        lifecycle.log.log_event(HubEvent::LogRecovery { from: TreeSize(start), to: recovered_size });
+    }
     Ok(())
 }
 

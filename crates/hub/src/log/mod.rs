@@ -4,6 +4,7 @@ pub mod anchoring;
 pub mod audiences;
 pub mod departure;
 pub mod erasures;
+pub mod events;
 pub mod halt;
 pub mod log_keys;
 pub mod opening_backup;

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use cresset_crypto::random_bytes;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, TreeSize, UnixSeconds};
-use cresset_protocol::limits::{HEADS_PER_LEAF_MAX, SHARE_BYTES_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_STATEMENTS_MAX};
+use cresset_protocol::limits::{
+    HEADS_PER_LEAF_MAX, SHARE_BYTES_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_EVENTS_BYTES, SLOT_STATEMENTS_MAX,
+};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::kinds::KindTag;
@@ -25,6 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{Replicator, gate};
+use crate::log::events::{WaitingEvents, collect_due_events};
 use crate::log::is_durable;
 use crate::log::opening_backup::{self, LogBackupError};
 use crate::log::opening_journal;
@@ -38,8 +41,8 @@ const LAST_SLOT: &str = "pulse/last-slot";
 /// The most heartbeat leaves that may wait for the writer.
 const OVERDUE_MAX: usize = 16;
 const ENTRIES_PER_READ: u64 = 1_024;
-/// Bytes reserved for the seed and the CBOR headers in a time slot's audit record.
-const AUDIT_FRAMING_BYTES: usize = 256;
+/// Bytes reserved for the seed, the events and the CBOR headers in a time slot's audit record.
+const AUDIT_FRAMING_BYTES: usize = 256 + SLOT_EVENTS_BYTES;
 
 /// Writes the heartbeat's leaves.
 pub struct HeartbeatWriter {
@@ -242,6 +245,10 @@ impl HeartbeatWriter {
     /// Logs this hub's queued receipts in one leaf of the time slot that begins at `start`. Returns whether another
     /// leaf has to follow.
     fn write_slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
+        // Events that do not fit wait for the next slot: a further leaf would show other hubs that much has happened.
+        collect_due_events(&self.sync.log);
+        let events = WaitingEvents::load(&self.sync.store)?;
+
         let queued = take_statements_fitting_slot_leaf(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
         let numbers = queued.iter().map(|(number, _)| *number).collect();
 
@@ -251,11 +258,13 @@ impl HeartbeatWriter {
 
         // The auditor gets all of the time slot's receipts. Other hubs get only those about their objects, with inclusion proofs.
         let audit = SlotAudit { seed: Blinding::new(random_bytes()?), statements };
-        let audit_bytes = audit.to_bytes();
+        let audit_bytes = events.block.clone().into_audit_part(&audit);
         let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
         let record = build_blinded_record(codec::encode(&share), audit_bytes)?;
 
-        self.append_slot_with_backup(start, record, numbers)
+        let has_more = self.append_slot_with_backup(start, record, numbers)?;
+        events.dequeue(&self.sync.store)?;
+        Ok(has_more)
     }
 
     /// Appends the log entry (leaf) for the time slot at `start`. Its `record` covers the queued receipts with these

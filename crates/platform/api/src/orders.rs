@@ -13,6 +13,7 @@ use cresset_hub::subject::SubjectValueMatcher;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
+use cresset_protocol::log::events::{HubEvent, PeerOrder};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::Store;
 use serde::{Deserialize, Serialize};
@@ -172,6 +173,7 @@ impl OperatorActionLog {
         decision.reason = validate_operator_reason(decision.reason)?;
 
         self.update_restrictions(|restrictions| restrictions.block(hub.id, decision.clone()))?;
+        self.log.log_event(HubEvent::PeerOrder { hub: hub.id, order: PeerOrder::Block });
         Ok((format!("block {}", format_hub_name(&hub)), decision.reason))
     }
 
@@ -185,6 +187,8 @@ impl OperatorActionLog {
             return Err(ServiceError::usage_error(format!("{} is not blocked here", format_hub_name(&hub)))
                 .with_hint("`cresset peers` shows the status of every hub"));
         }
+
+        self.log.log_event(HubEvent::PeerOrder { hub: hub.id, order: PeerOrder::Unblock });
         Ok((format!("unblock {}", format_hub_name(&hub)), reason))
     }
 

@@ -6,6 +6,7 @@ pub mod bundle;
 pub mod bundle_signature;
 pub mod checkpoint;
 pub mod entry;
+pub mod events;
 pub mod evidence;
 pub mod fetch;
 pub mod heads;

@@ -1,0 +1,119 @@
+//! The queue of this hub's own events, such as restores and blocks, which the next slot leaves log for auditors.
+//!
+//! An event leaves the queue only after its leaf is durable. A crash may therefore repeat it, and verifiers count it once.
+
+use std::path::Path;
+
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::limits::SLOT_EVENTS_BYTES;
+use cresset_protocol::log::events::{ActionKind, DatedEvent, EventBlock, HubEvent};
+use cresset_provenance::{Store, StoreError};
+use parking_lot::Mutex;
+
+use super::LocalLog;
+use crate::state::data_dir::DataDirError;
+use crate::state::folder::{StateDirectory, create_private_directory};
+
+/// The prefix of the queue's cursors, which end in ascending numbers.
+const QUEUE: &str = "slot-events/";
+/// The prefix of the files, beside the fence, that hold a restore until the hub runs again.
+const RESTORE_FILES: &str = "unlogged-restore-";
+
+/// Held while an event gets its number.
+static NUMBERING: Mutex<()> = Mutex::new(());
+
+impl LocalLog {
+    /// Queues an event that has just happened. A failure is only logged, so that a full disk cannot prevent an emergency action.
+    pub fn log_event(&self, event: HubEvent) {
+        if let Err(error) = queue_event(&self.store, self.now(), event.clone()) {
+            tracing::error!(?event, %error, "cannot record an event for the auditors");
+        }
+    }
+}
+
+/// Queues an event durably for the next slot leaf.
+pub fn queue_event(store: &Store, at: UnixSeconds, event: HubEvent) -> Result<(), StoreError> {
+    // An event that fits into no leaf would hold up all later ones.
+    let encoded = codec::encode(&DatedEvent::new(at, event));
+    if !EventBlock::default().try_push(&encoded) {
+        return Err(StoreError::Inconsistent { what: "event" });
+    }
+
+    let _numbering = NUMBERING.lock();
+    let last: Option<u64> = store.cursors.cursor_names(QUEUE)?.last().and_then(|name| name.parse().ok());
+    let number = last.map_or(0, |last| last.saturating_add(1));
+    store.cursors.change_cursors([(format!("{QUEUE}{number:020}"), Some(encoded))])
+}
+
+/// Records the restore of the backup that was made at `backup`. It goes into a file, because a restore does not open the database.
+pub fn record_restore(fence_dir: &Path, at: UnixSeconds, backup: UnixSeconds) -> Result<(), DataDirError> {
+    create_private_directory(fence_dir)?;
+
+    let event = DatedEvent::new(at, HubEvent::Restore { backup });
+    StateDirectory::from(fence_dir).write(&format!("{RESTORE_FILES}{}", at.0), &codec::encode(&event))
+}
+
+/// Queues what waits elsewhere for the next slot leaf. What fails is tried again before the leaf after it.
+pub(crate) fn collect_due_events(log: &LocalLog) {
+    if let Err(error) = queue_recorded_restores(log) {
+        tracing::warn!(%error, "cannot log a restore for the auditors yet");
+    }
+}
+
+fn queue_recorded_restores(log: &LocalLog) -> Result<(), Box<dyn std::error::Error>> {
+    let folder = StateDirectory::from(log.data_dir.fence_dir());
+    for name in folder.list_file_names()?.iter().filter(|name| name.starts_with(RESTORE_FILES)) {
+        match DatedEvent::from_bytes(&folder.read(name, SLOT_EVENTS_BYTES)?) {
+            Some(restore) => queue_event(&log.store, restore.at, restore.event)?,
+            None => tracing::error!(file = %name, "the record of a restore is damaged, and is not logged"),
+        }
+        folder.remove(name)?;
+    }
+    Ok(())
+}
+
+/// The oldest queued events that fit into one slot leaf.
+pub(crate) struct WaitingEvents {
+    pub(crate) block: EventBlock,
+    rows: Vec<(String, Vec<u8>)>,
+    has_more: bool,
+}
+
+impl WaitingEvents {
+    /// Reads them, and leaves them in the queue.
+    pub(crate) fn load(store: &Store) -> Result<Self, StoreError> {
+        let mut waiting = Self { block: EventBlock::default(), rows: Vec::new(), has_more: false };
+
+        // No event is smaller than a byte, so this reads more than can fit.
+        for (name, encoded) in store.cursors.cursors_from(QUEUE, "", SLOT_EVENTS_BYTES)? {
+            if !waiting.block.try_push(&encoded) {
+                waiting.has_more = true;
+                break;
+            }
+            waiting.rows.push((format!("{QUEUE}{name}"), encoded));
+        }
+        Ok(waiting)
+    }
+
+    /// Whether an export should log them first. Exports alone are no reason, or each one would make the log grow.
+    pub(crate) fn are_due_before_export(&self) -> bool {
+        let is_due = |dated: DatedEvent| match dated.event {
+            HubEvent::Activity { actions, .. } => actions.iter().any(|action| action.kind != ActionKind::Export),
+            _ => true,
+        };
+        self.has_more || self.rows.iter().filter_map(|(_, encoded)| DatedEvent::from_bytes(encoded)).any(is_due)
+    }
+
+    /// Removes them from the queue, once their leaf is durable.
+    pub(crate) fn dequeue(self, store: &Store) -> Result<(), StoreError> {
+        let _numbering = NUMBERING.lock();
+        for (name, encoded) in self.rows {
+            // An export may have logged the same event meanwhile, and a new one may have taken its number.
+            if store.cursors.cursor(&name)? == Some(encoded) {
+                store.cursors.remove_cursor(&name)?;
+            }
+        }
+        Ok(())
+    }
+}
