@@ -36,6 +36,8 @@ pub enum DeadlineKind {
     IssuingService,
     /// The certificate of an HTTPS listener.
     HttpsCertificate,
+    /// The yearly proof that the offline token of an officer or of the root still works.
+    TokenCheck,
 }
 
 impl DeadlineKind {
@@ -44,7 +46,7 @@ impl DeadlineKind {
         match self {
             Self::RevocationList => 1,
             Self::Certificate | Self::HttpsCertificate => 21,
-            Self::Vetting | Self::EncryptionKeys => 30,
+            Self::Vetting | Self::EncryptionKeys | Self::TokenCheck => 30,
             Self::Roster => 60,
             Self::IssuingCa | Self::Root | Self::IssuingService => 365,
         }
@@ -62,6 +64,7 @@ impl DeadlineKind {
             Self::EncryptionKeys => "encryption keys",
             Self::IssuingService => "issuing service",
             Self::HttpsCertificate => "HTTPS certificate",
+            Self::TokenCheck => "token check",
         }
     }
 
@@ -90,6 +93,7 @@ impl DeadlineKind {
             Self::EncryptionKeys => "the hub runs `cresset renew`, and keeps using its last key until then",
             Self::IssuingService => "tell the issuing CA, and check this hub's firewall or proxy",
             Self::HttpsCertificate => "replace its files: docs/guides/operator.md#deadlines",
+            Self::TokenCheck => "its holder runs `cresset-pki token check`, and passes on the packet",
         }
     }
 
@@ -98,7 +102,7 @@ impl DeadlineKind {
         match self {
             Self::Certificate | Self::IssuingCa | Self::Root | Self::IssuingService | Self::HttpsCertificate => Some(0),
             Self::Roster => Some(ROSTER_GRACE_SECONDS),
-            Self::RevocationList | Self::Vetting | Self::EncryptionKeys => None,
+            Self::RevocationList | Self::Vetting | Self::EncryptionKeys | Self::TokenCheck => None,
         }
     }
 }

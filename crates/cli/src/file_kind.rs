@@ -7,6 +7,7 @@ use cresset_protocol::membership::approval::{Approval, ApprovalBody};
 use cresset_protocol::membership::associate::AssociateRequest;
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::packet::Packet;
+use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::spoken::read_consortium_id;
@@ -26,6 +27,7 @@ pub enum FileKind {
     EnrolmentRequest,
     AssociateRequest,
     RenewalRequest,
+    RecoveryRequest,
     GenerationRequest,
     Approval,
     Suspension,
@@ -56,6 +58,7 @@ impl FileKind {
             EnrolmentRequest,
             AssociateRequest,
             RenewalRequest,
+            RecoveryRequest,
             GenerationRequest,
             Approval,
             Suspension,
@@ -89,6 +92,7 @@ impl FileKind {
             Self::AssociateRequest => AssociateRequest::from_bytes(bytes).is_ok(),
             Self::RenewalRequest => RenewalRequest::from_bytes(bytes)
                 .is_ok_and(|outer| decode::<RenewalBody>(&outer.body, ENROLMENT_BYTES_MAX).is_ok()),
+            Self::RecoveryRequest => RecoveryRequest::from_bytes(bytes).is_ok(),
             Self::GenerationRequest => SuccessionRequest::from_bytes(bytes).is_ok(),
             Self::Approval => Approval::from_bytes(bytes)
                 .is_ok_and(|outer| decode::<ApprovalBody>(&outer.body, STATEMENT_BYTES_MAX).is_ok()),
@@ -119,6 +123,7 @@ impl FileKind {
             Self::EnrolmentRequest => "a hub's request to join",
             Self::AssociateRequest => "an associate's request to join",
             Self::RenewalRequest => "a hub's renewal request",
+            Self::RecoveryRequest => "a hub's recovery request",
             Self::GenerationRequest => "a hub's request for a new log generation",
             Self::Approval => "an officer's approval or rejection",
             Self::Suspension => "a suspension",

@@ -162,6 +162,20 @@ pub fn map_entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
     Ok(entries)
 }
 
+/// Encodes a type that is a map, with `extension` under the extension key `key`.
+pub(crate) fn encode_with_extension<T: Encode<()>, E: Encode<()>>(map: &T, key: u64, extension: &E) -> Vec<u8> {
+    let map = encode(map);
+    let extension = encode(extension);
+    let mut entries = map_entries(&map).expect("the type encodes as a canonical map");
+    entries.insert(key, extension.as_slice());
+    encode_map_entries(&entries)
+}
+
+/// Decodes the extension `key` of an encoded map. A malformed one reads as absent, as it does to earlier releases.
+pub(crate) fn decode_extension<E: Encode<()> + for<'b> Decode<'b, ()>>(map: &[u8], key: u64) -> Option<E> {
+    decode(map_entries(map).ok()?.remove(&key)?, map.len()).ok()
+}
+
 /// The inverse of [`map_entries`].
 pub fn encode_map_entries(entries: &BTreeMap<u64, &[u8]>) -> Vec<u8> {
     let mut out = Vec::new();

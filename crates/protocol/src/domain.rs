@@ -46,6 +46,12 @@ domains! {
     ASSOCIATE = "associate";
     /// Digest of an enrolled hub's request for new keys.
     RENEWAL = "renewal";
+    /// Digest of a recovery request, which its new keys sign.
+    RECOVERY_REQUEST = "recovery-request";
+    /// Digest of the keys with which a hub recovers, which people compare by telephone.
+    RECOVERY_KEYS = "recovery-keys";
+    /// A key holder's signature that shows that an offline token still works.
+    TOKEN_CHECK = "token-check";
     /// HPKE info for backing up a hub's encryption keys under its offline recovery key.
     RECOVERY = "recovery";
     /// An officer's approval of an enrolment request.

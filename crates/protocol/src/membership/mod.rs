@@ -15,6 +15,7 @@ pub mod officer_offer;
 pub mod packet;
 pub mod proposals;
 pub mod proven_leaf;
+pub mod recovery;
 pub mod renewal;
 mod request_checks;
 pub mod rescue;

@@ -55,6 +55,10 @@ impl PartKind {
     pub const WELCOME: Self = Self(11);
     /// The issuing CA's PKCS#10 request to the root, in DER.
     pub const ISSUING_REQUEST: Self = Self(12);
+    /// The request of a hub that has lost its token.
+    pub const RECOVERY: Self = Self(13);
+    /// A key holder's proof that an offline token still works.
+    pub const TOKEN_CHECK: Self = Self(14);
     /// The certificates of a new root.
     pub const ROOT_OFFER: Self = Self(20);
     /// The old root's consent to a new root.

@@ -9,7 +9,7 @@ use super::packet::{PACKET_PARTS_MAX, PacketPart, PartKind};
 use super::roster::SignedRoster;
 use crate::codec::{self, CodecError};
 use crate::hash::sha256;
-use crate::ids::RosterDigest;
+use crate::ids::{HubId, RosterDigest, UnixSeconds};
 use crate::limits::{FRAME_BYTES_MAX, ROSTER_BYTES_MAX};
 
 /// The route of the HTTPS API to which officers post.
@@ -18,6 +18,9 @@ pub const EXCHANGE_ROUTE: &str = "/proposals/exchange";
 pub const MESSAGE_BYTES_MAX: usize = CONTENT_BYTES_MAX + FRAME_BYTES_MAX;
 /// Maximum size of the rosters and parts in one message. The rest follows in the next message.
 const CONTENT_BYTES_MAX: usize = 2 * ROSTER_BYTES_MAX;
+
+/// The extension key under which a hub's response to an officer has the times of the newest checkpoints.
+const CHECKPOINT_TIMES_KEY: u64 = 1000;
 
 /// A hub's certificate and its issuers without the root, as an array of DER strings.
 pub const CERTIFICATE_CHAIN: PartKind = PartKind(30);
@@ -94,6 +97,16 @@ impl ProposalMessage {
     /// Canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
+    }
+
+    /// Canonical bytes of a hub's response, with the time of the newest checkpoint that it has of each member.
+    pub fn to_bytes_with_checkpoint_times(&self, times: &[(HubId, UnixSeconds)]) -> Vec<u8> {
+        codec::encode_with_extension(self, CHECKPOINT_TIMES_KEY, &times)
+    }
+
+    /// Reads the unverified checkpoint times of an encoded response. Release 0.4.0 sends none.
+    pub fn read_checkpoint_times(bytes: &[u8]) -> Vec<(HubId, UnixSeconds)> {
+        codec::decode_extension(bytes, CHECKPOINT_TIMES_KEY).unwrap_or_default()
     }
 
     /// Builds the reply to `other` in the exchange by which two parties synchronise pending membership changes.

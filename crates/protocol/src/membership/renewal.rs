@@ -16,10 +16,13 @@ use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, HubId, LogId, SpkiDigest, UnixSeconds};
 use crate::limits::{ENROLMENT_BYTES_MAX, KEYS_PER_HUB_MAX};
-use crate::log::key_period::LogKeyPeriod;
 use crate::signing::{
-    LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature, SignatureVerifier,
+    EncryptionPublicKey, LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature,
+    SignatureVerifier,
 };
+
+/// The extension key under which a request's body has the next recovery key.
+const NEXT_RECOVERY_KEY: u64 = 1000;
 
 /// The content of a renewal request. Without new keys, it requests only a new certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -100,12 +103,21 @@ pub struct RenewalRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedRenewal {
     body: RenewalBody,
+    next_recovery_key: Option<EncryptionPublicKey>,
 }
 
 impl RenewalBody {
     /// What every key signs to show possession.
     pub fn signing_bytes(&self) -> Vec<u8> {
-        signing_bytes(&codec::encode(self))
+        RenewalRequest::signing_bytes(&codec::encode(self))
+    }
+
+    /// Encodes the body for [`RenewalRequest::body`], with the key that is to replace the hub's recovery key, if any.
+    pub fn to_bytes_with_recovery_key(&self, next: Option<&EncryptionPublicKey>) -> Vec<u8> {
+        match next {
+            Some(key) => codec::encode_with_extension(self, NEXT_RECOVERY_KEY, key),
+            None => codec::encode(self),
+        }
     }
 
     /// Builds the request from this body and its proofs of possession.
@@ -120,11 +132,17 @@ impl RenewalBody {
     }
 }
 
-fn signing_bytes(body: &[u8]) -> Vec<u8> {
-    possession_bytes(&domain::RENEWAL.digest(&[body]))
-}
-
 impl RenewalRequest {
+    /// What every key signs to show possession, for an encoded body.
+    pub fn signing_bytes(body: &[u8]) -> Vec<u8> {
+        possession_bytes(&domain::RENEWAL.digest(&[body]))
+    }
+
+    /// The key that is to replace the hub's recovery key, if the request has one.
+    pub fn next_recovery_key(&self) -> Option<EncryptionPublicKey> {
+        codec::decode_extension(&self.body, NEXT_RECOVERY_KEY)
+    }
+
     /// Canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         codec::encode(self)
@@ -185,7 +203,7 @@ impl RenewalRequest {
         check_next_keys_unused(roster, hub, &body)?;
         check_log_accepts_new_keys(hub, body.log.as_ref())?;
         check_new_encryption_periods(hub, &body.encryption_keys)?;
-        Ok(CheckedRenewal { body })
+        Ok(CheckedRenewal { body, next_recovery_key: self.next_recovery_key() })
     }
 
     /// Checks that a hub's request to renew its keys is signed by its current TLS and authentication keys, and by
@@ -200,7 +218,7 @@ impl RenewalRequest {
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RenewalError> {
         // Every key signs the same message, and `possession` holds the signatures.
-        let message = signing_bytes(&self.body);
+        let message = Self::signing_bytes(&self.body);
         let possession = &self.possession;
 
         // The error names the first key whose proof failed.
@@ -276,7 +294,7 @@ fn check_next_keys_unused(roster: &VerifiedRoster, hub: &HubEntry, body: &Renewa
 }
 
 /// Checks that new log keys are for the hub's current log, and that this log has not ended.
-fn check_log_accepts_new_keys(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalError> {
+pub(super) fn check_log_accepts_new_keys(hub: &HubEntry, next: Option<&NextLogKeys>) -> Result<(), RenewalError> {
     let Some(next) = next else { return Ok(()) };
     let log = hub.current_log().filter(|log| log.id == next.log).ok_or(RenewalError::NotItsLog)?;
     let is_open = log.keys.last().is_some_and(|period| period.until.is_none());
@@ -284,7 +302,7 @@ fn check_log_accepts_new_keys(hub: &HubEntry, next: Option<&NextLogKeys>) -> Res
 }
 
 /// New periods have higher numbers than those that are listed, and begin one after the other.
-fn check_new_encryption_periods(hub: &HubEntry, keys: &[EncryptionKeyEntry]) -> Result<(), RenewalError> {
+pub(super) fn check_new_encryption_periods(hub: &HubEntry, keys: &[EncryptionKeyEntry]) -> Result<(), RenewalError> {
     ensure(keys.len() <= KEYS_PER_HUB_MAX, RenewalError::NoFurtherPeriod("encryption key"))?;
     let last = hub.encryption_keys.last().map(|key| key.period);
     let is_new = keys.first().is_none_or(|first| Some(first.period) > last);
@@ -298,13 +316,29 @@ impl CheckedRenewal {
         &self.body
     }
 
-    /// Detects a stale request: applying it would remove a TLS key that the roster gained after the request was created.
+    /// Detects a stale request: applying it would remove a TLS or recovery key that the roster gained after the request was created.
     pub fn ends_newer_key(&self, chain: &RosterChain) -> bool {
         let roster = chain.effective();
         let Some(hub) = roster.hub(&self.body.hub) else { return false };
 
         let retained_keys = self.tls_key_digests();
         hub.tls_keys.iter().any(|key| !retained_keys.contains(key) && self.is_older_than_key(key, chain))
+            || self.ends_newer_recovery_key(&hub.recovery_key, chain)
+    }
+
+    /// Whether the request would bring back a replaced recovery key, or is older than the listing of the `current` one.
+    fn ends_newer_recovery_key(&self, current: &EncryptionPublicKey, chain: &RosterChain) -> bool {
+        let Some(next) = self.next_recovery_key.as_ref().filter(|next| *next != current) else { return false };
+        for roster in chain.in_force() {
+            let Some(hub) = roster.hub(&self.body.hub) else { continue };
+            if hub.recovery_key == *next {
+                return true;
+            }
+            if hub.recovery_key == *current {
+                return roster.body().issued > self.body.created;
+            }
+        }
+        false
     }
 
     /// Whether this request already existed when a roster first listed the hub's TLS key `key`.
@@ -330,21 +364,14 @@ impl CheckedRenewal {
             hub.authentication_key = next.clone();
         }
 
-        if let Some(next) = &self.body.log
-            && let Some(log) = hub.logs.last_mut()
-        {
-            if let Some(current) = log.keys.last_mut() {
-                current.until = Some(changeover);
-            }
-            log.keys.push(LogKeyPeriod { from: changeover, until: None, keys: next.keys.clone() });
+        if let Some(next) = &self.next_recovery_key {
+            hub.recovery_key = next.clone();
         }
 
-        if let Some(first) = self.body.encryption_keys.first() {
-            hub.encryption_keys.retain(|key| key.active_from < first.active_from);
+        if let Some(next) = &self.body.log {
+            hub.change_log_keys(&next.keys, changeover);
         }
-        hub.encryption_keys.extend(self.body.encryption_keys.iter().cloned());
-        let surplus = hub.encryption_keys.len().saturating_sub(KEYS_PER_HUB_MAX);
-        hub.encryption_keys.drain(..surplus);
+        hub.add_encryption_keys(&self.body.encryption_keys);
     }
 }
 
@@ -382,9 +409,7 @@ pub enum RenewalError {
     #[error("the request's next {0} is in the roster already")]
     InUse(&'static str),
     /// A later request has already been applied.
-    #[error(
-        "the request is outdated: it would remove a TLS key that was added to the roster after the request was made"
-    )]
+    #[error("the request is outdated: it would remove a key that was added to the roster after the request was made")]
     Overtaken,
     /// Encryption periods do not follow those of the roster.
     #[error("the periods of the new encryption keys must come after those in the roster")]

@@ -9,7 +9,7 @@ use super::roster::{EncryptionKeyEntry, GroupEntry, HubEntry, HubStatus, LogEntr
 use crate::ids::{
     ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds,
 };
-use crate::limits::ROSTER_GRACE_SECONDS;
+use crate::limits::{KEYS_PER_HUB_MAX, ROSTER_GRACE_SECONDS};
 use crate::log::key_period::LogKeyPeriod;
 use crate::signing::LogKeys;
 
@@ -284,6 +284,26 @@ impl HubEntry {
             let earliest_end = UnixSeconds(period.from.0.saturating_add(1));
             period.until = Some(at.max(earliest_end));
         }
+    }
+
+    /// Ends the last key period of the current log at `changeover`, and lists `keys` from then on.
+    pub(super) fn change_log_keys(&mut self, keys: &LogKeys, changeover: UnixSeconds) {
+        let Some(log) = self.logs.last_mut() else { return };
+        if let Some(current) = log.keys.last_mut() {
+            current.until = Some(changeover);
+        }
+        log.keys.push(LogKeyPeriod { from: changeover, until: None, keys: keys.clone() });
+    }
+
+    /// Lists `keys` in place of those that would start later. If the list is full, the oldest are dropped.
+    pub(super) fn add_encryption_keys(&mut self, keys: &[EncryptionKeyEntry]) {
+        if let Some(first) = keys.first() {
+            self.encryption_keys.retain(|key| key.active_from < first.active_from);
+        }
+        self.encryption_keys.extend_from_slice(keys);
+
+        let surplus = self.encryption_keys.len().saturating_sub(KEYS_PER_HUB_MAX);
+        self.encryption_keys.drain(..surplus);
     }
 
     /// Encryption key in force: the last that has become active.
