@@ -76,8 +76,13 @@ impl Store {
         });
 
         // The search catalog, then the objects that it lists, and then the queues that hold objects.
-        let catalog =
-            Arc::new(Catalog { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog_rows: 0.into() });
+        let catalog = Arc::new(Catalog {
+            db: db.clone(),
+            logs: logs.clone(),
+            keys: keys.clone(),
+            catalog_rows: 0.into(),
+            filter: OnceLock::new(),
+        });
         let objects =
             Arc::new(Objects { db: db.clone(), logs: logs.clone(), keys: keys.clone(), catalog: catalog.clone() });
         let queues = Queues { db: db.clone(), logs: logs.clone(), keys: keys.clone(), objects: objects.clone() };

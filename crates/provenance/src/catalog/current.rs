@@ -3,6 +3,7 @@
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::catalog::Catalog;
+use crate::catalog::filter::VersionFilter;
 use crate::db::{Row, decode_row};
 use crate::error::Result;
 use crate::record::{ObjectRecord, ObjectStatus};
@@ -18,7 +19,7 @@ pub enum CurrentVersion {
     Live(ObjectRecord),
     /// The newest version was withdrawn, erased or lost. No older version takes its place.
     Withdrawn(ObjectRecord),
-    /// There is no version, apart from held or dropped ones.
+    /// There is no version, apart from held or dropped ones; or the newest is set aside, and none may take its place.
     Absent,
 }
 
@@ -43,8 +44,25 @@ impl CurrentVersion {
 }
 
 impl Catalog {
+    /// Applies `filter` to every current version and version history from now on. Only the first filter is kept.
+    ///
+    /// The change feed does not report what a filter sets aside, so the caller must invalidate its own caches.
+    pub fn set_version_filter(&self, filter: Box<dyn VersionFilter>) {
+        let _ = self.filter.set(filter);
+    }
+
     /// The current version of an object. Like all records from the catalog, it has no title: see [`Catalog::details`].
     pub fn current(&self, uuid: &ObjectUuid) -> Result<CurrentVersion> {
+        match self.unfiltered_current(uuid)? {
+            CurrentVersion::Live(record) if self.is_set_aside(&record) => {
+                self.select_current(self.object_records(uuid)?)
+            }
+            current => Ok(current),
+        }
+    }
+
+    /// The version that would be current without the [`VersionFilter`]. For bookkeeping only: it must not be served.
+    pub fn unfiltered_current(&self, uuid: &ObjectUuid) -> Result<CurrentVersion> {
         let mut newest: Option<ObjectRecord> = None;
         for row in self.db.scan_back(Cf::Object, uuid.as_bytes(), None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
@@ -68,8 +86,8 @@ impl Catalog {
             self.db.scan_prefixes(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
         let mut records = self.decode_records_with_fork_status(rows.iter().flatten())?.into_iter();
         let current = |(uuid, rows): (&ObjectUuid, &Vec<Row>)| {
-            let among_these = CurrentVersion::from_records(records.by_ref().take(rows.len()));
-            if rows.len() < VERSIONS_AT_ONCE { Ok(among_these) } else { self.current(uuid) }
+            let among_these = records.by_ref().take(rows.len()).collect();
+            if rows.len() < VERSIONS_AT_ONCE { self.select_current(among_these) } else { self.current(uuid) }
         };
         uuids.iter().zip(&rows).map(current).collect()
     }
@@ -87,14 +105,44 @@ impl Catalog {
 
         let mut found = Vec::new();
         while let Some(uuid) = records.peek().map(|record| record.object.uuid) {
-            let among_these = CurrentVersion::from_records(std::iter::from_fn(|| {
-                records.next_if(|record| record.object.uuid == uuid)
-            }));
+            let among_these =
+                Vec::from_iter(std::iter::from_fn(|| records.next_if(|record| record.object.uuid == uuid)));
 
             // The limit may have cut off the newest versions of the last object.
-            found.push((uuid, if is_truncated && records.len() == 0 { self.current(&uuid)? } else { among_these }));
+            let is_cut_off = is_truncated && records.len() == 0;
+            found.push((uuid, if is_cut_off { self.current(&uuid)? } else { self.select_current(among_these)? }));
         }
         Ok(found)
+    }
+
+    /// The current version among all records of one object.
+    fn select_current(&self, records: Vec<ObjectRecord>) -> Result<CurrentVersion> {
+        Ok(CurrentVersion::from_records(self.apply_filter(records)?.into_iter()))
+    }
+
+    /// Whether the filter keeps a copy from being served. A withdrawn copy still counts, because it hides the earlier ones.
+    fn is_set_aside(&self, record: &ObjectRecord) -> bool {
+        record.standing == ObjectStatus::Admitted && self.filter.get().is_some_and(|filter| filter.excludes(record))
+    }
+
+    /// Removes from the records of one object those that are set aside; all, if no earlier one may replace the newest.
+    fn apply_filter(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
+        let Some(filter) = self.filter.get() else { return Ok(records) };
+        let mut set_aside: Vec<_> = records.extract_if(.., |record| self.is_set_aside(record)).collect();
+        if set_aside.is_empty() {
+            return Ok(records);
+        }
+
+        records.retain(can_be_current);
+        let Some(remaining) = records.iter().max_by_key(|record| version_sort_key(record)) else { return Ok(records) };
+        set_aside.retain(|record| version_sort_key(record) > version_sort_key(remaining));
+        if set_aside.is_empty() {
+            return Ok(records);
+        }
+
+        let falls_back =
+            remaining.standing == ObjectStatus::Admitted && filter.allows_fallback(remaining, &set_aside)?;
+        Ok(if falls_back { records } else { Vec::new() })
     }
 
     fn decode_records_with_fork_status<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Result<Vec<ObjectRecord>> {
@@ -115,15 +163,15 @@ impl Catalog {
         Ok(records)
     }
 
-    /// One record per version that is not held or dropped, oldest first. The last one determines
+    /// One record per version that is not held, dropped or set aside, oldest first. The last one determines
     /// [`Catalog::current`].
     pub fn version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
-        let mut records = self.object_records(uuid)?;
-        records.retain(can_be_current);
-        records.sort_by_key(|record| std::cmp::Reverse(version_sort_key(record)));
-        records.dedup_by_key(|record| record.object.version);
-        records.reverse();
-        Ok(records)
+        Ok(to_version_history(self.apply_filter(self.object_records(uuid)?)?))
+    }
+
+    /// [`Catalog::version_history`] without the [`VersionFilter`]. For bookkeeping only: these versions must not be served.
+    pub fn unfiltered_version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
+        Ok(to_version_history(self.object_records(uuid)?))
     }
 
     /// Every record of an object, by version and log. Cheaper than [`Objects::object_versions`](crate::objects::Objects::object_versions), which decrypts the titles.
@@ -160,6 +208,14 @@ impl Catalog {
         }
         Ok(record)
     }
+}
+
+fn to_version_history(mut records: Vec<ObjectRecord>) -> Vec<ObjectRecord> {
+    records.retain(can_be_current);
+    records.sort_by_key(|record| std::cmp::Reverse(version_sort_key(record)));
+    records.dedup_by_key(|record| record.object.version);
+    records.reverse();
+    records
 }
 
 fn can_be_current(record: &ObjectRecord) -> bool {

@@ -4,8 +4,8 @@
 //! summary and the index terms in a [`CatalogEntry`]. An object that is stored without one is *unindexed*, and matches every query
 //! until [`Catalog::set_catalog_entry`] gives it one.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 
 use crate::db::Db;
 use crate::keys::Keys;
@@ -15,6 +15,7 @@ mod current;
 pub(crate) mod entry;
 pub(crate) mod extracts;
 pub(crate) mod feed;
+mod filter;
 mod postings;
 pub(crate) mod rebuild;
 mod runs;
@@ -29,6 +30,7 @@ pub use current::CurrentVersion;
 pub use entry::{CatalogEntry, VersionDetails};
 pub use extracts::{EXTRACT_CURSORS, ExtractBytes, ExtractId};
 pub use feed::{Change, ChangeKind, Cursor, Page};
+pub use filter::VersionFilter;
 pub use scan::{CatalogQuery, CatalogScan};
 pub use term::{TERM_HASH_BYTES, Term, TermHasher};
 pub use timeline::{ScanDirection, TimePosition, TimeScan};
@@ -44,4 +46,5 @@ pub struct Catalog {
     pub(crate) logs: Arc<Logs>,
     pub(crate) keys: Arc<Keys>,
     pub(crate) catalog_rows: AtomicU64,
+    pub(crate) filter: OnceLock<Box<dyn VersionFilter>>,
 }
