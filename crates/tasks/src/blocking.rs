@@ -9,6 +9,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::task::{JoinError, JoinHandle};
 
+use crate::context::bind_to_context;
+
 type ErasedResult = Box<dyn Any + Send>;
 
 /// Runs `work` on this thread, and lets the runtime move its other tasks away. See [`tokio::task::block_in_place`].
@@ -39,7 +41,7 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 #[track_caller]
 fn spawn_blocking_type_erased(work: Box<dyn FnOnce() -> ErasedResult + Send>) -> JoinHandle<ErasedResult> {
-    tokio::task::spawn_blocking(work)
+    tokio::task::spawn_blocking(bind_to_context(work))
 }
 
 /// The result of [`spawn_blocking`], as a future. Dropping it does not stop the work.

@@ -4,12 +4,14 @@ use std::pin::Pin;
 
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
+use crate::context::bind_task_to_context;
+
 type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Starts a task. See [`tokio::spawn`].
 #[track_caller]
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn::<BoxedFuture<T>>(Box::pin(task))
+    tokio::spawn(bind_task_to_context::<BoxedFuture<T>>(Box::pin(task)))
 }
 
 /// Adds the equivalent of [`spawn`] to a [`JoinSet`].
