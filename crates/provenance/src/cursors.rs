@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::db::Db;
+use crate::db::{Batch, Db};
 use crate::error::Result;
 use crate::keys::Keys;
 use crate::schema::Cf;
@@ -71,8 +71,29 @@ impl Cursors {
         rows.filter_map(|row| row.and_then(open).transpose()).take(limit).collect()
     }
 
+    /// Up to `limit` names under `prefix`, in descending order, starting at `from`. Names exclude the prefix.
+    pub fn cursor_names_back_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<String>> {
+        let start = format!("{prefix}{from}");
+        let rows = self.db.scan_back(Cf::Cursor, prefix.as_bytes(), Some(start.as_bytes())).take(limit);
+        rows.map(|row| Ok(String::from_utf8_lossy(row?.0.get(prefix.len()..).unwrap_or_default()).into_owned()))
+            .collect()
+    }
+
     /// Sets cursors, and removes those without a value, in one synced batch.
     pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
+        self.commit_changes(changes, |batch| batch.commit())
+    }
+
+    /// Like [`Self::change_cursors`], but not synced.
+    pub fn change_cursors_unsynced(&self, changes: Vec<(String, Option<Vec<u8>>)>) -> Result<()> {
+        self.commit_changes(changes, |batch| batch.commit_unsynced())
+    }
+
+    fn commit_changes(
+        &self,
+        changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
+        commit: fn(Batch<'_>) -> Result<()>,
+    ) -> Result<()> {
         let mut batch = self.db.new_batch();
         let mut names = Vec::new();
         for (name, value) in changes {
@@ -84,7 +105,7 @@ impl Cursors {
             }
             names.push(name);
         }
-        batch.commit()?;
+        commit(batch)?;
         names.iter().for_each(|name| self.notify_observer(name));
         Ok(())
     }
