@@ -52,6 +52,14 @@ impl KeyStore for HandoverKeyStore {
         self.next.trouble().or_else(|| self.former.trouble())
     }
 
+    /// Probes both tokens. It is enough that one of them has the key.
+    fn probe(&self, wrapping_key: &KeyName) -> Result<(), KeyStoreError> {
+        match (self.next.probe(wrapping_key), self.former.probe(wrapping_key)) {
+            (Err(KeyStoreError::NotFound { .. }), other) | (other, Err(KeyStoreError::NotFound { .. })) => other,
+            (next, former) => next.and(former),
+        }
+    }
+
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
         check_name_unused(name, self.former.p384(name))?;
         self.next.generate_p384(name)

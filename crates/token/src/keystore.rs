@@ -19,6 +19,11 @@ pub trait KeyStore: Send + Sync {
     fn trouble(&self) -> Option<&'static str> {
         None
     }
+    /// Has the token wrap a dummy secret, which shows whether it works and brings [`KeyStore::trouble`] up to date.
+    fn probe(&self, wrapping_key: &KeyName) -> Result<(), KeyStoreError> {
+        // Some tokens wrap only secrets of a key's size.
+        self.wrap(wrapping_key, b"cresset health probe", &[0; 32]).map(drop)
+    }
 
     /// Creates a P-384 key. Fails if the name exists.
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError>;

@@ -50,14 +50,19 @@ pub(super) fn diagnose_token(arguments: &TokenDoctorArguments) -> Result<Command
     Ok(report_checks(&checks, &settings))
 }
 
-/// Lists the checks and the verdict on the token, with its `settings` unless it is unfit.
+/// Lists the checks and the verdict on the token, with its `settings` if they can be used.
 fn report_checks(checks: &[TokenCheck], settings: &str) -> CommandReport {
     let has_logged_in = checks.iter().any(|check| check.check == "login" && check.verdict == TokenCheckStatus::Ok);
     let verdict = TokenSuitability::from_checks(checks, has_logged_in);
 
     let mut lines: Vec<String> = checks.iter().flat_map(format_check).collect();
-    lines.extend([String::new(), verdict.description().to_owned()]);
-    if verdict != TokenSuitability::Unfit {
+    lines.push(String::new());
+    if verdict == TokenSuitability::Unfit {
+        lines.push(verdict.description().to_owned());
+    } else if checks.iter().any(|check| check.check == "profile") {
+        lines.push("This token needs another profile before Cresset can use it: see the warnings.".to_owned());
+    } else {
+        lines.push(verdict.description().to_owned());
         lines.extend(["For `[keys]` of a hub or `[keystore]` of an officer:".to_owned(), String::new()]);
         lines.extend(settings.lines().map(|line| format!("    {line}")));
     }

@@ -91,7 +91,10 @@ impl IsolatedKeyStore {
     ) -> KeyBytesResult {
         let answer =
             self.call_with_restart(action, name, context, content).inspect_err(|_| self.evict_public_key(name));
-        self.health.record_result(&answer);
+        match action {
+            KeyOperation::Sign(KeyKind::P384) | KeyOperation::Wrap => self.health.record_token_computation(&answer),
+            _ => self.health.record_outage(&answer),
+        }
         answer
     }
 

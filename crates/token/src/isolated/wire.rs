@@ -130,6 +130,8 @@ pub(super) enum WireKeyStoreError {
     Busy,
     #[n(12)]
     Other(#[n(0)] String),
+    #[n(13)]
+    LoginUnanswered,
 }
 
 impl From<&Pkcs11Config> for OpenTokenRequest {
@@ -167,6 +169,7 @@ impl From<&KeyStoreError> for WireKeyStoreError {
                 Self::Unavailable(u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX))
             }
             KeyStoreError::Busy => Self::Busy,
+            KeyStoreError::LoginUnanswered => Self::LoginUnanswered,
 
             // `expected` is a static string, which the receiver can only rebuild from a `KeyKind`.
             KeyStoreError::WrongKind { name, expected } => {
@@ -195,6 +198,7 @@ impl From<WireKeyStoreError> for KeyStoreError {
             WireKeyStoreError::AmbiguousToken(selector) => Self::AmbiguousToken { selector },
             WireKeyStoreError::Unavailable(ms) => Self::Unavailable { retry_after: Duration::from_millis(ms) },
             WireKeyStoreError::Busy => Self::Busy,
+            WireKeyStoreError::LoginUnanswered => Self::LoginUnanswered,
             WireKeyStoreError::Other(said) => Self::Signer { said },
         }
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 /// First pause after recovery failed.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Longest pause, so that signing resumes within 5 s of the token's return. Retries send no PIN while the token is absent.
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// Exponential back-off after a failed recovery. During a pause, calls fail immediately.
 #[derive(Default)]

@@ -73,6 +73,7 @@ impl AttemptError {
             Self::Final(error) | Self::NoToken(error) => error,
             Self::Vanished(name) => KeyStoreError::NotFound { name: name.as_str().to_owned() },
             Self::NotLoggedIn => KeyStoreError::Token { code: "UserNotLoggedIn".into() },
+            Self::Token(Error::Pkcs11(RvError::SessionCount, _)) => KeyStoreError::Busy,
             Self::Token(error) => KeyStoreError::Token { code: module_error_name(&error) },
         }
     }

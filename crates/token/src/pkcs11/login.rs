@@ -1,4 +1,4 @@
-//! Finding the token and logging in to it, once.
+//! Finding the token and logging in to it. A PIN that the token may have refused is not sent again.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -9,13 +9,16 @@ use cryptoki::types::AuthPin;
 
 use crate::error::KeyStoreError;
 use crate::pin::Pin;
+use crate::pkcs11::backoff::PAUSE_MAX;
 use crate::pkcs11::fault::{AttemptError, AttemptResult, module_error_name};
 use crate::pkcs11::module::ModuleGuard;
+use crate::pkcs11::profile::LoginScope;
 use crate::settings::TokenSelector;
 
 pub(crate) struct Login {
     selector: TokenSelector,
     pin: Pin,
+    scope: LoginScope,
     state: Mutex<LoginTracker>,
 }
 
@@ -28,6 +31,8 @@ pub(crate) struct LoginEpoch {
 
 struct LoginTracker {
     logins: u64,
+    /// Whether the token went away during a login, and has accepted none since.
+    was_interrupted: bool,
     state: LoginState,
 }
 
@@ -53,17 +58,19 @@ enum LoginOutcome {
     LoggedIn,
     /// The token cannot have looked at the PIN; recovery may submit it again.
     NotAsked(Error),
-    /// It refused the PIN, or may have counted a failed try.
+    /// The code does not say whether the token has counted a failed try.
+    Unclear(Error),
+    /// It refused the PIN.
     Refused(KeyStoreError),
 }
 
 impl Login {
-    pub(crate) fn new(selector: TokenSelector, pin: Pin) -> Self {
-        Self { selector, pin, state: Mutex::new(LoginTracker { logins: 0, state: LoginState::Out }) }
+    pub(crate) fn new(selector: TokenSelector, pin: Pin, scope: LoginScope) -> Self {
+        let tracker = LoginTracker { logins: 0, was_interrupted: false, state: LoginState::Out };
+        Self { selector, pin, scope, state: Mutex::new(tracker) }
     }
 
-    /// Logs in to the PKCS#11 token, unless an earlier login still holds. All sessions of a process share one
-    /// login.
+    /// Logs in to the PKCS#11 token, unless an earlier login still holds.
     ///
     /// Returns the token's slot, and an epoch that identifies the login, so that callers can recognise handles from
     /// an earlier one as stale.
@@ -92,22 +99,39 @@ impl Login {
         Ok((slot, epoch))
     }
 
-    /// Logs in on a session that stays open and idle, because a token logs us out when our last session closes. A
-    /// refused PIN is recorded in `tracker`.
+    /// Opens a session for operations, and logs in on it if the token needs that.
+    pub(crate) fn open_working_session(&self, module: &ModuleGuard<'_>, slot: Slot) -> AttemptResult<Session> {
+        if self.scope == LoginScope::Shared {
+            // Not closed on drop: after re-initialisation its handle may refer to another session.
+            return Ok(module.pkcs11().open_rw_session_no_drop(slot)?);
+        }
+
+        // Logins take turns, so that a changed PIN costs one try, and not one for each thread.
+        let mut tracker = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if matches!(tracker.state, LoginState::Refused) {
+            return Err(AttemptError::Final(KeyStoreError::PinRefused));
+        }
+        self.open_logged_in_session(module, slot, &mut tracker)
+    }
+
+    /// Opens a session and submits the PIN on it, at most once. A refused PIN is recorded in `tracker`.
     fn open_logged_in_session(
         &self,
         module: &ModuleGuard<'_>,
         slot: Slot,
         tracker: &mut LoginTracker,
     ) -> AttemptResult<Session> {
-        let anchor = module.pkcs11().open_rw_session_no_drop(slot)?;
-        let login = self.log_in(module, slot, &anchor).and_then(|outcome| tracker.record_outcome(outcome));
-        if let Err(fault) = login {
+        tracker.check_login_is_safe(module, slot)?;
+
+        let session = module.pkcs11().open_rw_session_no_drop(slot)?;
+        let result = session.login(UserType::User, Some(&AuthPin::new(self.pin.expose().into())));
+        let is_token_gone = || check_token_present(module, slot).is_err();
+        if let Err(fault) = tracker.record_outcome(classify_login_result(result), is_token_gone) {
             // This session does not close when it is dropped, so each failed login would otherwise leak one.
-            let _ = anchor.close();
+            let _ = session.close();
             return Err(fault);
         }
-        Ok(anchor)
+        Ok(session)
     }
 
     /// Makes the next [`Login::ensure_logged_in`] log in again, unless that happened since `seen`.
@@ -120,10 +144,14 @@ impl Login {
             other => other,
         };
     }
+}
 
-    /// Submits the PIN once. An error means that it was not submitted.
-    fn log_in(&self, entered: &ModuleGuard<'_>, slot: Slot, anchor: &Session) -> AttemptResult<LoginOutcome> {
-        let token = entered.pkcs11().get_token_info(slot)?;
+impl LoginTracker {
+    /// Fails if the token could not judge a PIN now, or if a wrong one could lock it.
+    fn check_login_is_safe(&self, module: &ModuleGuard<'_>, slot: Slot) -> AttemptResult<()> {
+        check_token_present(module, slot)?;
+
+        let token = module.pkcs11().get_token_info(slot)?;
         if !token.user_pin_initialized() {
             return Err(AttemptError::Final(KeyStoreError::PinNotInitialised));
         }
@@ -131,11 +159,12 @@ impl Login {
         if token.user_pin_locked() || token.user_pin_final_try() {
             return Err(AttemptError::Final(KeyStoreError::PinLocked));
         }
-        Ok(classify_login_result(anchor.login(UserType::User, Some(&AuthPin::new(self.pin.expose().into())))))
+        if self.was_interrupted && token.user_pin_count_low() {
+            return Err(AttemptError::Final(KeyStoreError::LoginUnanswered));
+        }
+        Ok(())
     }
-}
 
-impl LoginTracker {
     /// Forgets the previous login and closes its session, unless a re-initialisation has made that handle void.
     fn discard_previous_login(&mut self, module: &ModuleGuard<'_>) {
         if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut self.state, LoginState::Out)
@@ -147,16 +176,43 @@ impl LoginTracker {
     }
 
     /// Fails unless the login succeeded. A refusal is remembered for good, because further attempts could lock the token.
-    fn record_outcome(&mut self, outcome: LoginOutcome) -> AttemptResult<()> {
-        match outcome {
-            LoginOutcome::LoggedIn => Ok(()),
-            LoginOutcome::NotAsked(error) => Err(AttemptError::Token(error)),
-            LoginOutcome::Refused(error) => {
-                self.state = LoginState::Refused;
-                Err(AttemptError::Final(error))
+    fn record_outcome(&mut self, outcome: LoginOutcome, is_token_gone: impl Fn() -> bool) -> AttemptResult<()> {
+        let refusal = match outcome {
+            LoginOutcome::LoggedIn => {
+                self.was_interrupted = false;
+                return Ok(());
             }
-        }
+            LoginOutcome::NotAsked(error) => return Err(AttemptError::Token(error)),
+
+            // The device went down during the login. A PIN that it has accepted before gets one more try.
+            LoginOutcome::Unclear(_) if self.logins > 0 && !self.was_interrupted && is_token_gone() => {
+                self.was_interrupted = true;
+                return Err(absent_token_error());
+            }
+            LoginOutcome::Unclear(error) => {
+                // Log the real code, which the returned error does not carry.
+                let code = module_error_name(&error);
+                tracing::error!(code, "the token did not accept the login; the PIN is not submitted again");
+                KeyStoreError::PinRefused
+            }
+            LoginOutcome::Refused(error) => {
+                tracing::error!(%error, "the PIN is not submitted again");
+                error
+            }
+        };
+
+        self.state = LoginState::Refused;
+        Err(AttemptError::Final(refusal))
     }
+}
+
+/// Fails if the slot is listed without its token. A locked NetHSM is, and answers a login as it does a wrong password.
+pub(crate) fn check_token_present(module: &ModuleGuard<'_>, slot: Slot) -> AttemptResult<()> {
+    if module.pkcs11().get_slot_info(slot)?.token_present() { Ok(()) } else { Err(absent_token_error()) }
+}
+
+fn absent_token_error() -> AttemptError {
+    AttemptError::NoToken(KeyStoreError::Unavailable { retry_after: PAUSE_MAX })
 }
 
 /// Classifies the result of a PKCS#11 login (C_Login): it succeeded, it may be retried, or it must never be
@@ -169,11 +225,12 @@ fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
         // All sessions of a process share one login, so an existing one is as good as a new one.
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => LoginOutcome::LoggedIn,
 
-        // These codes report a lost session, module or device, and are taken to mean that the PIN was not checked.
+        // These codes report the lack of a session, module or device, and mean that the PIN was not checked.
         Err(
             error @ Error::Pkcs11(
                 RvError::SessionClosed
                 | RvError::SessionHandleInvalid
+                | RvError::SessionCount
                 | RvError::CryptokiNotInitialized
                 | RvError::TokenNotPresent
                 | RvError::DeviceRemoved,
@@ -182,15 +239,10 @@ fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
         ) => LoginOutcome::NotAsked(error),
 
         Err(Error::Pkcs11(RvError::PinLocked, _)) => LoginOutcome::Refused(KeyStoreError::PinLocked),
-
-        // Treat anything else as a wrong PIN. Log the real code, which the returned error does not carry.
-        Err(error) => {
-            tracing::error!(
-                code = module_error_name(&error),
-                "the token did not accept the login; the PIN is not submitted again"
-            );
+        Err(Error::Pkcs11(RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange, _)) => {
             LoginOutcome::Refused(KeyStoreError::PinRefused)
         }
+        Err(error) => LoginOutcome::Unclear(error),
     }
 }
 
@@ -237,10 +289,32 @@ mod tests {
         classify_login_result(Err(Error::Pkcs11(code, Function::Login)))
     }
 
+    fn tracker_after(logins: u64) -> LoginTracker {
+        LoginTracker { logins, was_interrupted: false, state: LoginState::Out }
+    }
+
+    fn is_final(tracker: &mut LoginTracker, code: RvError, is_token_gone: bool) -> bool {
+        let result = tracker.record_outcome(answered(code), || is_token_gone);
+        matches!((result, &tracker.state), (Err(AttemptError::Final(KeyStoreError::PinRefused)), LoginState::Refused))
+    }
+
+    #[test]
+    fn only_a_proven_pin_is_sent_again_after_an_interrupted_login_and_only_once() {
+        assert!(is_final(&mut tracker_after(0), RvError::DeviceError, true));
+        assert!(is_final(&mut tracker_after(1), RvError::PinIncorrect, true));
+
+        let mut tracker = tracker_after(1);
+        assert!(!is_final(&mut tracker, RvError::DeviceError, true));
+        tracker.record_outcome(LoginOutcome::LoggedIn, || false).unwrap();
+        assert!(!is_final(&mut tracker, RvError::DeviceError, true));
+        assert!(is_final(&mut tracker, RvError::DeviceError, true));
+    }
+
     #[test]
     fn only_codes_that_cannot_follow_a_look_at_the_pin_allow_another_try() {
         for code in [
             RvError::SessionClosed,
+            RvError::SessionCount,
             RvError::SessionHandleInvalid,
             RvError::CryptokiNotInitialized,
             RvError::TokenNotPresent,
@@ -260,10 +334,11 @@ mod tests {
             RvError::DeviceMemory,
             RvError::HostMemory,
             RvError::UserNotLoggedIn,
+            RvError::UserTypeInvalid,
             RvError::VendorDefined(7),
             RvError::UnknownErrorCode(7),
         ] {
-            assert!(matches!(answered(code), LoginOutcome::Refused(KeyStoreError::PinRefused)), "{code:?}");
+            assert!(is_final(&mut tracker_after(1), code, false), "{code:?}");
         }
         assert!(matches!(answered(RvError::PinLocked), LoginOutcome::Refused(KeyStoreError::PinLocked)));
         assert!(matches!(answered(RvError::UserAlreadyLoggedIn), LoginOutcome::LoggedIn));

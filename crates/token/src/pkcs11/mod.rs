@@ -36,9 +36,9 @@ use crate::pkcs11::abilities::TokenCapabilities;
 use crate::pkcs11::ecdh::WrappingSecret;
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::keys::{KeyCache, SOFTWARE_KEYS, TokenPublicKey};
-use crate::pkcs11::login::{Login, find_token_slot};
+use crate::pkcs11::login::{Login, check_token_present, find_token_slot};
 use crate::pkcs11::module::{Module, ModuleGuard};
-use crate::pkcs11::profile::DeviceProfile;
+use crate::pkcs11::profile::{DeviceProfile, WrappingChoice};
 use crate::pkcs11::recovery::Token;
 use crate::pkcs11::wrapping::{WrapMethod, WrappedSecret, WrappingKey};
 use crate::settings::Pkcs11Config;
@@ -91,7 +91,7 @@ impl Pkcs11KeyStore {
         let ecdh_secret = WrappingSecret::read(config, &profile)?;
 
         // Set up the login and the pool of sessions. The PIN is not sent yet.
-        let login = Login::new(config.token.clone(), pin);
+        let login = Login::new(config.token.clone(), pin, profile.login);
         let sessions = config.sessions.unwrap_or(profile.sessions);
         let token = Token::new(module, login, sessions, KeyCache::new(&profile));
 
@@ -191,6 +191,46 @@ impl Pkcs11KeyStore {
         }
     }
 
+    fn wrap_with_supported_method(
+        &self,
+        name: &KeyName,
+        context: &[u8],
+        secret: &[u8],
+    ) -> Result<Vec<u8>, KeyStoreError> {
+        check_wrap_lengths(context, secret)?;
+        let is_unsupported = Cell::new(false);
+
+        // Each method gets a call of its own, because a failure can leave an operation active in the session.
+        let wrap = |method: WrapMethod| {
+            self.token.run_and_record_health(|call| {
+                let wrapped =
+                    WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.wrap_and_verify(method, context, secret);
+                wrapped.inspect_err(|fault| is_unsupported.set(fault.is_unsupported()))
+            })
+        };
+
+        if self.profile.wrapping == WrappingChoice::Automatic && !self.abilities.needs_derived_keys {
+            let wrapped = wrap(WrapMethod::Gcm(self.profile.gcm_nonce));
+            if !is_unsupported.get() {
+                return wrapped;
+            }
+        }
+        wrap(WrapMethod::DerivedKey)
+    }
+
+    fn sign_p384_and_verify(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
+        // Hashed here because SoftHSM has no CKM_ECDSA_SHA384.
+        let hash = digest(&SHA384, message);
+        let (public, raw) = self.token.run_and_record_health(|call| {
+            let key = call.get_or_load_key(name, KeyKind::P384)?;
+            Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
+        })?;
+        match public {
+            TokenPublicKey::P384(public) => signature_check::normalise_and_verify_p384(name, &public, message, &raw),
+            _ => Err(wrong_kind_error(name, KeyKind::P384)),
+        }
+    }
+
     fn sign_with_ml_dsa(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         if let Some(key) = self.load_wrapped_key(name, kind)? {
             return key.sign(message).ok_or_else(|| wrong_kind_error(name, kind))?;
@@ -211,7 +251,9 @@ fn detect_profile_and_capabilities(
     config: &Pkcs11Config,
 ) -> AttemptResult<(DeviceProfile, TokenCapabilities)> {
     let profile = select_profile(entered, config.profile.as_deref())?;
-    let abilities = TokenCapabilities::detect(entered, find_token_slot(entered, &config.token)?, &profile)?;
+    let slot = find_token_slot(entered, &config.token)?;
+    check_token_present(entered, slot)?;
+    let abilities = TokenCapabilities::detect(entered, slot, &profile)?;
     Ok((profile, abilities))
 }
 
@@ -253,7 +295,7 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn trouble(&self) -> Option<&'static str> {
-        self.token.current_problem()
+        self.token.health.current_problem()
     }
 
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
@@ -303,16 +345,9 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        // Hashed here because SoftHSM has no CKM_ECDSA_SHA384.
-        let hash = digest(&SHA384, message);
-        let (public, raw) = self.token.run_and_record_health(|call| {
-            let key = call.get_or_load_key(name, KeyKind::P384)?;
-            Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
-        })?;
-        match public {
-            TokenPublicKey::P384(public) => signature_check::normalise_and_verify_p384(name, &public, message, &raw),
-            _ => Err(wrong_kind_error(name, KeyKind::P384)),
-        }
+        let signature = self.sign_p384_and_verify(name, message);
+        self.token.health.record_token_computation(&signature);
+        signature
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
@@ -326,25 +361,9 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
-        check_wrap_lengths(context, secret)?;
-        let is_unsupported = Cell::new(false);
-
-        // Each method gets a call of its own, because a failure can leave an operation active in the session.
-        let wrap = |method: WrapMethod| {
-            self.token.run_and_record_health(|call| {
-                let wrapped =
-                    WrappingKey::find(call, name, self.ecdh_secret.as_ref())?.wrap_and_verify(method, context, secret);
-                wrapped.inspect_err(|fault| is_unsupported.set(fault.is_unsupported()))
-            })
-        };
-
-        if !self.abilities.needs_derived_keys {
-            let wrapped = wrap(WrapMethod::Gcm(self.profile.gcm_nonce));
-            if !is_unsupported.get() {
-                return wrapped;
-            }
-        }
-        wrap(WrapMethod::DerivedKey)
+        let wrapped = self.wrap_with_supported_method(name, context, secret);
+        self.token.health.record_token_computation(&wrapped);
+        wrapped
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {

@@ -3,11 +3,9 @@
 use std::sync::{Mutex, PoisonError};
 
 use cryptoki::session::Session;
-use cryptoki::slot::Slot;
 
 use crate::error::KeyStoreError;
 use crate::permits::{self, Permits};
-use crate::pkcs11::fault::{AttemptResult, RecoveryStep};
 use crate::pkcs11::login::LoginEpoch;
 use crate::pkcs11::module::ModuleGuard;
 
@@ -34,23 +32,6 @@ impl SessionPool {
 }
 
 impl Permit<'_> {
-    /// Reuses an idle session on the first attempt, and opens a new one during recovery.
-    pub(crate) fn acquire_session(
-        &self,
-        module: &ModuleGuard<'_>,
-        slot: Slot,
-        epoch: LoginEpoch,
-        step: RecoveryStep,
-    ) -> AttemptResult<Session> {
-        if step == RecoveryStep::AsIs
-            && let Some(session) = self.take_idle_session(module, epoch)
-        {
-            return Ok(session);
-        }
-        // Not closed on drop: after re-initialisation its handle may refer to another session.
-        Ok(module.pkcs11().open_rw_session_no_drop(slot)?)
-    }
-
     /// Gives a working session back for reuse.
     pub(crate) fn return_session(&self, epoch: LoginEpoch, session: Session) {
         self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner).push((epoch, session));
@@ -64,7 +45,8 @@ impl Permit<'_> {
         }
     }
 
-    fn take_idle_session(&self, module: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
+    /// Takes an idle session of this login, and discards those of earlier ones.
+    pub(crate) fn take_idle_session(&self, module: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
         let mut idle = self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some((session_epoch, session)) = idle.pop() {
             if session_epoch == epoch {

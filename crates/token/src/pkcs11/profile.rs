@@ -16,13 +16,14 @@ use crate::pin::PinSource;
 
 const PROFILE_BYTES_MAX: u64 = 16 << 10;
 
-const PROFILES: [&str; 6] = [
+const PROFILES: [&str; 7] = [
     include_str!("profiles/generic.toml"),
     include_str!("profiles/softhsm2.toml"),
     include_str!("profiles/kryoptic.toml"),
     include_str!("profiles/token-nonce.toml"),
     include_str!("profiles/luna-fips.toml"),
     include_str!("profiles/tpm2.toml"),
+    include_str!("profiles/nethsm.toml"),
 ];
 
 /// The quirks of a device.
@@ -35,7 +36,9 @@ pub(crate) struct DeviceProfile {
     /// Prefixes of the library's manufacturer id.
     pub(crate) manufacturers: Vec<String>,
     pub(crate) ml_dsa: MlDsaUse,
+    pub(crate) wrapping: WrappingChoice,
     pub(crate) gcm_nonce: GcmNonce,
+    pub(crate) login: LoginScope,
     /// Sessions used when the configuration names no number.
     pub(crate) sessions: u16,
     /// Attributes that the device refuses in templates.
@@ -57,7 +60,9 @@ impl Default for DeviceProfile {
             tested: false,
             manufacturers: Vec::new(),
             ml_dsa: MlDsaUse::WhenListed,
+            wrapping: WrappingChoice::Automatic,
             gcm_nonce: GcmNonce::Caller,
+            login: LoginScope::Shared,
             sessions: 4,
             omit: Vec::new(),
             mechanisms: VendorMechanisms::default(),
@@ -98,6 +103,26 @@ pub(crate) enum MlDsaUse {
     /// Use the device's ML-DSA if it appears in the mechanism list.
     WhenListed,
     Never,
+}
+
+/// How an AES key of the device wraps new secrets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum WrappingChoice {
+    /// With AES-GCM, unless the device says that it has none.
+    Automatic,
+    /// With keys that the device derives by AES-CBC or AES-ECB.
+    Derived,
+}
+
+/// The sessions for which a login counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum LoginScope {
+    /// All sessions of the process, as PKCS#11 prescribes.
+    Shared,
+    /// Only its own, so each session logs in.
+    EachSession,
 }
 
 /// Who chooses the nonce of AES-GCM.

@@ -19,17 +19,13 @@ pub(crate) struct Token {
     pool: SessionPool,
     keys: KeyCache,
     backoff: Mutex<Backoff>,
-    health: KeyStoreHealth,
+    pub(crate) health: KeyStoreHealth,
 }
 
 impl Token {
     pub(crate) fn new(module: std::sync::Arc<Module>, login: Login, sessions: u16, keys: KeyCache) -> Self {
         let pool = SessionPool::new(sessions);
         Self { module, login, pool, keys, backoff: Mutex::default(), health: KeyStoreHealth::default() }
-    }
-
-    pub(crate) fn current_problem(&self) -> Option<&'static str> {
-        self.health.current_problem()
     }
 
     pub(crate) fn end_backoff(&self) {
@@ -43,7 +39,7 @@ impl Token {
         operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
     ) -> Result<T, KeyStoreError> {
         let result = self.run_with_recovery(operation);
-        self.health.record_result(&result);
+        self.health.record_outage(&result);
         result
     }
 
@@ -122,7 +118,13 @@ impl Token {
         let (slot, epoch) = self.login.ensure_logged_in(&module)?;
         *last_epoch = epoch;
 
-        let session = permit.acquire_session(&module, slot, epoch, step)?;
+        // Recovery distrusts the idle sessions.
+        let idle = if step == RecoveryStep::AsIs { permit.take_idle_session(&module, epoch) } else { None };
+        let session = match idle {
+            Some(session) => session,
+            None => self.login.open_working_session(&module, slot)?,
+        };
+
         let result = operation(&TokenCall { session: &session, keys: &self.keys, epoch });
         match &result {
             // A refused request leaves the session as good as new; anything else makes it suspect.
@@ -161,6 +163,7 @@ impl Token {
         let code = match fault {
             AttemptError::Token(error) => module_error_name(error),
             AttemptError::NotLoggedIn => "not logged in".into(),
+            AttemptError::NoToken(KeyStoreError::Unavailable { .. }) => "the device is locked or starting".into(),
             AttemptError::Final(_) | AttemptError::NoToken(_) | AttemptError::Vanished(_) => "no such token".into(),
         };
         if is_first_failure {

@@ -9,7 +9,7 @@ use crate::keystore::{KeyName, KeyStore};
 use crate::pin::Pin;
 use crate::pkcs11::Pkcs11KeyStore;
 use crate::pkcs11::keys::{DOCTOR_WRAP, SOFTWARE_KEYS, WRAP};
-use crate::pkcs11::profile::{GcmNonce, OptionalAttribute};
+use crate::pkcs11::profile::{DeviceProfile, GcmNonce, OptionalAttribute, WrappingChoice};
 use crate::pkcs11::wrapping::wrapping_method;
 use crate::settings::Pkcs11Config;
 
@@ -44,8 +44,17 @@ pub(super) fn log_in_and_test_keys(config: &Pkcs11Config, pin: Pin) -> Vec<Token
         return checks;
     }
 
-    let cleanup = test_temporary_keys(&mut store, &names, &mut checks);
-    checks.push(cleanup_result_to_check(cleanup));
+    // Remove keys left by an interrupted run.
+    if let Err(error) = names.destroy_test_keys(&store) {
+        let finding = format!("not run, because keys cannot be searched for or destroyed: {error}");
+        let remedy = "check the device's own log. If a login counts only for its own session, use `profile = \"nethsm\"`, \
+                      or a profile with `login = \"each-session\"`";
+        checks.push(TokenCheck::fail("key tests", finding, remedy));
+        return checks;
+    }
+
+    checks.extend(test_temporary_keys(&mut store, &names));
+    checks.push(cleanup_result_to_check(names.destroy_test_keys(&store)));
     checks
 }
 
@@ -56,24 +65,41 @@ fn find_key_with_occupied_slot<'n>(store: &Pkcs11KeyStore, names: &'n TestKeyNam
         .find(|name| !matches!(store.token.run_and_record_health(|call| call.has_key_object(name)), Ok(false)))
 }
 
-/// Adds a test of each kind of key to `checks`. Fails only if the test keys cannot be destroyed.
-fn test_temporary_keys(
-    store: &mut Pkcs11KeyStore,
-    names: &TestKeyNames,
-    checks: &mut Vec<TokenCheck>,
-) -> Result<(), KeyStoreError> {
-    // Remove keys left by an interrupted run.
-    names.destroy_test_keys(store)?;
+/// Tests each kind of key. A failed test may start a back-off, which is ended so that the next one reaches the token.
+fn test_temporary_keys(store: &mut Pkcs11KeyStore, names: &TestKeyNames) -> Vec<TokenCheck> {
+    let configured = store.profile.clone();
 
-    checks.push(test_p384_keys(store, &names.p384));
+    let mut checks = vec![test_p384_keys(store, &names.p384)];
+    store.token.end_backoff();
     checks.push(test_wrapping_keys(store, &names.wrapping));
+    store.token.end_backoff();
     if store.abilities.ml_dsa {
         checks.push(test_ml_dsa_keys(store, names));
+        store.token.end_backoff();
     }
 
-    // A failed test may have started a back-off, during which the store would refuse to destroy the keys.
-    store.token.end_backoff();
-    names.destroy_test_keys(store)
+    checks.extend(report_changed_settings(&configured, &store.profile));
+    checks
+}
+
+/// Warns that the tests passed with other settings than a hub would use.
+fn report_changed_settings(configured: &DeviceProfile, tested: &DeviceProfile) -> Option<TokenCheck> {
+    let settings = [
+        ("`omit`", tested.omit != configured.omit),
+        ("`gcm_nonce`", tested.gcm_nonce != configured.gcm_nonce),
+        ("`wrapping`", tested.wrapping != configured.wrapping),
+    ];
+    let changed: Vec<&str> = settings.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect();
+    if changed.is_empty() {
+        return None;
+    }
+
+    let finding = format!("`{}` does not work: the tests had to change {}", configured.name, changed.join(" and "));
+    Some(TokenCheck::warn(
+        "profile",
+        finding,
+        "put the suggested settings in a file, and test it with --profile ./FILE",
+    ))
 }
 
 fn cleanup_result_to_check(cleanup: Result<(), KeyStoreError>) -> TokenCheck {
@@ -131,12 +157,7 @@ fn test_p384_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
 
 /// Generates a P-384 key. Returns the encoding of its public point, and its signatures per second.
 fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(PointEncoding, f64), KeyStoreError> {
-    if let Err(first_error) = store.generate_p384(name) {
-        // Some tokens refuse a template with CKA_DERIVE.
-        store.profile.omit.push(OptionalAttribute::Derive);
-        store.destroy(name)?;
-        store.generate_p384(name).map_err(|_| first_error)?;
-    }
+    generate_adjusting_profile(store, name, &[OptionalAttribute::Derive], |store| store.generate_p384(name).map(drop))?;
 
     let encoding = store.token.run_and_record_health(|call| call.detect_point_encoding(name))?;
     let rate = measure_signing_rate(|| store.sign_p384(name, MESSAGE).map(drop))?;
@@ -149,7 +170,8 @@ fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<
 /// Tokens have quirks, which a profile describes. The test changes `store.profile` until the token accepts it, and
 /// warns if the operator has to configure such a change.
 fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
-    match generate_wrapping_adjusting_profile(store, name) {
+    let optional = [OptionalAttribute::Wrap, OptionalAttribute::Unwrap];
+    match generate_adjusting_profile(store, name, &optional, |store| store.generate_wrapping(name)) {
         Ok(()) => {}
 
         // Some tokens cannot generate such keys. Test those made with the vendor's tool instead.
@@ -158,14 +180,18 @@ fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck 
     }
 
     // Tokens differ in who supplies the AES-GCM nonce. Try the modes until a round trip works.
-    let configured_nonce = store.profile.gcm_nonce;
-    let finding = match switch_to_working_nonce_mode(store, name) {
+    let configured = store.profile.clone();
+    let finding = match switch_to_working_wrapping(store, name) {
         Ok(method) => format!("generated, not extractable; wrapping uses {method}"),
         Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), suggest_remedy(&error)),
     };
 
     // Both steps above adjust the profile until the token accepts it. Tell the operator what it took.
-    if store.profile.gcm_nonce != configured_nonce {
+    if store.profile.wrapping != configured.wrapping {
+        let remedy = "the token's AES-GCM works in no nonce mode: use a profile with `wrapping = \"derived\"`";
+        return TokenCheck::warn(WRAPPING_KEYS, finding, remedy);
+    }
+    if store.profile.gcm_nonce != configured.gcm_nonce {
         return TokenCheck::warn(WRAPPING_KEYS, finding, suggest_nonce_setting(store.profile.gcm_nonce));
     }
     if store.profile.omit.contains(&OptionalAttribute::Wrap) {
@@ -190,32 +216,49 @@ const fn suggest_nonce_setting(mode: GcmNonce) -> &'static str {
     }
 }
 
-/// Generates a wrapping key. If that fails, tries again with a profile that omits CKA_WRAP and CKA_UNWRAP.
-fn generate_wrapping_adjusting_profile(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(), KeyStoreError> {
-    let Err(first_error) = store.generate_wrapping(name) else { return Ok(()) };
-
-    store.profile.omit.extend([OptionalAttribute::Wrap, OptionalAttribute::Unwrap]);
+/// Generates a key. If that works only without the `optional` attributes, leaves them omitted in the profile.
+fn generate_adjusting_profile(
+    store: &mut Pkcs11KeyStore,
+    name: &KeyName,
+    optional: &[OptionalAttribute],
+    generate: impl Fn(&Pkcs11KeyStore) -> Result<(), KeyStoreError>,
+) -> Result<(), KeyStoreError> {
+    let Err(first_error) = generate(store) else { return Ok(()) };
+    store.token.end_backoff();
     store.destroy(name)?;
-    store.generate_wrapping(name).map_err(|_| first_error)
+
+    let configured = store.profile.omit.clone();
+    store.profile.omit.extend_from_slice(optional);
+    if generate(store).is_err() {
+        store.profile.omit = configured;
+        return Err(first_error);
+    }
+    Ok(())
 }
 
-/// Tries the profile's nonce mode and then the others. Leaves the one that works in the profile, and returns the method.
-fn switch_to_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
-    let configured_mode = store.profile.gcm_nonce;
+/// Tries the profile as it is, then each nonce mode, then derived keys. Leaves what works in the profile, and returns
+/// the method.
+fn switch_to_working_wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
     let first_error = match test_wrapping_round_trip(store, name) {
         Ok(method) => return Ok(method),
         Err(error) => error,
     };
 
-    for mode in [GcmNonce::Caller, GcmNonce::Token, GcmNonce::Appended] {
-        if mode == configured_mode {
-            continue;
-        }
-        store.profile.gcm_nonce = mode;
+    let configured = store.profile.clone();
+    for candidate in [
+        DeviceProfile { gcm_nonce: GcmNonce::Caller, ..configured.clone() },
+        DeviceProfile { gcm_nonce: GcmNonce::Token, ..configured.clone() },
+        DeviceProfile { gcm_nonce: GcmNonce::Appended, ..configured.clone() },
+        DeviceProfile { wrapping: WrappingChoice::Derived, ..configured.clone() },
+    ] {
+        store.profile = candidate;
+        store.token.end_backoff();
         if let Ok(method) = test_wrapping_round_trip(store, name) {
             return Ok(method);
         }
     }
+
+    store.profile = configured;
     Err(first_error)
 }
 

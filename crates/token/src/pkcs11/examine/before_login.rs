@@ -23,6 +23,11 @@ pub(super) fn run_checks(
     profile: &DeviceProfile,
 ) -> Result<Vec<TokenCheck>, Error> {
     let mut checks = vec![check_module_is_tested(guard, profile)?];
+    if !guard.pkcs11().get_slot_info(slot)?.token_present() {
+        let finding = format!("slot {} is listed without its token", slot.id());
+        checks.push(TokenCheck::fail("token", finding, "unlock the device, or wait until it has started"));
+        return Ok(checks);
+    }
 
     // A failed query becomes a finding of its own, so that the remaining checks still run.
     match guard.pkcs11().get_token_info(slot) {
