@@ -3,6 +3,7 @@
 //! All backups in a directory share one subdirectory of immutable files. A file is deleted from it when its manifest is destroyed,
 //! because an older backup may still hold the key.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
@@ -14,10 +15,13 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
+use crate::chunks;
 use crate::directory::{FileStage, list_files};
-use crate::file;
+use crate::file::{self, ContentFile};
 
 const FOLDER: &str = "attachments";
+/// Has an empty file for each one in [`FOLDER`], so that a missing one is noticed without the database.
+const INDEX: &str = "attachment-index";
 /// Key prefix under which the store records the path of each backup directory.
 const DIRECTORIES: &str = Dataset::AttachmentBackups.declaration().key;
 /// Serialises backups, which share temporary names. Copying onto another backup's new hard link would truncate the original.
@@ -56,21 +60,66 @@ pub fn back_up_and_prune(store: &Store, directory: &Path, backups: &Path) -> Res
         stats.new_bytes += copy_if_missing(directory, &folder, id)?;
     }
 
+    add_to_index(backups)?;
+
     // Delete after copying, because a manifest may be destroyed while its file is being copied.
-    prune_and_count_backup_attachments(store, &folder, &mut stats)?;
+    prune_and_count_backup_attachments(store, backups, &mut stats)?;
     Ok(stats)
 }
 
-/// Deletes the destroyed attachments in a backup `folder`, and adds the others to `stats`.
+/// Enters every attachment of a backup directory in its index.
+fn add_to_index(backups: &Path) -> Result<(), StoreError> {
+    let index = backups.join(INDEX);
+    for id in list_own_files(&backups.join(FOLDER))? {
+        let entry = FileStage::Own.path(&index, &id);
+        if !entry.exists() {
+            file::create_directory(&index).and_then(|()| fs::write(&entry, b"")).map_err(io_error_at(&entry))?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks each attachment of a backup directory against the digests of its chunks, and describes what is wrong.
+pub fn find_damaged_copies(backups: &Path) -> Result<Vec<String>, StoreError> {
+    // Releases up to 0.4.0 wrote no index.
+    let mut ids = BTreeSet::from_iter(list_own_files(&backups.join(FOLDER))?);
+    ids.extend(list_own_files(&backups.join(INDEX))?);
+
+    let mut faults = Vec::new();
+    for id in &ids {
+        let name = FileStage::Own.path(Path::new(FOLDER), id);
+        let fault = match has_intact_chunks(&backups.join(&name)) {
+            Ok(true) => continue,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => "is missing".to_owned(),
+            Err(error) if !file::is_corruption_error(&error) => format!("cannot be read: {error}"),
+            _ => "is damaged; if `cresset log fsck` passes, delete it and back up again".to_owned(),
+        };
+        faults.push(format!("{} {fault}", name.display()));
+    }
+    Ok(faults)
+}
+
+fn has_intact_chunks(path: &Path) -> io::Result<bool> {
+    let content = ContentFile::open(path, false)?;
+    let digests = content.read_digests()?;
+    for number in 0..content.layout.chunk_count() {
+        if !chunks::matches_digest(&digests, number, &content.read_chunk(number)?) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Deletes the destroyed attachments in a backup directory, and adds the others to `stats`.
 fn prune_and_count_backup_attachments(
     store: &Store,
-    folder: &Path,
+    backups: &Path,
     stats: &mut AttachmentBackupStats,
 ) -> Result<(), StoreError> {
-    for id in list_own_files(folder)? {
-        let path = FileStage::Own.path(folder, &id);
+    for id in list_own_files(&backups.join(INDEX))? {
+        let path = FileStage::Own.path(&backups.join(FOLDER), &id);
         if manifest_status(store, &id)? == ManifestStatus::Destroyed {
-            delete_backup_copy(folder, &id).map_err(io_error_at(&path))?;
+            delete_backup_copy(backups, &id).map_err(io_error_at(&path))?;
         } else if let Ok(metadata) = fs::metadata(&path) {
             stats.files += 1;
             stats.bytes += metadata.len();
@@ -88,7 +137,7 @@ pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
 /// Deletes destroyed content from all registered backup directories. An unavailable one is cleaned by its next backup.
 pub(crate) fn erase_from_backups(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), StoreError> {
     for directory in storage.key_value_store(Dataset::AttachmentBackups).list_names("")? {
-        if let Err(error) = delete_backup_copy(&Path::new(&directory).join(FOLDER), id) {
+        if let Err(error) = delete_backup_copy(Path::new(&directory), id) {
             tracing::warn!(directory, %error, "cannot delete a destroyed attachment from a backup directory; the next backup there will delete it");
         }
     }
@@ -144,10 +193,11 @@ fn copy_atomically(source: &Path, temporary: &Path, target: &Path) -> io::Result
     file::sync_parent(target)
 }
 
-fn delete_backup_copy(folder: &Path, id: &ObjectUuid) -> io::Result<()> {
-    let path = FileStage::Own.path(folder, id);
+fn delete_backup_copy(backups: &Path, id: &ObjectUuid) -> io::Result<()> {
+    let path = FileStage::Own.path(&backups.join(FOLDER), id);
     let had_temporary = file::remove_if_exists(&path.with_extension("new"))?;
     let had_file = file::remove_if_exists(&path)?;
+    file::remove_if_exists(&FileStage::Own.path(&backups.join(INDEX), id))?;
     if had_temporary || had_file { file::sync_parent(&path) } else { Ok(()) }
 }
 

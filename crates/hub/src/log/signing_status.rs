@@ -3,6 +3,7 @@
 use std::fmt;
 
 use cresset_protocol::ids::HubId;
+use cresset_provenance::log_writer::SigningFault;
 use serde::{Deserialize, Serialize};
 
 use super::LocalLog;
@@ -17,6 +18,13 @@ pub enum SigningStatus {
     /// Why publishes wait, and what to do.
     #[serde(untagged)]
     Stopped(String),
+}
+
+impl SigningStatus {
+    /// Whether something is broken. A log that is only `closed` waits for peers or people.
+    pub fn has_failed(&self) -> bool {
+        matches!(self, Self::Stopped(reason) if !reason.starts_with("closed"))
+    }
 }
 
 impl fmt::Display for SigningStatus {
@@ -66,7 +74,10 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
         // No recovery is in progress, so the log writer's own state decides. Its gate opens once the start-up check
         // has found the log up to date.
         LogStatus::Writer if writer.halted => describe_halt(local).to_owned(),
-        LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
+        LogStatus::Writer if writer.gate_open => match local.writer.signing_fault() {
+            Some(fault) => format!("failing: {}; the hub keeps trying", describe_signing_fault(fault)),
+            None => return SigningStatus::Open,
+        },
         LogStatus::Writer => describe_closed_gate(local),
     };
 
@@ -78,6 +89,14 @@ fn describe_pending_gate_approval(local: &LocalLog) -> String {
     match local.state.gate_approvals.pending_approval(local.now()) {
         Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
         None => String::new(),
+    }
+}
+
+const fn describe_signing_fault(fault: SigningFault) -> &'static str {
+    match fault {
+        SigningFault::NoKeys => "the token lacks the log keys that the roster lists for this time",
+        SigningFault::Storage => "the newest checkpoint cannot be written to the fence or the database",
+        _ => "the token has not signed the newest checkpoint",
     }
 }
 

@@ -20,9 +20,15 @@ pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceErr
 /// Merges a backup directory's list into the copy in the anti-rollback fence directory, which the hub reads at its next start. If
 /// the list is damaged, the entries before the damage are still added.
 pub fn merge_from_backups(directory: &Path, fence_dir: &Path) -> Result<(), DataDirError> {
-    let copy = SuppressionFile::new(directory);
-    let (entries, is_intact) = copy.read();
+    let (entries, _) = SuppressionFile::new(directory).read();
     merge_entries(&SuppressionFile::new(fence_dir), entries)?;
+    verify_copy_in_backups(directory)
+}
+
+/// Checks that a backup directory's list can be read to its end.
+pub fn verify_copy_in_backups(directory: &Path) -> Result<(), DataDirError> {
+    let copy = SuppressionFile::new(directory);
+    let (_, is_intact) = copy.read();
     if is_intact { Ok(()) } else { Err(DataDirError::Damaged { path: copy.path(), what: "a suppression list" }) }
 }
 

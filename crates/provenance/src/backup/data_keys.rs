@@ -69,6 +69,23 @@ pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> 
     Ok(copies.into_values().collect())
 }
 
+/// The name of the shared copy that the named backup uses; `None` if it has no data keys.
+pub(super) fn read_key_copy_name(directory: &Path, backup: &str) -> Result<Option<String>> {
+    let reference = read_key_backup_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
+    Ok(reference.lines().next().map(str::to_owned))
+}
+
+/// The paths of the segments that the named backup needs, whether or not they exist.
+pub(super) fn list_needed_segments(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> {
+    let reference = read_key_backup_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
+    let mut lines = reference.lines();
+
+    // Take only the last component, to prevent path traversal.
+    let name = Path::new(lines.next().unwrap_or_default()).file_name().unwrap_or_default();
+    let copy = directory.join(COPIES).join(name);
+    Ok(lines.filter_map(|line| line.parse().ok()).map(|number| segments::path(&copy, number)).collect())
+}
+
 /// Copies the shared data key files (segments) into a backup being restored. Returns those that are missing or damaged.
 ///
 /// A damaged segment is used all the same: each key in it is authenticated by itself, and there is no second copy.

@@ -1,20 +1,23 @@
 //! The backup manifest: a checksummed list of the backup's files and their digests.
 
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
 
-use crate::error::Result;
-use crate::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, read_checksummed, write_checksummed};
+use crate::error::{Result, StoreError};
+use crate::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, list_entries, read_checksummed, write_checksummed};
 use crate::store::StoreIdentity;
 
-const FILE: &str = "manifest.cbor";
+pub(super) const FILE: &str = "manifest.cbor";
 
 /// Directory of the files that all backups share.
 pub(super) const POOL: &str = "files";
+/// Held while a backup is written or deleted: all use the same pool and snapshot directory.
+pub(super) static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// The description and file list of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -87,12 +90,54 @@ impl BackupManifest {
 
     /// Returns `None` if the manifest is missing or damaged.
     pub(super) fn read(folder: &Path) -> Option<Self> {
-        let file = read_checksummed(&folder.join(FILE)).ok()?.filter(|file| file.is_intact)?;
-        codec::decode(&file.content, CHECKSUMMED_BYTES_MAX).ok()
+        match StoredManifest::read(folder) {
+            Ok(StoredManifest::Intact(manifest)) => Some(*manifest),
+            _ => None,
+        }
     }
 
     /// Whether the backup has the data keys. Without them its objects cannot be decrypted; backups of layout 1 have none.
     pub fn has_data_keys(&self) -> bool {
         self.files.iter().any(|file| file.name == "erase/kek")
     }
+}
+
+/// What a backup's folder has in the place of its manifest.
+pub(super) enum StoredManifest {
+    Intact(Box<BackupManifest>),
+    Damaged,
+    /// The backup was interrupted, or copied only in part.
+    Missing,
+}
+
+impl StoredManifest {
+    /// Fails if the manifest may be intact, but cannot be read.
+    pub(super) fn read(folder: &Path) -> Result<Self> {
+        let Some(file) = read_checksummed(&folder.join(FILE))? else { return Ok(Self::Missing) };
+        if !file.is_intact {
+            return Ok(Self::Damaged);
+        }
+
+        let manifest: BackupManifest = codec::decode(&file.content, CHECKSUMMED_BYTES_MAX)
+            .map_err(|_| StoreError::Inconsistent { what: "manifest of a backup" })?;
+        Ok(Self::Intact(Box::new(manifest)))
+    }
+}
+
+/// The sorted names of the backups in `directory`: the folders that have a manifest, or a time as their name.
+pub(super) fn list_backup_names(directory: &Path) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in list_entries(directory)? {
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        if entry.path().is_dir() && (is_generated_name(&name) || entry.path().join(FILE).exists()) {
+            names.push(name);
+        }
+    }
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// Whether a hub has chosen this name for a backup, such as `2027-01-31T023000Z`.
+pub(super) fn is_generated_name(name: &str) -> bool {
+    name.replace(|character: char| character.is_ascii_digit(), "0") == "0000-00-00T000000Z"
 }

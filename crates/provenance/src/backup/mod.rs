@@ -11,12 +11,14 @@
 
 mod data_keys;
 mod manifest;
+mod prune;
 mod restore;
 mod rows;
+mod verify;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
 use cresset_protocol::ids::UnixSeconds;
 
@@ -28,11 +30,13 @@ use crate::files::{
 use crate::postgres::{Databases, Snapshot};
 use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
-use manifest::POOL;
+use manifest::{ONE_AT_A_TIME, POOL};
 
 pub use data_keys::other_key_copies;
 pub use manifest::{BackedUpFile, BackupFileLocation, BackupManifest};
+pub use prune::{PruneOutcome, prune_backups};
 pub use restore::{RestoreError, RestoreOutcome, StagedRestore, latest, restore};
+pub use verify::{BackupCheck, DecryptionCounts, verify_all_backups, verify_backup};
 
 pub use self::{
     BackupFileLocation as Place, BackupOutcome as Backup, RestoreOutcome as Restored, StagedRestore as Staged,
@@ -44,8 +48,6 @@ const LAYOUT: u16 = 2;
 const LAYOUT_OF_ROWS: u16 = 3;
 /// The directories whose files are stored in PostgreSQL when the hub uses that back end.
 const SHARED_FOLDERS: [&str; 3] = ["roster", "keys", "national"];
-/// One backup at a time: all use the same snapshot directory.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// The result of a backup.
 #[derive(Clone, Debug)]

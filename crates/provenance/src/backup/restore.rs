@@ -307,7 +307,7 @@ fn rename_as_replaced(folder: &Path) -> Result<PathBuf, StoreError> {
     Ok(unused_path)
 }
 
-fn is_valid_backup_file_path(name: &str) -> bool {
+pub(super) fn is_valid_backup_file_path(name: &str) -> bool {
     let is_file = |file: &str| !file.is_empty() && !file.contains('/') && file != "." && file != "..";
     name.split_once('/').is_some_and(|(folder, file)| FOLDERS.contains(&folder) && is_file(file))
 }

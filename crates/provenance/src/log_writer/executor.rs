@@ -18,6 +18,7 @@ use cresset_protocol::log::writer::{
 };
 use cresset_protocol::signing::LogKeys;
 
+use super::health::{SigningFault, SigningHealth};
 use super::message::WriterMessage;
 use super::signer::{Signers, SigningOutcome};
 use super::{AppendCallback, AppendResponse, FlushSigned, LogWriterConfig, SigningPeriod, WriterEvent, WriterStatus};
@@ -33,6 +34,7 @@ pub(crate) struct WriterLoop {
     signers: Signers,
     events: Arc<dyn Fn(WriterEvent) + Send + Sync>,
     status: Arc<Mutex<WriterStatus>>,
+    health: Arc<SigningHealth>,
     clock: Arc<dyn Fn() -> UnixSeconds + Send + Sync>,
     started: Instant,
     log: LogId,
@@ -79,6 +81,7 @@ impl WriterLoop {
         signers: Signers,
         events: Arc<dyn Fn(WriterEvent) + Send + Sync>,
         status: Arc<Mutex<WriterStatus>>,
+        health: Arc<SigningHealth>,
     ) -> Result<Self> {
         // Find out when we last signed, and where the previous run stopped.
         let newest = store.logs.head(&config.log)?.map(|head| head.timestamp);
@@ -112,6 +115,7 @@ impl WriterLoop {
             signers,
             events,
             status,
+            health,
             clock: config.clock,
             started,
             log: config.log,
@@ -395,6 +399,7 @@ impl WriterLoop {
     fn start_signing_checkpoint(&mut self, checkpoint: Checkpoint, timestamp: UnixSeconds) {
         let timestamp = timestamp.max(self.last_key_period_start());
         let Some(signing) = self.keys.iter().find(|signing| signing.period.covers(timestamp)) else {
+            self.health.record_fault(SigningFault::NoKeys);
             (self.events)(WriterEvent::NoKeys { at: timestamp });
             return self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
         };
@@ -402,6 +407,7 @@ impl WriterLoop {
         let message = checkpoint.bytes_to_sign(timestamp);
         self.signing = Some((checkpoint, timestamp));
         self.signed_with = Some(signing.period.keys.clone());
+        self.health.record_attempt(Instant::now());
         if !self.signers.try_start_signing(&signing.names, message.as_bytes()) {
             self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
         }
@@ -423,6 +429,7 @@ impl WriterLoop {
                 self.step_state_machine(LogWriterInput::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
             }
             Err(error) => {
+                self.health.record_fault(SigningFault::Token);
                 (self.events)(WriterEvent::TokenTrouble(error));
                 self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
             }
@@ -437,6 +444,7 @@ impl WriterLoop {
         let stored = StoredHead { head, timestamp: note.timestamp, note: note.to_note(keys) };
         match self.store.commit_signed_head(&self.log, &stored) {
             Ok(()) => {
+                self.health.record_signed_checkpoint();
                 self.newest_timestamp = Some(note.timestamp);
                 self.step_state_machine(LogWriterInput::NotePersisted(head));
             }
@@ -480,6 +488,9 @@ impl WriterLoop {
     }
 
     fn report_storage_error(&mut self, fault: StoreError, step: WriterStep) {
+        if matches!(step, WriterStep::Fence | WriterStep::PersistNote) {
+            self.health.record_fault(SigningFault::Storage);
+        }
         (self.events)(WriterEvent::StorageTrouble(fault));
         self.step_state_machine(LogWriterInput::Failed(step));
     }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::WRITER_OUTSTANDING_MAX;
@@ -12,6 +13,7 @@ use cresset_protocol::log::writer::PeerHeadReport;
 use cresset_token::keystore::KeyStore;
 
 use super::executor::WriterLoop;
+use super::health::{SigningFault, SigningHealth};
 use super::message::WriterMessage;
 use super::signer::Signers;
 use super::{
@@ -30,6 +32,7 @@ pub struct LogWriter {
     config: Mutex<LogWriterConfig>,
     events: Arc<dyn Fn(WriterEvent) + Send + Sync>,
     status: Arc<Mutex<WriterStatus>>,
+    health: Arc<SigningHealth>,
     /// `None` while it is paused.
     running: RwLock<Option<WriterThread>>,
     /// Leaves queued since the pause.
@@ -79,6 +82,7 @@ impl LogWriter {
             config: Mutex::new(config),
             events: Arc::from(events),
             status: Arc::default(),
+            health: Arc::default(),
             running: RwLock::new(None),
             queued: AtomicUsize::new(0),
             convicted: AtomicBool::new(false),
@@ -252,6 +256,11 @@ impl LogWriter {
         *self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Why signing fails, from a failed attempt until the next checkpoint is signed and stored.
+    pub fn signing_fault(&self) -> Option<SigningFault> {
+        self.health.fault_at(Instant::now())
+    }
+
     /// Drops the message if the writer is paused or stopped.
     fn send_if_running(&self, message: WriterMessage) {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
@@ -269,7 +278,7 @@ impl LogWriter {
         let store = Arc::clone(&self.store);
         let events = Arc::clone(&self.events);
         let status = Arc::clone(&self.status);
-        let executor = WriterLoop::new(store, fence, config, signers, events, status)?;
+        let executor = WriterLoop::new(store, fence, config, signers, events, status, Arc::clone(&self.health))?;
         let thread = std::thread::Builder::new()
             .name("log-writer".into())
             .spawn(move || executor.run(&inbox))

@@ -4,6 +4,7 @@
 
 mod executor;
 mod handle;
+mod health;
 mod message;
 mod signer;
 
@@ -29,6 +30,7 @@ use crate::record::QueueNumber;
 
 pub use cresset_protocol::log::writer::Lane;
 pub use handle::LogWriter;
+pub use health::SigningFault;
 
 pub use self::{
     AppendCallback as Reply, AppendRequest as Append, AppendResponse as AppendAnswer, WriterEventHandler as Events,

@@ -107,6 +107,31 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn damaged_and_missing_content_in_a_backup_is_found_and_destroyed_content_is_not_missed() {
+    let hub = TestHub::start(|_| ()).await;
+    let backups = tempfile::tempdir().unwrap();
+    let side = Side::of(&hub);
+    let id = side.add(new_upload(5)).await;
+    let back_up = || backup::back_up_and_prune(&hub.services.store, side.directory(), backups.path()).unwrap();
+    let faults = || backup::find_damaged_copies(backups.path()).unwrap().concat();
+    back_up();
+    assert_eq!(faults(), "");
+
+    let copy = FileStage::Own.path(&backups.path().join("attachments"), &id);
+    let mut bytes = std::fs::read(&copy).unwrap();
+    std::fs::remove_file(&copy).unwrap();
+    assert!(faults().contains("is missing"), "{}", faults());
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(&copy, bytes).unwrap();
+    assert!(faults().contains("is damaged"), "{}", faults());
+
+    withdraw(&hub.services, id);
+    destroy(&hub.services, &id);
+    back_up();
+    assert_eq!(faults(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
     let hub = TestHub::start(|_| ()).await;
     let backups = tempfile::tempdir().unwrap();

@@ -115,6 +115,12 @@ pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
     JournalDirectory::from_parent(fence_dir).copy_newer_entries_to(&JournalDirectory::from_parent(backups), &[])
 }
 
+/// Checks each entry of the journal's copy in a backup directory against its checksum.
+pub fn verify_backup(backups: &Path) -> Result<(), DataDirError> {
+    let copy = JournalDirectory::from_parent(backups);
+    copy.list_entry_ids()?.iter().try_for_each(|id| copy.read(id).map(drop))
+}
+
 /// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.
 pub fn merge_from_backup(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
     let kept: Vec<_> =
