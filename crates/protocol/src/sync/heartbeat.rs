@@ -48,7 +48,8 @@ impl Heartbeat {
         self.change_since.get_or_insert(now);
     }
 
-    /// Returns the due leaves and marks them as written. Setting the clock back neither repeats a slot nor delays HEADS.
+    /// Returns the due leaves and marks them as written. Setting the clock back does not delay HEADS. It repeats
+    /// slots only if the last one written then lies in the future.
     pub fn tick(&mut self, now: UnixSeconds) -> Vec<DueLeaf> {
         let mut due = Vec::new();
         due.extend(self.take_due_heads(now));
@@ -74,6 +75,10 @@ impl Heartbeat {
     fn take_due_slot(&mut self, now: UnixSeconds) -> Option<DueLeaf> {
         let finished = (now.0 / SLOT_S).checked_sub(1)?;
         let last = self.last_slot.get_or_insert(finished);
+        if *last > now.0 / SLOT_S {
+            // The clock was ahead. Waiting for that slot would leave receipts unlogged, and openings without a backup.
+            *last = finished;
+        }
         if finished <= *last {
             return None;
         }
@@ -106,6 +111,13 @@ mod tests {
         assert_eq!(heartbeat.tick(UnixSeconds(600_069)), []);
         assert_eq!(heartbeat.tick(UnixSeconds(600_070)), [DueLeaf::Heads]);
         assert_eq!(heartbeat.tick(UnixSeconds(600_200)), []);
+    }
+
+    #[test]
+    fn slots_resume_after_a_slot_in_the_future() {
+        let mut heartbeat = Heartbeat::resume(Some(UnixSeconds(600_001)), Some(UnixSeconds(4_056_000)));
+        assert_eq!(heartbeat.tick(UnixSeconds(600_001)), []);
+        assert_eq!(heartbeat.tick(UnixSeconds(600_600)), [DueLeaf::Slot { start: UnixSeconds(600_000) }]);
     }
 
     #[test]
