@@ -13,6 +13,9 @@ pub enum AccountError {
     /// The file cannot be read or written.
     #[error(transparent)]
     File(#[from] DataDirError),
+    /// A change cannot be written, but what it revokes is in force.
+    #[error("access is revoked, but only in memory")]
+    RevokedInMemory(#[source] DataDirError),
     /// No key or id can be generated.
     #[error("the system's random number generator failed")]
     Randomness(#[from] RandomnessError),
@@ -41,6 +44,14 @@ impl From<AccountError> for ServiceError {
         let message = error.to_string();
         match error {
             AccountError::File(error) => error.into(),
+            AccountError::RevokedInMemory(cause) => {
+                let mut error = Self::from(cause).with_hint(
+                    "the hub stores the revocation as soon as it can write; until then a restart undoes it, and gateway \
+                     processes do not know of it. Nothing else was changed",
+                );
+                error.message = format!("{message}: {}", error.message);
+                error
+            }
             AccountError::Randomness(_) => Self::internal(message),
             AccountError::NotFound => {
                 Self::not_found_with_message(message).with_hint("`cresset account list` shows the account ids")

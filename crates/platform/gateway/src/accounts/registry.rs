@@ -1,6 +1,8 @@
 //! All accounts, in memory and on disk.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_hub::access::AccountId;
 use cresset_hub::state::data_dir;
@@ -10,8 +12,13 @@ use parking_lot::{Mutex, RwLock};
 use super::error::Result;
 use super::files::AccountFiles;
 use super::revocations::{AccountRevocationList, RevocationFiles};
-use super::transaction::AccountTransaction;
+use super::transaction::{AccountChangeSet, AccountTransaction};
 use super::{Account, AccountError, AccountIndex};
+
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
+
+/// The accounts with a revocation that applies only in memory, as the files still have them.
+type UnsavedAccounts = BTreeMap<AccountId, Arc<Account>>;
 
 /// Every account of this hub.
 #[derive(Debug)]
@@ -20,6 +27,7 @@ pub struct Accounts {
     /// Locked during a change, to prevent lost updates.
     files: Mutex<AccountFiles>,
     revocations: Option<RevocationFiles>,
+    unsaved: Mutex<UnsavedAccounts>,
 }
 
 impl Accounts {
@@ -28,7 +36,12 @@ impl Accounts {
         let folder: StateDirectory = folder.into();
         data_dir::create_private_directory(folder.directory())?;
         let mut files = AccountFiles::new(folder);
-        Ok(Self { index: RwLock::new(files.load_account_index()?), files: Mutex::new(files), revocations: None })
+        Ok(Self {
+            index: RwLock::new(files.load_account_index()?),
+            files: Mutex::new(files),
+            revocations: None,
+            unsaved: Mutex::default(),
+        })
     }
 
     /// Like [`Accounts::open`], for the process that changes accounts. It records revoked accounts and keys, with a copy in
@@ -114,29 +127,88 @@ impl Accounts {
         self.run_transaction(|edit| edit.remove(id))
     }
 
-    /// Makes all changes or none. Writes the files first, so that no change takes effect without being durable.
+    /// Makes all changes or none. Writes the files first, so that no change takes effect without being durable. Only
+    /// revocations do: if they cannot be written, they apply in memory, and the next transaction writes them.
     pub(super) fn run_transaction<T>(&self, change: impl FnOnce(&mut AccountTransaction) -> Result<T>) -> Result<T> {
         let mut files = self.files.lock();
+        let mut unsaved = self.unsaved.lock();
         let before = self.snapshot();
         let mut edit = AccountTransaction::new(&before);
         let outcome = change(&mut edit)?;
-        let (after, changed) = edit.into_parts();
+        let (after, requested) = edit.into_parts();
+
+        let mut changed = requested.clone();
+        changed.accounts.extend(unsaved.keys());
+        changed.erases |= unsaved.keys().any(|id| after.get(id).is_none());
         if changed.count() == 0 {
             return Ok(outcome);
         }
 
-        if let Some(lists) = &self.revocations {
-            let mut revocations = lists.read_merged_lists()?;
-            for old in changed.accounts.iter().filter_map(|id| before.get(id)) {
-                revocations.record_revocations(old, after.get(&old.id).map(Arc::as_ref));
+        let after = after.into_snapshot();
+        let stored: Vec<&Arc<Account>> =
+            changed.accounts.iter().filter_map(|id| unsaved.get(id).or(before.get(id))).collect();
+        match self.store_revocations(&stored, &after).and_then(|()| files.store_changes(&after, changed)) {
+            Ok(()) => {
+                unsaved.clear();
+                self.replace_snapshot(after);
+                Ok(outcome)
             }
-            lists.write(&revocations)?;
+            Err(AccountError::File(cause)) if self.revocations.is_some() => {
+                // A repeated revocation requests no change, and is still not stored.
+                let has_revoked = self.revoke_in_memory(&after, &requested, &mut unsaved) || requested.count() == 0;
+                Err(if has_revoked { AccountError::RevokedInMemory(cause) } else { AccountError::File(cause) })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Adds to the stored list what `after` revokes of these `stored` accounts.
+    fn store_revocations(&self, stored: &[&Arc<Account>], after: &AccountIndex) -> Result<()> {
+        let Some(lists) = &self.revocations else { return Ok(()) };
+        let mut revocations = lists.read_merged_lists()?;
+        for old in stored {
+            revocations.record_revocations(old, after.get(&old.id).map(Arc::as_ref));
+        }
+        Ok(lists.write(&revocations)?)
+    }
+
+    /// Applies what `after` revokes, and nothing that it grants. Returns whether it revokes anything.
+    fn revoke_in_memory(
+        &self,
+        after: &AccountIndex,
+        changed: &AccountChangeSet,
+        unsaved: &mut UnsavedAccounts,
+    ) -> bool {
+        let before = self.snapshot();
+        let mut index = AccountIndex::clone(&before);
+        let mut has_revoked = false;
+        for old in changed.accounts.iter().filter_map(|id| before.get(id)) {
+            let mut revocations = AccountRevocationList::default();
+            revocations.record_revocations(old, after.get(&old.id).map(Arc::as_ref));
+            match revocations.apply_to(Account::clone(old)) {
+                Some(allowed) if allowed == **old => continue,
+                Some(allowed) => index.insert(allowed),
+                None => drop(index.remove(&old.id)),
+            }
+
+            tracing::error!(account = %old.id, "a revocation cannot be stored yet, and applies only until a restart");
+            unsaved.entry(old.id).or_insert_with(|| old.clone());
+            has_revoked = true;
         }
 
-        let after = after.into_snapshot();
-        files.store_changes(&after, changed)?;
-        self.replace_snapshot(after);
-        Ok(outcome)
+        self.replace_snapshot(index.into_snapshot());
+        has_revoked
+    }
+
+    /// Stores the revocations that apply only in memory, as soon as that is possible. Never returns.
+    pub async fn retry_unsaved_revocations(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(RETRY_PERIOD).await;
+            let has_unsaved = self.unsaved.try_lock().is_some_and(|unsaved| !unsaved.is_empty());
+            if has_unsaved && cresset_tasks::block_in_place(|| self.run_transaction(|_| Ok(()))).is_ok() {
+                tracing::info!("the revocations that applied only in memory are stored");
+            }
+        }
     }
 
     /// Swaps in a new snapshot. The old one is dropped outside the lock, which every request needs.

@@ -162,7 +162,7 @@ mod tests {
 
     use super::*;
     use crate::accounts::admin::{add_key_and_expire_old, generate_key_with_lifetime};
-    use crate::accounts::{Accounts, KeyScope, Organisation};
+    use crate::accounts::{AccountError, Accounts, KeyScope, Organisation};
 
     const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
 
@@ -212,6 +212,38 @@ mod tests {
         merge_backup_revocations(&StateDirectory::from(&newer), &StateDirectory::from(&root.join("new-machine")))
             .unwrap();
         assert_eq!(working_after_restore("new-machine"), [false, false, false, true]);
+    }
+
+    #[test]
+    fn only_revocations_apply_without_being_written_and_they_are_stored_later() {
+        let root = tempfile::tempdir().unwrap();
+        let accounts = open(root.path(), "fence");
+        let all = ["disabled", "removed", "rotated", "untouched"].map(|name| add(&accounts, name));
+        let new_key = generate_key_with_lifetime(NOW, 90, KeyScope::Full).unwrap().1;
+        let digests: Vec<_> = all.iter().map(|account| account.keys[0].digest).chain([new_key.digest]).collect();
+        let working_keys = |accounts: &Accounts| -> Vec<bool> {
+            digests.iter().map(|digest| accounts.snapshot().find_by_key(digest, NOW).is_some()).collect()
+        };
+
+        // A directory in the place of the temporary file makes each write fail.
+        let obstacle = root.path().join("national/revoked-accounts.new");
+        std::fs::create_dir(&obstacle).unwrap();
+        let disable = || accounts.update_account(&all[0].id, |account| account.disabled = Some(NOW));
+        let rotated =
+            accounts.update_account(&all[2].id, |account| add_key_and_expire_old(account, new_key, NOW, true));
+        for outcome in [rotated, disable(), disable(), accounts.remove(&all[1].id)] {
+            assert!(matches!(outcome, Err(AccountError::RevokedInMemory(_))), "{outcome:?}");
+        }
+        let enabled = accounts.update_account(&all[0].id, |account| account.disabled = None);
+        assert!(matches!(enabled, Err(AccountError::File(_))), "{enabled:?}");
+        assert_eq!(working_keys(&accounts), [false, false, false, true, false]);
+
+        std::fs::remove_dir(&obstacle).unwrap();
+        accounts.run_transaction(|_| Ok(())).unwrap();
+        let reopened = Accounts::open(&root.path().join("national")).unwrap();
+        assert_eq!(working_keys(&reopened), [false, false, false, true, false]);
+        let copy = AccountRevocationList::read(&StateDirectory::from(&root.path().join("fence")), COPY).unwrap();
+        assert_eq!(copy.0.len(), 3);
     }
 
     #[test]
