@@ -136,6 +136,8 @@ fn register_replication_gauges(registry: &mut Registry, figures: &HubMetricsSnap
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
     gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
     gauge("store_envelope_bytes", "Disk space of envelopes, opening backups and large values", figures.envelope_bytes);
+    gauge("disk_free_bytes", "Free space on the file system of the data directory", figures.disk_free_bytes);
+    gauge("clock_unconfirmed_seconds", "How far the clock is ahead of the confirmed time", figures.clock_unconfirmed_s);
 }
 
 /// Adds the Prometheus gauges that count what waits for a person or a deadline, so that operators can be alerted to
@@ -314,6 +316,8 @@ mod tests {
             blocklist_waiting: 12_000,
             refused: [("bad-signature".to_owned(), 5)].into(),
             disk_trouble: Some("full"),
+            disk_free_bytes: 4_096,
+            clock_unconfirmed_s: 900,
             gaps: 6,
             attachments: cresset_attachments::AttachmentMetrics { missing: 1, served_bytes: 52, ..Default::default() },
             extract_lag: 0,
@@ -358,6 +362,8 @@ mod tests {
             "cresset_refused_messages_total{reason=\"bad-signature\"} 5",
             "cresset_disk_trouble{reason=\"full\"} 1",
             "cresset_disk_trouble{reason=\"damaged\"} 0",
+            "cresset_disk_free_bytes 4096",
+            "cresset_clock_unconfirmed_seconds 900",
             "cresset_damaged_bundles 6",
             "cresset_attachments_missing 1",
             "cresset_attachments_served_bytes_total 52",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
@@ -12,6 +12,7 @@ use cresset_api::http::{ApiError, ApiResult, REQUEST_BYTES_MAX, new_api_error, r
 use cresset_console::Console;
 use cresset_control::console::types::SignInLink;
 use cresset_hub::error::ServiceError;
+use cresset_hub::state::disk_reserve::DiskReserve;
 
 use crate::features::Features;
 use crate::startup::Node;
@@ -31,6 +32,13 @@ pub(crate) fn build_control_router(node: &Node, features: &Features, console: Op
         })
         .layer(Extension(control.action_log.clone()))
         .layer(Extension(control.plans.clone()))
+        .layer(axum::middleware::map_request_with_state(services.log.disk.clone(), refill_disk_reserve))
+}
+
+/// Makes room before each command, so that a restriction works even if the disk has filled up a moment ago.
+async fn refill_disk_reserve(State(disk): State<Arc<DiskReserve>>, request: Request) -> Request {
+    disk.refill();
+    request
 }
 
 async fn issue_console_sign_in_link(

@@ -13,7 +13,7 @@ use cresset_gateway::storage::GatewayStorage;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::{self, HubDependencies, HubServices};
 use cresset_hub::state::backend::StorageBackend;
-use cresset_hub::state::clock::system_clock;
+use cresset_hub::state::clock::{MonotonicClock, monotonic_clock, system_clock};
 use cresset_interop::Formats;
 use cresset_misp::contributions::{Contributions, DraftLookup};
 use cresset_network::transport::Clock;
@@ -40,7 +40,7 @@ impl Node {
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
     ) -> Result<Self, StartError> {
-        Self::start_with_clock(config, backend, keys, system_clock()).await
+        Self::start_with_clock(config, backend, keys, system_clock(), monotonic_clock()).await
     }
 
     pub(crate) async fn start_with_clock(
@@ -48,10 +48,14 @@ impl Node {
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
         clock: Clock,
+        monotonic: MonotonicClock,
     ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
-        let services =
-            HubServices::start(&config.hub, load_dependencies(config, backend, keys, clock, drafts.clone())?).await?;
+        let services = HubServices::start(
+            &config.hub,
+            load_dependencies(config, backend, keys, clock, monotonic, drafts.clone())?,
+        )
+        .await?;
         let node = Self::from_services(config, services, &drafts);
         // Not fatal, because a hub must start even on a full disk. Until this succeeds, changes to those events need an operator.
         if let Err(error) = node.contributions.migrate_legacy_owners(&GatewayStorage::from_hub(&node.services)) {
@@ -69,7 +73,7 @@ impl Node {
         let drafts = Arc::new(DraftLookup::default());
         let services = HubServices::open_read_only(
             &config.hub,
-            load_dependencies(config, backend, keys, system_clock(), drafts.clone())?,
+            load_dependencies(config, backend, keys, system_clock(), monotonic_clock(), drafts.clone())?,
         )?;
         Ok(Self::from_services(config, services, &drafts))
     }
@@ -97,11 +101,12 @@ fn load_dependencies(
     backend: StorageBackend,
     keys: Arc<dyn KeyStore>,
     clock: Clock,
+    monotonic: MonotonicClock,
     drafts: Arc<DraftLookup>,
 ) -> Result<HubDependencies, ConfigError> {
     let checks = config.load_quality_checks()?;
     let detectors = config.load_detectors()?;
-    Ok(HubDependencies { backend, keys, clock, formats: Formats::default(), detectors, checks, drafts })
+    Ok(HubDependencies { backend, keys, clock, monotonic, formats: Formats::default(), detectors, checks, drafts })
 }
 
 #[derive(Debug, Error)]

@@ -1,4 +1,4 @@
-//! Compares each peer's clock with ours. The result serves diagnosis only: no check relies on a peer's time.
+//! Compares each peer's clock with ours. A peer's time never replaces ours: it can only confirm it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -33,17 +33,25 @@ pub(crate) async fn track_clock_offsets(network: NetworkHandle, clock: Clock) {
         for peer in network.peers() {
             if !peer.limited && !last_requests.contains_key(&peer.hub) {
                 last_requests.insert(peer.hub, Instant::now());
-                measurements.push(measure_and_record_clock_offset(&network, &clock, peer.hub));
+                measurements.push(network.fetch_time(peer.hub, &clock));
             }
         }
         join_all(measurements).await;
     }
 }
 
-async fn measure_and_record_clock_offset(network: &NetworkHandle, clock: &Clock, hub: HubId) {
-    if let Ok(Ok(peer_time)) = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(network, hub)).await {
+impl NetworkHandle {
+    /// Asks `hub` for its time now, and updates [`Self::clock_offset`] by comparing it with `clock`.
+    ///
+    /// # Errors
+    /// [`RequestError`], with [`RequestError::Unsupported`] for releases before 0.4.0.
+    pub async fn fetch_time(&self, hub: HubId, clock: &Clock) -> Result<UnixSeconds, RequestError> {
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(self, hub)).await;
+        let peer_time = response.map_err(|_| RequestError::TimedOut)??;
+
         let offset = i64::try_from(peer_time.0).unwrap_or(i64::MAX).saturating_sub_unsigned(clock().0);
-        network.peers.update_details(hub, |details| details.clock_offset = Some(offset));
+        self.peers.update_details(hub, |details| details.clock_offset = Some(offset));
+        Ok(peer_time)
     }
 }
 

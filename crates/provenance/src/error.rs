@@ -151,7 +151,7 @@ impl Diagnostic for StoreError {
             ),
             Self::DiskFull { path } => Problem::hinted(
                 format!("no space left on the file system of `{}`", path.display()),
-                "free some space: the node then resumes, and nothing acknowledged is lost",
+                "free some space: a running node then resumes, and nothing acknowledged is lost",
             ),
             Self::Damaged { detail } => Problem::hinted(
                 format!("the database is damaged: {detail}"),

@@ -14,7 +14,7 @@ use std::path::Path;
 
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output, Table};
-use cresset_control::status::checks::{build_stalled_delivery_warning, check_connections};
+use cresset_control::status::checks::{build_stalled_delivery_warning, check_confirmed_time, check_connections};
 use cresset_control::status::types::{PeerResponse, PeersResponse, StatusResponse};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
@@ -65,6 +65,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
 
     // This machine, and the systems that it serves.
     checks.push(environment::check_clock(&data_dir, &peers.unwrap_or_default()));
+    checks.extend(status.and_then(|status| check_confirmed_time(status.clock_unconfirmed_s)));
     checks.extend(check_disks_and_ports(&config, &daemon));
     checks.extend(check_external_systems(&config, &client, status));
 

@@ -21,6 +21,7 @@ use cresset_hub::lifecycle::{repair, succession};
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::state::disk_reserve::DiskReserve;
 use cresset_provenance::postgres::Lease;
 use cresset_token::KeyStore;
 use tokio::net::{TcpListener, UnixListener};
@@ -66,6 +67,9 @@ pub(crate) fn run_hub_daemon(config_file: &Path, config: Config, arguments: &Run
         // A standby's disk may be new, and the key store makes its own directory but not the parents.
         DataDir::new(&config.hub).create_directories()?;
     }
+
+    // A software token may be on the same disk, and writes when it is opened.
+    DiskReserve::new(&config.hub).refill_for_start();
     let keys =
         KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::build_signer_process_command))?
             .to_combined_store();
@@ -199,6 +203,8 @@ async fn run_as_writer(
     reopen_pause: Duration,
     standby_cause: StandbyCause,
 ) -> Result<StopReason, NodeError> {
+    DiskReserve::new(&config.hub).refill_for_start();
+
     // Bind the operators' socket first, so that their commands get an answer even while we wait.
     let (control, _socket_file) = socket::bind_socket(&config.api.socket)?;
 

@@ -55,8 +55,15 @@ impl TestNode {
             transfer_out: Vec::new(),
             transfer_in: Vec::new(),
         };
-        let node =
-            Node::start_with_clock(&config, Default::default(), consortium.keys(), consortium.clock()).await.unwrap();
+        let node = Node::start_with_clock(
+            &config,
+            Default::default(),
+            consortium.keys(),
+            consortium.clock(),
+            consortium.monotonic_clock(),
+        )
+        .await
+        .unwrap();
         until_signed(&node.services.log).await;
         Self { node, node_config: config, consortium }
     }

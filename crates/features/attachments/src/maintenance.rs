@@ -202,15 +202,14 @@ impl AttachmentMaintenance {
         let AttachmentContext { directory, log, storage, .. } = &*self.context;
         let orphaned_since = storage.key_value_store(Dataset::AttachmentOrphans);
         let name = id.to_string();
-        let now = log.now().0;
 
         match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {
-            Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => {
+            Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= log.confirmed_now().0 => {
                 backup::erase_from_backups(storage, id)?;
                 directory.remove(id)?;
             }
             Some(_) => {}
-            None => orphaned_since.set(&name, &now.to_be_bytes())?,
+            None => orphaned_since.set(&name, &log.now().0.to_be_bytes())?,
         }
         Ok(())
     }

@@ -144,7 +144,7 @@ impl MatchingService {
         inbox: &mut Inbox,
         retry_postponed: bool,
     ) -> Result<(), ServiceError> {
-        let now = self.now();
+        let now = self.hub.confirmed_now().0;
         if inbox.last_sweep.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
             self.destroy_expired_data(now)?;
             inbox.last_sweep = Some(now);

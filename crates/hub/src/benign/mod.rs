@@ -271,7 +271,7 @@ impl BenignValueService {
     ) -> Result<(), ServiceError> {
         let _changing = self.change_lock.lock();
         let mut stored = StoredBenignEntries::clone(&self.stored.read());
-        let now = self.log.now().0;
+        let now = self.log.confirmed_now().0;
         stored.entries.retain(|entry| entry.is_in_force(now));
 
         change(&mut stored)?;

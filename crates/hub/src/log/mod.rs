@@ -37,7 +37,9 @@ use self::records::LeafMaker;
 use self::status::LogState;
 use self::urgency::UrgentWorkTracker;
 use crate::membership::Membership;
+use crate::state::confirmed_clock::ConfirmedClock;
 use crate::state::data_dir::DataDir;
+use crate::state::disk_reserve::DiskReserve;
 
 /// The local log, and the identity and membership that its leaves are written under.
 pub struct LocalLog {
@@ -51,6 +53,10 @@ pub struct LocalLog {
     pub origin: Origin,
     /// The wall clock.
     pub clock: Clock,
+    /// The clock for work that cannot be undone.
+    pub confirmed_clock: Arc<ConfirmedClock>,
+    /// The disk space that is kept for restrictions.
+    pub disk: Arc<DiskReserve>,
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
@@ -73,6 +79,11 @@ impl LocalLog {
     /// The current time.
     pub fn now(&self) -> UnixSeconds {
         (self.clock)()
+    }
+
+    /// The time for work that cannot be undone, such as deleting by age. It does not follow an unconfirmed jump ahead.
+    pub fn confirmed_now(&self) -> UnixSeconds {
+        self.confirmed_clock.now()
     }
 
     /// The stored logs of all hubs.

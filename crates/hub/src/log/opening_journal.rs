@@ -105,7 +105,7 @@ pub(crate) fn prune_backed_up_openings(local: &LocalLog, covered: TreeSize, slot
 
     let logs = &local.store.logs;
     let acknowledged = find_start_of_acknowledged_backups(local, slot)?..covered.0;
-    let now = local.now();
+    let now = local.confirmed_now();
 
     remove_matching_openings(local, |journaled| {
         let Some(index) = logs.index_of(&local.id, &journaled.leaf)? else {

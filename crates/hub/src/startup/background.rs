@@ -22,7 +22,7 @@ use crate::sightings;
 use crate::sites::SiteDeclarationService;
 use crate::subject::DataSubjectService;
 use crate::supervisor::Supervisor;
-use crate::sync::{contacts, deliver, gate, patches, whole_views, withdrawals};
+use crate::sync::{contacts, deliver, gate, patches, time_check, whole_views, withdrawals};
 use crate::withdrawal;
 
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
@@ -70,6 +70,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     tasks.spawn_restarting("own sites", bind_task(&services.sites, SiteDeclarationService::resend_on_changes));
 
     // Exchanges with peers.
+    tasks.spawn_restarting("time check", bind_task(sync, time_check::run_time_checks));
     tasks.spawn_restarting("start-up check", bind_task(sync, gate::poll_peers_about_own_log));
     tasks.spawn_restarting("direct deliveries", bind_task(sync, deliver::run_outbox_loop));
     tasks.spawn_restarting("patches", bind_task(sync, patches::run_patch_expansion));
@@ -118,7 +119,7 @@ async fn prune_keys_and_envelopes_periodically(local: Arc<LocalLog>, relay_bytes
         cresset_tasks::block_in_place(|| audiences::expiry::destroy_expired_keys(&local));
 
         let expired = cresset_tasks::block_in_place(|| {
-            local.store.envelopes.expire_envelopes(local.now(), relay_bytes, EXPIRED_PER_ROUND)
+            local.store.envelopes.expire_envelopes(local.confirmed_now(), relay_bytes, EXPIRED_PER_ROUND)
         });
         match expired {
             Ok(0) => {}

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
@@ -40,6 +40,7 @@ use crate::log::LocalLog;
 use crate::membership::MembershipError;
 use crate::review::GatewayDrafts;
 use crate::review::quality::QualityChecks;
+use crate::state::clock::MonotonicClock;
 use crate::state::data_dir::DataDir;
 
 /// The files of hub AT, enrolled in a roster of three hubs, with a clock that tests move.
@@ -47,6 +48,7 @@ pub struct TestConsortium {
     /// The configuration of AT.
     pub config: HubConfig,
     now: Arc<AtomicU64>,
+    wall_offset: Arc<AtomicI64>,
     officer: FileKeyStore,
     founding: RosterBody,
     chain: RosterChain,
@@ -83,20 +85,40 @@ impl TestConsortium {
         let consortium = consortium_id(&codec::encode(&founding));
         let chain = RosterChain::verify_file(&consortium, &RosterFile { rosters }, NOW, &Verifier).unwrap();
         DataDir::new(&config).save_roster_chain(&chain).unwrap();
-        Self { config, now: Arc::new(AtomicU64::new(NOW.0)), officer, founding, chain, directory }
+        Self {
+            config,
+            now: Arc::new(AtomicU64::new(NOW.0)),
+            wall_offset: Arc::default(),
+            officer,
+            founding,
+            chain,
+            directory,
+        }
     }
 
     /// The clock that [`Self::pass`] moves.
     pub fn clock(&self) -> Clock {
         let now = self.now.clone();
-        Arc::new(move || UnixSeconds(now.load(Ordering::SeqCst)))
+        let offset = self.wall_offset.clone();
+        Arc::new(move || UnixSeconds(now.load(Ordering::SeqCst).saturating_add_signed(offset.load(Ordering::SeqCst))))
+    }
+
+    /// The monotonic clock, which [`Self::pass`] moves too.
+    pub fn monotonic_clock(&self) -> MonotonicClock {
+        let now = self.now.clone();
+        Arc::new(move || now.load(Ordering::SeqCst))
+    }
+
+    /// Lets the wall clock jump, while no time passes.
+    pub fn shift_wall_clock(&self, seconds: i64) {
+        self.wall_offset.fetch_add(seconds, Ordering::SeqCst);
     }
 
     /// Starts EE or LU beside AT, on the same clock. They connect to AT only if that is configured to listen.
     pub async fn start_peer(&self, country: &str, formats: Formats) -> HubServices {
         let config = config(self.directory.path(), country);
         DataDir::new(&config).save_roster_chain(&self.chain).unwrap();
-        start_services(&config, self.clock(), formats).await
+        start_services(&config, self, formats).await
     }
 
     /// The keys of AT.
@@ -189,7 +211,7 @@ impl TestHub {
         self.services.stop().await;
         change();
         let consortium = self.consortium;
-        Self { services: start_unsigned(&consortium.config, consortium.clock(), formats).await, consortium }
+        Self { services: start_unsigned(&consortium.config, &consortium, formats).await, consortium }
     }
 
     /// Accepts a roster file, as if a peer had sent it.
@@ -212,26 +234,27 @@ impl TestHub {
     }
 
     async fn run(consortium: TestConsortium, formats: Formats) -> Self {
-        Self { services: start_services(&consortium.config, consortium.clock(), formats).await, consortium }
+        Self { services: start_services(&consortium.config, &consortium, formats).await, consortium }
     }
 }
 
-async fn start_services(config: &HubConfig, clock: Clock, formats: Formats) -> HubServices {
-    let services = start_unsigned(config, clock, formats).await;
+async fn start_services(config: &HubConfig, consortium: &TestConsortium, formats: Formats) -> HubServices {
+    let services = start_unsigned(config, consortium, formats).await;
     until_signed(&services.log).await;
     services
 }
 
 /// The future is boxed so that the start of a hub is compiled here, and not again in the tests of every feature.
-fn start_unsigned(
-    config: &HubConfig,
-    clock: Clock,
+fn start_unsigned<'a>(
+    config: &'a HubConfig,
+    consortium: &TestConsortium,
     formats: Formats,
-) -> Pin<Box<dyn Future<Output = HubServices> + '_>> {
+) -> Pin<Box<dyn Future<Output = HubServices> + 'a>> {
     let setup = HubDependencies {
         backend: crate::state::backend::StorageBackend::Embedded,
         keys: cresset_token::open(&config.keys).unwrap(),
-        clock,
+        clock: consortium.clock(),
+        monotonic: consortium.monotonic_clock(),
         formats,
         detectors: Detectors::default(),
         checks: QualityChecks::load(&config.publish).unwrap(),

@@ -113,6 +113,7 @@ impl HubServices {
             wiring::build_services(config, dependencies, credentials, &manifest, store, peers.clone())?;
         let log = &services.log;
         log.state.set_sole_signer_since(log.now());
+        log.confirmed_clock.save(&log.store);
 
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
         let unapplied = replay::reapply_withdrawals_and_erasures(&services)?;
@@ -204,6 +205,7 @@ impl HubServices {
     pub async fn stop(mut self) {
         let store = Arc::downgrade(&self.log.store);
         self.tasks.shutdown().await;
+        cresset_tasks::block_in_place(|| self.log.confirmed_clock.save(&self.store));
         drop(self);
 
         // Blocking work under way holds the store a little longer.

@@ -24,6 +24,7 @@ use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::SightingService;
 use crate::sites::SiteDeclarationService;
 use crate::state::backend::StorageBackend;
+use crate::state::clock::MonotonicClock;
 use crate::state::folder::StateDirectory;
 use crate::subject::DataSubjectService;
 use crate::supervisor::Supervisor;
@@ -38,6 +39,8 @@ pub struct HubDependencies {
     pub keys: Arc<dyn KeyStore>,
     /// The wall clock.
     pub clock: Clock,
+    /// Measures running time, and so reveals jumps of the wall clock.
+    pub monotonic: MonotonicClock,
     /// The formats that the hub reads and writes.
     pub formats: Formats,
     /// The detectors that scan objects before policy decides.

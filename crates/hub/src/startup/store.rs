@@ -13,6 +13,7 @@ use cresset_token::KeyStore;
 use crate::config::HubConfig;
 use crate::state::backend::StorageBackend;
 use crate::state::data_dir::wrapping_key_name;
+use crate::state::disk_reserve::DATABASE_FLOOR_BYTES;
 
 /// Opens the store on `backend` and attaches its data keys. Unless the store is a read-only replica, what is
 /// missing is created.
@@ -32,7 +33,9 @@ pub(super) fn open_or_create(
 
     let store = match backend {
         // A single node has its own database. With PostgreSQL, the process that holds the lease writes.
-        StorageBackend::Embedded => Store::create(&path, &StoreOptions::default())?,
+        StorageBackend::Embedded => {
+            Store::create(&path, &StoreOptions { reserve_bytes: DATABASE_FLOOR_BYTES, ..StoreOptions::default() })?
+        }
         StorageBackend::Writer(lease) => Store::create_postgres(lease, &path)?,
 
         // A replica cannot write, so it skips the set-up below.

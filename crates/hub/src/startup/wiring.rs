@@ -39,6 +39,9 @@ use crate::review::quality::QualityChecks;
 use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::SightingService;
 use crate::sites::SiteDeclarationService;
+use crate::state::clock::MonotonicClock;
+use crate::state::confirmed_clock::ConfirmedClock;
+use crate::state::disk_reserve::DiskReserve;
 use crate::subject::{DataSubjectService, ErasureLedger};
 use crate::supervisor::Supervisor;
 use crate::suppression::{SuppressionKey, SuppressionService};
@@ -65,6 +68,11 @@ struct PublisherDependencies {
     drafts: Arc<dyn GatewayDrafts>,
 }
 
+struct Clocks {
+    wall: Clock,
+    monotonic: MonotonicClock,
+}
+
 /// Builds all services, each from those that it depends on.
 ///
 /// This only connects them at start-up; nothing runs yet. Also returns the channel ends that the background tasks
@@ -77,14 +85,22 @@ pub(super) fn build_services(
     store: Arc<Store>,
     peers: NetworkHandle,
 ) -> Result<(HubServices, TaskChannels), StartError> {
-    let HubDependencies { backend, keys, clock, formats, detectors, checks, drafts } = dependencies;
+    let HubDependencies { backend, keys, clock, monotonic, formats, detectors, checks, drafts } = dependencies;
 
     // A lasting secret, from which the publisher derives its keys for pseudonyms and digests.
     let secret = credentials.data_dir.load_or_create_pseudonym_key(&*keys)?;
 
     // The hub's own log, and the publisher that writes to it.
     let (events, writer_events) = mpsc::channel(WRITER_EVENTS_MAX);
-    let log = build_local_log(config, credentials, manifest, &store, keys.clone(), clock, events)?;
+    let log = build_local_log(
+        config,
+        credentials,
+        manifest,
+        &store,
+        keys.clone(),
+        Clocks { wall: clock, monotonic },
+        events,
+    )?;
     let publishing = PublisherDependencies { formats, detectors, checks, drafts };
     let publisher = build_publisher(config, &log, peers, &secret, publishing)?;
     let catalog = publisher.catalog().clone();
@@ -142,10 +158,11 @@ fn build_local_log(
     manifest: &Canonical<LogManifest>,
     store: &Arc<Store>,
     keys: Arc<dyn KeyStore>,
-    clock: Clock,
+    clocks: Clocks,
     events: mpsc::Sender<WriterEvent>,
 ) -> Result<Arc<LocalLog>, StartError> {
     let id = LogManifest::log_id(manifest);
+    let Clocks { wall: clock, monotonic } = clocks;
     let HubCredentials { me, data_dir, membership, .. } = credentials;
     let writer = writer::build_paused_writer(config, store, keys, &membership, id, clock.clone(), events)?;
 
@@ -155,6 +172,8 @@ fn build_local_log(
         consortium: membership.snapshot().consortium(),
         id,
         origin: manifest.value().origin.clone(),
+        confirmed_clock: Arc::new(ConfirmedClock::resume(store, &id, clock.clone(), monotonic)),
+        disk: Arc::new(DiskReserve::new(config)),
         clock,
         store: store.clone(),
         membership,

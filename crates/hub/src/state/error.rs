@@ -7,6 +7,7 @@ use cresset_crypto::at_rest::AtRestError;
 use cresset_protocol::codec::CodecError;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::chain::ChainError;
+use cresset_provenance::StoreError;
 use cresset_provenance::postgres::PostgresError;
 use cresset_token::KeyStoreError;
 use thiserror::Error;
@@ -68,6 +69,12 @@ impl From<DataDirError> for ServiceError {
             DataDirError::Postgres(error @ PostgresError::ReadOnly) => {
                 Self::from_diagnostic(ErrorKind::ReadOnly, &error)
             }
+            DataDirError::Io { path, source } => match source.kind() {
+                std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+                    StoreError::DiskFull { path }.into()
+                }
+                _ => Self::internal(format!("cannot use `{}`: {source}", path.display())),
+            },
             error => Self::internal(error),
         }
     }

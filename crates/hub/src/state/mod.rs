@@ -2,7 +2,9 @@
 
 pub mod backend;
 pub mod clock;
+pub mod confirmed_clock;
 pub mod data_dir;
+pub mod disk_reserve;
 mod error;
 pub mod folder;
 pub mod journal;

@@ -116,7 +116,7 @@ fn erase_stale_cards(sync: &Replicator) -> Result<(), ContactsError> {
     let roster = sync.membership.snapshot().roster.clone();
     let belongs = |hub: &HubId| roster.hub(hub).is_some_and(|hub| hub.status.in_standing());
     for held in sync.store.contacts()? {
-        let is_fresh = sync.log.now().0.saturating_sub(held.issued.0) < CARD_LIFE_SECONDS;
+        let is_fresh = sync.log.confirmed_now().0.saturating_sub(held.issued.0) < CARD_LIFE_SECONDS;
         let stays = held.hub == sync.me || is_fresh && belongs(&held.hub) && belongs(&sync.me);
         if !stays {
             sync.store.erase_contacts(&held.hub)?;

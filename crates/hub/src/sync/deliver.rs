@@ -92,7 +92,7 @@ fn spawn_sender(sync: &Arc<Replicator>, hub: HubId, tasks: &mut JoinSet<()>) -> 
 /// Makes all deliveries to a reconnected hub due. It may have been upgraded, and now accept what it rejected before.
 pub(crate) fn reset_backoff(sync: &Replicator, hub: &HubId) -> Result<(), StoreError> {
     for (number, delivery) in sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)? {
-        if delivery.next_try > sync.log.now() {
+        if !is_retry_due(delivery.next_try, sync.log.now()) {
             sync.store.queues.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })?;
         }
     }
@@ -124,7 +124,7 @@ pub(super) fn load_due_deliveries(
     hub: &HubId,
 ) -> Result<Vec<(bool, QueueNumber, Queued)>, StoreError> {
     let mut queued = sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)?;
-    queued.retain(|(_, delivery)| delivery.next_try <= sync.log.now());
+    queued.retain(|(_, delivery)| is_retry_due(delivery.next_try, sync.log.now()));
     if queued.is_empty() {
         return Ok(Vec::new());
     }
@@ -218,6 +218,11 @@ fn record_delivery_outcome(
             schedule_retry(sync, number, queued)
         }
     }
+}
+
+/// Whether the time of a retry has come, or is so distant that it was set while the clock was ahead.
+fn is_retry_due(next_try: UnixSeconds, now: UnixSeconds) -> bool {
+    next_try <= now || (next_try != NEVER && next_try.0 - now.0 > BACKOFF_S_MAX)
 }
 
 /// Counts a failed attempt at a delivery, and sets the time of the next one with exponential backoff.

@@ -162,6 +162,10 @@ impl EnvelopeFetcher {
 
     /// Processes the inbox: opens the envelopes whose key has arrived, and queues the missing ones.
     fn retry_inbox_envelopes(&mut self) {
+        if self.sync.log.disk.is_full() {
+            return;
+        }
+
         // Check first, so that the inbox cannot offer the envelope that is just being finished.
         let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
         let mut large = Vec::new();
@@ -191,6 +195,11 @@ impl EnvelopeFetcher {
     }
 
     fn send_due_requests(&mut self) {
+        // The envelopes stay in the inbox, which is read again once there is room.
+        if self.sync.log.disk.is_full() {
+            return;
+        }
+
         for request in self.queue.due_requests() {
             let sync = self.sync.clone();
             let answers = self.answers.clone();

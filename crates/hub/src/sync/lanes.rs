@@ -102,6 +102,11 @@ impl FetchLanes {
             sync.log.urgency.record_urgent_work();
         }
 
+        // The inbox has these leaves, and their envelopes are fetched once there is room.
+        if sync.log.disk.is_full() {
+            return;
+        }
+
         let SortedEnvelopes { inline, urgent, bulk } = SortedEnvelopes::from_commit(sync, commit);
         if !inline.is_empty()
             && let Err(error) = cresset_tasks::block_in_place(|| envelopes::ingest_batch(&sync.ingest, inline, true))

@@ -16,6 +16,7 @@ mod roster_push;
 pub mod serve;
 #[cfg(test)]
 mod tests;
+pub(crate) mod time_check;
 pub(crate) mod whole_views;
 pub mod withdrawals;
 

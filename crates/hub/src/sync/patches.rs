@@ -101,6 +101,10 @@ pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>) {
             }
         };
 
+        if sync.log.disk.is_full() {
+            continue;
+        }
+
         // Each sending hub's log has its own worker, so that a slow hub delays only its own patches. Wake those
         // that have work, starting them on first use.
         for log in logs {
@@ -311,7 +315,7 @@ fn hide_outdated_and_record_failure(
     }
 
     // Giving up removes the patch from both the list of content to process (inbox) and the waiting patches.
-    if should_give_up(served.as_ref(), &waiting, error, now) {
+    if should_give_up(served.as_ref(), &waiting, error, sync.log.confirmed_now()) {
         tracing::info!(object = uuid.hyphenated(), %log, %index, %error, "giving up on a patch");
         sync.store.queues.remove_inbox(&log, index)?;
         return waiting.remove(&sync.store);

@@ -95,7 +95,12 @@ impl Serve for StoreServer {
     }
 
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
-        deliver::verify_and_accept_delivery(self.replicator()?, peer.hub, delivery)
+        let sync = self.replicator()?;
+        if sync.log.disk.is_full() {
+            // The sender keeps it, and tries again.
+            return Err(RequestRejection::Busy);
+        }
+        deliver::verify_and_accept_delivery(sync, peer.hub, delivery)
     }
 
     fn receipts(&self, peer: &Peer, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestRejection> {

@@ -54,6 +54,8 @@ enum UnheldCopies {
 /// Withdrawal cases, sorted by what has to be done about them now.
 #[derive(Default)]
 struct DestructionPlan {
+    /// The time by which deadlines are judged.
+    confirmed_now: UnixSeconds,
     /// Envelopes to delete.
     envelopes: Vec<HeaderDigest>,
     /// Cases with nothing left to destroy.
@@ -81,7 +83,8 @@ impl DestructionPlan {
             }
             // The copy is gone already, for example because its retention ended.
             (_, None) => self.finished.push(FinishedCase { case, destroyed: Some(now) }),
-            (Receipt::Scheduled(deadline), Some(_)) if deadline > now => {
+            // What is due at once, as after a person's confirmation, depends on no clock.
+            (Receipt::Scheduled(deadline), Some(_)) if deadline > self.confirmed_now.max(case.since) => {
                 self.deadlines.insert(deadline);
             }
             (Receipt::Scheduled(_), Some(copy)) => self.due.push((case, copy)),
@@ -112,12 +115,18 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
             None
         });
 
-        let until_next = next.map(|next| Duration::from_secs(next.0.saturating_sub(service.log.now().0).max(1)));
+        let until_next =
+            next.map(|next| Duration::from_secs(next.0.saturating_sub(service.log.confirmed_now().0).max(1)));
         let _ = tokio::time::timeout(until_next.unwrap_or(PERIOD).min(PERIOD), service.due.notified()).await;
     }
 }
 
 impl Withdrawals {
+    /// Has the deadlines checked now, because the confirmed time has leapt.
+    pub(crate) fn wake_destruction(&self) {
+        self.due.notify_one();
+    }
+
     /// Destroys local or received versions, except those under a legal hold. Call it again for those once the hold ends.
     pub fn destroy_unless_held(
         &self,
@@ -364,7 +373,7 @@ impl Withdrawals {
 
     /// Sorts withdrawal cases by what has to be done about them at `now`. Changes nothing.
     fn plan_destruction(&self, cases: Vec<WithdrawalCase>, now: UnixSeconds) -> Result<DestructionPlan, StoreError> {
-        let mut plan = DestructionPlan::default();
+        let mut plan = DestructionPlan { confirmed_now: self.log.confirmed_now(), ..DestructionPlan::default() };
         for case in cases {
             let receipt = self.receipt_for_case(&case)?;
 

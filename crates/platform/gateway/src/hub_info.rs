@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Membership, MembershipSnapshot};
+use cresset_hub::state::confirmed_clock::ConfirmedClock;
 use cresset_network::transport::Clock;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 
@@ -13,6 +14,7 @@ pub struct HubInfo {
     id: HubId,
     origin: String,
     pub(crate) clock: Clock,
+    confirmed_clock: Arc<ConfirmedClock>,
     membership: Arc<Membership>,
 }
 
@@ -23,6 +25,7 @@ impl HubInfo {
             id: log.me,
             origin: log.origin.to_string(),
             clock: log.clock.clone(),
+            confirmed_clock: log.confirmed_clock.clone(),
             membership: log.membership.clone(),
         }
     }
@@ -35,6 +38,11 @@ impl HubInfo {
     /// The current time on the hub's clock.
     pub fn now(&self) -> UnixSeconds {
         (self.clock)()
+    }
+
+    /// The time for work that cannot be undone; see [`LocalLog::confirmed_now`].
+    pub fn confirmed_now(&self) -> UnixSeconds {
+        self.confirmed_clock.now()
     }
 
     /// The roster and the sharing groups.

@@ -30,7 +30,10 @@ impl RocksBackend {
         let mut newer = DB::list_cf(&db_options, path).unwrap_or_default();
         newer.retain(|name| name != "default" && Cf::ALL.iter().all(|cf| cf.name() != name.as_str()));
         let newer = newer.into_iter().map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-        let families = options::family_descriptors(options).into_iter().chain(newer);
+        let families = options::family_descriptors(options)
+            .into_iter()
+            .chain(newer)
+            .chain([options::default_family_descriptor(options)]);
         let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify_error(&e, path))?;
         Ok(Self { inner, path: path.to_owned(), reserve_bytes: options.reserve_bytes })
     }

@@ -94,6 +94,14 @@ pub(super) fn family_descriptors(options: &StoreOptions) -> Vec<ColumnFamilyDesc
     Cf::ALL.iter().map(descriptor).collect()
 }
 
+/// RocksDB's own family, which stays empty. After a full disk, RocksDB writes again only once the largest write buffer of
+/// any family would fit, and this family's would be 64 MiB.
+pub(super) fn default_family_descriptor(options: &StoreOptions) -> ColumnFamilyDescriptor {
+    let mut family = Options::default();
+    family.set_write_buffer_size(options.memtable_bytes);
+    ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, family)
+}
+
 /// Builds the options for the table files of one column family: cache, filter and checksums.
 fn table_options(cf: Cf, cache: &Cache) -> BlockBasedOptions {
     let mut block = BlockBasedOptions::default();

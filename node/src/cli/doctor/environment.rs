@@ -17,6 +17,7 @@ use cresset_hub::config::BackendKind;
 use cresset_hub::log::status::SigningStatus;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::state::disk_reserve::measure_free_bytes;
 use cresset_hub::text::{format_time_span, format_utc_time};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::UnreadableCounts;
@@ -106,18 +107,26 @@ pub(super) fn check_clock(home: &DataDir, peers: &[PeerResponse]) -> Finding {
             format!("{}: the roster was issued later, at {}", format_utc_time(now.0), format_utc_time(issued));
         return Finding::fail("clock", finding, checks::SET_CLOCK);
     }
-    checks::check_clocks(peers, now)
+
+    let compared = checks::check_clocks(peers, now);
+    let is_unchecked = !peers.is_empty() && peers.iter().all(|peer| peer.clock_offset_s.is_none());
+    if is_unchecked && compared.verdict == checks::Verdict::Ok {
+        return Finding::warn("clock", compared.finding, "check this machine with `timedatectl`");
+    }
+    compared
 }
 
 pub(super) fn check_disk_space(config: &Config) -> Finding {
     let path = find_existing_ancestor(&config.hub.data_dir);
-    let free = match rustix::fs::statvfs(&path) {
-        Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
+    let free = match measure_free_bytes(&path) {
+        Ok(free) => free,
         Err(error) => return Finding::fail("disk", format!("{}: {error}", path.display()), "is data_dir right?"),
     };
     let message = format!("{} free at {}", format_byte_size(free), path.display());
     match free {
-        0..DISK_FAIL_BYTES => Finding::fail("disk", message, "free disk space: a full disk stops the log"),
+        0..DISK_FAIL_BYTES => {
+            Finding::fail("disk", message, "free disk space: a full disk stops publishing and receiving")
+        }
         _ if free < DISK_WARN_BYTES => {
             Finding::warn("disk", message, "free disk space, or lower [storage] relay_bytes")
         }

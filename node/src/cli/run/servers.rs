@@ -86,11 +86,13 @@ impl ServerTasks {
         self.running.spawn_boxed(server.with_graceful_shutdown(self.stop.clone().cancelled_owned()).into_future());
     }
 
-    /// Starts the tasks that keep caches, extracts and submissions in step with the store, and the service log.
+    /// Starts the tasks that maintain caches, extracts, submissions, the ballast, revocations and the service log.
     fn spawn_housekeeping(&mut self, node: &Node, features: &Features, extracting: BoxFuture<'static, ()>) {
         let context = &features.context;
         self.spawn_until_stopped(context.access.clone().run_eviction_loop().boxed());
         self.spawn_until_stopped(extracting);
+        self.spawn_until_stopped(node.services.log.disk.clone().maintain_ballast().boxed());
+        self.spawn_until_stopped(context.accounts.clone().retry_unsaved_revocations().boxed());
         let changes = context.access.follower("submissions");
         self.spawn_until_stopped(context.submissions.clone().run_erased_copy_cleanup(changes).boxed());
         self.spawn_until_stopped(service_log::log_warnings_periodically(node.control.status.clone()).boxed());

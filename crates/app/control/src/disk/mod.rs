@@ -123,7 +123,8 @@ impl StoreMaintenance {
         let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
         DiskState::Faulty(match self.store.trouble() {
             Some(StorageProblem::Full) => {
-                "full: nothing is logged until space is freed; stored data is still served".to_owned()
+                "full: nothing is logged and no withdrawal is applied until space is freed; stored data is still served"
+                    .to_owned()
             }
             Some(StorageProblem::Damaged { detail }) => {
                 format!("damaged: stop the node and run `cresset log fsck --repair` ({detail})")
@@ -134,8 +135,29 @@ impl StoreMaintenance {
                      `cresset log fsck --repair` ({detail})"
                 )
             }
+            None if self.log.disk.is_full() => {
+                "full: publishing and receiving wait until space is freed; reads, withdrawals and revocations go on"
+                    .to_owned()
+            }
             None if gaps > 0 => format!("{gaps} damaged ranges are being fetched again from peers"),
             None => return DiskState::Works,
+        })
+    }
+
+    /// Warns if the disk is full or nearly so. The text does not change with each write, because it is also logged.
+    pub(super) fn format_space_warning(&self) -> Option<String> {
+        if self.disk_problem_label() == Some("full")
+            && let DiskState::Faulty(state) = self.assess_disk_state()
+        {
+            return Some(format!("the disk is {state}"));
+        }
+
+        let is_low = self.log.disk.free_bytes().ok()? < DISK_FAIL_BYTES;
+        is_low.then(|| {
+            format!(
+                "the disk has less than {} GiB free: free some space, or publishing and receiving will stop",
+                DISK_FAIL_BYTES >> 30
+            )
         })
     }
 
@@ -151,7 +173,8 @@ impl StoreMaintenance {
 
     /// The disk's problem as a metric label.
     pub(super) fn disk_problem_label(&self) -> Option<&'static str> {
-        self.store.trouble().map(|trouble| match trouble {
+        let problem = self.store.trouble().or_else(|| self.log.disk.is_full().then_some(StorageProblem::Full));
+        problem.map(|trouble| match trouble {
             StorageProblem::Full => "full",
             StorageProblem::Damaged { .. } => "damaged",
             StorageProblem::Refused { .. } => "refused",

@@ -196,7 +196,7 @@ impl ScheduledExport {
     fn prune_and_measure_bundles(&self, prefix: &str) -> io::Result<u64> {
         // Bundles reveal who received what, so other users must not read them.
         DirBuilder::new().recursive(true).mode(0o750).create(&self.config.directory)?;
-        let oldest = self.service.lifecycle.log.now().0.saturating_sub(self.config.keep);
+        let oldest = self.service.lifecycle.log.confirmed_now().0.saturating_sub(self.config.keep);
         let mut used = 0;
         for entry in fs::read_dir(&self.config.directory)? {
             let entry = entry?;

@@ -105,6 +105,23 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     diagnose_clock_skew_by_majority(&offsets, voters, &deviations.join(", "))
 }
 
+/// Warns while the clock is `lag_s` seconds ahead of the confirmed time.
+pub fn check_confirmed_time(lag_s: u64) -> Option<Finding> {
+    if lag_s == 0 {
+        return None;
+    }
+
+    let lead = format_time_span(lag_s.saturating_add(30));
+    let text = format!(
+        "a jump or downtime of {lead} is not confirmed by other hubs, so destruction and the end of embargoes wait"
+    );
+    Some(Finding::warn(
+        "time",
+        text,
+        "check this machine with `timedatectl`; after a day, the hub believes its own clock",
+    ))
+}
+
 /// Says how far a peer's clock is from ours, if that is known and outside the tolerance.
 fn describe_clock_deviation(peer: &PeerResponse, now: UnixSeconds) -> Option<String> {
     let offset_s = estimate_clock_offset(peer, now)?;

@@ -63,6 +63,10 @@ pub struct HubMetricsSnapshot {
     pub refused: std::collections::BTreeMap<String, u64>,
     /// What is wrong with the disk: `full`, `damaged`, `refused`.
     pub disk_trouble: Option<&'static str>,
+    /// Free bytes on the file system of the data directory.
+    pub disk_free_bytes: u64,
+    /// Seconds by which the clock is ahead of the confirmed time.
+    pub clock_unconfirmed_s: u64,
     /// Changes whose extracts are not stored yet.
     pub extract_lag: u64,
     /// Counts of unreadable stored items.
@@ -147,6 +151,8 @@ impl StatusService {
 
             // The health of the stored data.
             disk_trouble: self.disk.disk_problem_label(),
+            disk_free_bytes: self.log.disk.free_bytes().unwrap_or(0),
+            clock_unconfirmed_s: self.log.confirmed_clock.lag_s(),
             extract_lag: self.catalog.count_changes_awaiting_extracts().unwrap_or_default(),
             unreadable: self.disk.count_unreadable(),
             attachments: self.disk.attachments.collect_metrics(),

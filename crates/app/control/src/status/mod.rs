@@ -271,6 +271,7 @@ impl StatusService {
             queued,
             deadlines,
             disk: self.disk.assess_disk_state(),
+            clock_unconfirmed_s: self.log.confirmed_clock.lag_s(),
             database: self.lease.as_ref().map(describe_database_writer_lease),
             uptime_s: now.0.saturating_sub(self.started.0),
         })

@@ -1,4 +1,4 @@
-//! Writes deadlines and wrong clocks to the service log.
+//! Writes deadlines, wrong clocks and a full disk to the service log.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 pub async fn log_warnings_periodically(status: StatusService) {
     let mut logged = BTreeSet::new();
     loop {
-        let current = collect_clock_and_deadline_warnings(&status);
+        let current = collect_current_warnings(&status);
         for (_, has_failed, text) in current.difference(&logged) {
             if *has_failed {
                 tracing::error!("{text}");
@@ -28,11 +28,12 @@ pub async fn log_warnings_periodically(status: StatusService) {
     }
 }
 
-/// Checks clocks and deadlines, and returns each warning as its day, whether it is a failure, and its text.
-fn collect_clock_and_deadline_warnings(status: &StatusService) -> BTreeSet<(u64, bool, String)> {
+/// Checks clocks, deadlines and free space, and returns each warning as its day, whether it is a failure, and its text.
+fn collect_current_warnings(status: &StatusService) -> BTreeSet<(u64, bool, String)> {
     let now = status.log.now();
     let findings = cresset_tasks::block_in_place(|| {
         let mut findings = vec![checks::check_clocks(&status.list_peers().peers, now)];
+        findings.extend(checks::check_confirmed_time(status.log.confirmed_clock.lag_s()));
         findings.extend(status.collect_deadlines().iter().map(|deadline| checks::check_deadline(deadline, now)));
         findings
     });
@@ -45,5 +46,6 @@ fn collect_clock_and_deadline_warnings(status: &StatusService) -> BTreeSet<(u64,
             current.insert((day, finding.verdict == Verdict::Fail, text));
         }
     }
+    current.extend(status.disk.format_space_warning().map(|text| (day, status.log.disk.is_full(), text)));
     current
 }

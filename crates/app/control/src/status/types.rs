@@ -190,6 +190,9 @@ pub struct StatusResponse {
     /// Whether the store accepts writes.
     #[serde(default)]
     pub disk: DiskState,
+    /// Seconds by which the clock is ahead of the confirmed time, which destruction follows.
+    #[serde(default)]
+    pub clock_unconfirmed_s: u64,
     /// On PostgreSQL: the primary server, and this process's epoch, which rises with each takeover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,

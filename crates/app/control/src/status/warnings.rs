@@ -37,6 +37,7 @@ impl StatusService {
         let mut operator_warnings: Vec<String> =
             deadlines.iter().filter_map(|deadline| deadline.format_warning_if_due(now)).collect();
         operator_warnings.extend(peers.clock_warning);
+        operator_warnings.extend(self.disk.format_space_warning());
         operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
         operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::format_failure_warning));
         operator_warnings.extend(describe_missed_updates(missed));
@@ -73,6 +74,8 @@ impl StatusService {
         }
         warnings.extend(describe_roster_approved_without_quorum(&snapshot));
         warnings.extend(self.policy.fault().map(|fault| fault.problem().one_line()));
+        let unconfirmed = checks::check_confirmed_time(self.log.confirmed_clock.lag_s());
+        warnings.extend(unconfirmed.as_ref().and_then(checks::format_warning));
         warnings.extend(self.list_upgrade_warnings());
         warnings.extend(self.list_stalled_patch_warnings());
         warnings.extend(operator_warnings.unwrap_or_default());

@@ -102,7 +102,7 @@ impl FetchManager {
             let end = self.fetches.lock().get_mut(&item.id).map(|fetch| fetch.refresh_expiry(now));
             match end {
                 None => self.enqueue(item),
-                Some(end) if end <= now.0 => drop(self.remove_fetch_and_files(&item.id)?),
+                Some(end) if end <= self.context.log.confirmed_now().0 => drop(self.remove_fetch_and_files(&item.id)?),
                 Some(_) => {}
             }
         }

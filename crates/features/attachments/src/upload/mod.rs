@@ -140,7 +140,7 @@ impl UploadService {
 
     /// Deletes expired uploads, and upload files orphaned by a crash. Blocks.
     pub(crate) fn delete_expired_and_orphaned(&self) -> Result<(), ServiceError> {
-        let now = self.context.log.now();
+        let now = self.context.log.confirmed_now();
         for slot in self.register.list_slots()? {
             if let Ok(_turn) = slot.session.try_lock()
                 && slot.entry().expires <= now.0

@@ -102,7 +102,7 @@ impl DraftStore {
         let alive = Arc::new(());
         let principal = internal_principal("report", Client::new(ClientKind::Person));
         let reader = self.context.access.reader(principal, OUTPUT, Arc::downgrade(&alive));
-        let now = self.context.hub.now();
+        let now = self.context.hub.confirmed_now();
 
         let mut has_lost_comment = false;
         for mut choice in std::mem::take(&mut draft.choices) {

@@ -92,7 +92,7 @@ impl TaxiiStatusStore {
 
     /// Removes one batch of expired statuses.
     pub(crate) fn remove_expired(&self) -> Result<(), StoreError> {
-        let now = format!("{:016x}", self.context.hub.now().0);
+        let now = format!("{:016x}", self.context.hub.confirmed_now().0);
         let mut changes = Vec::new();
         for (row, _) in self.rows.read_range(EXPIRY, "", EXPIRY_PAGE)?.into_iter().take_while(|(row, _)| *row < now) {
             changes.extend(row.split_once('/').map(|(_, name)| (format!("{RECEIPTS}{name}"), None)));

@@ -52,7 +52,7 @@ impl TransferFileWriter<'_> {
 
         // Repeat earlier withdrawals, in case their file was lost. `fills` is the range of files whose resend this
         // file completes.
-        draft.repeat_withdrawals(ledger.select_repeats_and_prune_expired(time)?);
+        draft.repeat_withdrawals(ledger.select_repeats_and_prune_expired(self.log.confirmed_now())?);
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.finalise_with_log_records(&header).map_err(Problem::new)?;
 

@@ -54,7 +54,7 @@ impl ExpiredKeyCleaner {
             return Ok(());
         }
 
-        self.destroy_log_keys_ended_by(lifecycle, hub, newest.timestamp)
+        self.destroy_log_keys_ended_by(lifecycle, hub, newest.timestamp.min(lifecycle.log.confirmed_now()))
     }
 
     /// Destroys the keys of each period, in any log generation, that ended by `time`.
@@ -117,12 +117,12 @@ fn destroy_encryption_key(
     Ok(())
 }
 
-/// The time up to which every other writing hub is replicated, by their clocks, since ours may be wrong.
+/// The time up to which every other writing hub is replicated, by their clocks. It is at most the confirmed time.
 fn find_oldest_replication_time(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
 ) -> Result<UnixSeconds, RenewalError> {
-    let mut until = None;
+    let mut until = lifecycle.log.confirmed_now();
     for (id, _) in snapshot.directory.logs().filter(|(id, log)| log.live && **id != lifecycle.log.id) {
         let head = match lifecycle.store.logs.head(id) {
             // A hub that never wrote has used no key.
@@ -132,9 +132,9 @@ fn find_oldest_replication_time(
 
         let size = lifecycle.store.logs.log_size(id)?;
         let followed = head.filter(|head| size >= head.head.size).map_or(UnixSeconds(0), |head| head.timestamp);
-        until = Some(until.map_or(followed, |until: UnixSeconds| until.min(followed)));
+        until = until.min(followed);
     }
-    Ok(until.unwrap_or(lifecycle.log.now()))
+    Ok(until)
 }
 
 /// Whether the key's successor was in force at `at`.

@@ -17,7 +17,7 @@ pub fn destroy_expired_keys(local: &LocalLog) {
 }
 
 fn expire_keys_of_log(local: &LocalLog, log: &LogId, can_grow: bool) -> Result<usize, StoreError> {
-    let now = local.now();
+    let now = local.confirmed_now();
     let size = local.store.logs.log_size(log)?;
     // Use the owner's clock, and only if the mirror is complete: a hub that was offline still has envelopes to decrypt.
     let followed = match local.store.logs.head(log)? {

@@ -49,6 +49,7 @@ impl Publisher {
     pub fn check_ready(&self) -> Result<(), String> {
         self.first_contact.require_confirmed_roster(self.log.now()).map_err(|error| error.message)?;
         self.log.leaving.check_not_leaving().map_err(|error| error.message)?;
+        self.log.disk.check_room_for_content().map_err(|_| "the disk is full".to_owned())?;
         self.log.check_may_log_release().map_err(|halt| match halt {
             ReleaseHaltReason::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
             halt => halt.to_string(),

@@ -208,6 +208,12 @@ impl Publisher {
 
     /// Fails if the first roster is unconfirmed, the hub is leaving, or the disk is full (at once, and not after a timeout).
     pub(crate) fn check_may_publish(&self) -> Result<(), ServiceError> {
+        self.check_may_restrict()?;
+        Ok(self.log.disk.check_room_for_content()?)
+    }
+
+    /// Like [`Self::check_may_publish`], for a version that only takes something back. That may use the disk's reserve.
+    pub(in crate::publish) fn check_may_restrict(&self) -> Result<(), ServiceError> {
         self.first_contact.require_confirmed_roster(self.log.now())?;
         self.log.leaving.check_not_leaving()?;
         match self.store.trouble() {

@@ -66,9 +66,9 @@ pub async fn run_embargo_releases(service: Arc<Publisher>) {
 impl EmbargoSchedule {
     /// Notes what was stored since the last pass, and releases what is due.
     pub fn scan_and_release_due(&mut self, service: &Publisher) -> Result<(), StoreError> {
-        let now = service.log.now();
-        self.schedule_newly_embargoed_objects(service, now)?;
+        self.schedule_newly_embargoed_objects(service, service.log.now())?;
 
+        let now = service.log.confirmed_now();
         let due: Vec<_> = self.ends.iter().filter(|(_, end)| **end <= now).map(|(uuid, _)| *uuid).collect();
         for uuid in &due {
             if service.check_ready().is_err() {

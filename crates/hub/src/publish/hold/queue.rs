@@ -208,6 +208,8 @@ pub fn release_due_held_publishes(service: &Publisher) -> Result<Option<UnixSeco
     for (number, held) in list(service)?.into_iter().filter(|(_, held)| held.refused.is_none()) {
         let next_attempt = if held.due > service.log.now() {
             Some(held.due)
+        } else if !service.log.confirmed_clock.has_wait_ended(held.since, held.due) {
+            Some(UnixSeconds(service.log.now().0.saturating_add(1)))
         } else {
             try_release_held_publish(service, number, held)?
         };
@@ -316,6 +318,7 @@ fn check_may_release(service: &Publisher, held: &HeldPublish) -> Result<(), Held
         return Err(HeldReleaseError::Permanent(reason.to_owned()));
     }
 
+    service.log.disk.check_room_for_content().map_err(|error| HeldReleaseError::Transient(error.to_string()))?;
     service
         .first_contact
         .require_confirmed_roster(service.log.now())

@@ -94,6 +94,8 @@ pub(in crate::publish) enum PublishCaller {
     Operator { confirms: bool },
     /// A gateway, a connector or the hub itself. These cannot confirm, so all resulting withdrawals are applied.
     Service,
+    /// The hub itself, with a version that removes or restricts parts of a stored one. It may use the disk's reserve.
+    Restriction,
 }
 
 impl ReleaseRequest {
@@ -169,6 +171,14 @@ pub(in crate::publish) fn publish_as_service(
     publish_document(service, request, PublishCaller::Service)
 }
 
+/// Like [`publish_as_service`], for a version that removes or restricts parts of a stored one.
+pub(in crate::publish) fn publish_restriction(
+    service: &Publisher,
+    request: &ReleaseRequest,
+) -> Result<PublishResponse, ServiceError> {
+    publish_document(service, request, PublishCaller::Restriction)
+}
+
 /// Publishes a normalised document now, or puts it on hold. The module comment says what each step refuses.
 pub(in crate::publish) fn publish_document(
     service: &Publisher,
@@ -176,7 +186,10 @@ pub(in crate::publish) fn publish_document(
     caller: PublishCaller,
 ) -> Result<PublishResponse, ServiceError> {
     // 1. Check that this hub can publish at all.
-    service.check_may_publish()?;
+    match caller {
+        PublishCaller::Restriction => service.check_may_restrict()?,
+        PublishCaller::Operator { .. } | PublishCaller::Service => service.check_may_publish()?,
+    }
 
     // Later STIX documents must be able to tell an object's own marking from the label that the operator added.
     // This record stays even if the document is refused.

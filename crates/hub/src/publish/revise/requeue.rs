@@ -47,7 +47,7 @@ pub(crate) fn enqueue_replacement_for_held_document(
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
     let request =
         ReleaseRequest { native: native.into(), mode, publisher: held.publisher, hold_s, store_unreleased: false };
-    dispatch::publish_as_service(service, &request).map(drop)
+    dispatch::publish_restriction(service, &request).map(drop)
 }
 
 /// Replaces a review case with one for `document`, keeping its options. Nothing is released.

@@ -254,7 +254,7 @@ impl RevisedDocument {
     /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
         let request = ReleaseRequest::for_revision(self.document.into(), self.parameters, user);
-        let published = dispatch::publish_as_service(service, &request)?.objects.into_iter().next();
+        let published = dispatch::publish_restriction(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage_error("nothing is left of it"))?;
         match published.refused.take() {
             Some(reason) => Err(ServiceError::usage_error(reason)),

@@ -405,7 +405,7 @@ fn release_stricter_version_or_recall(
     parameters: &PublishParameters,
 ) -> Result<PublishResponse, ServiceError> {
     let release = |parameters| {
-        dispatch::publish_as_service(
+        dispatch::publish_restriction(
             service,
             &ReleaseRequest::for_revision(Arc::clone(native).into(), parameters, None),
         )

@@ -1,0 +1,104 @@
+//! Notices jumps of the wall clock, and asks the peers to confirm them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_network::RequestError;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::log::events::HubEvent;
+use cresset_tasks::block_in_place;
+use futures::future::join_all;
+
+use super::Replicator;
+use crate::ingest;
+use crate::log::LocalLog;
+use crate::state::confirmed_clock::is_same_time;
+use crate::text::format_utc_time;
+
+const TICK: Duration = Duration::from_secs(1);
+/// Well below the allowed skew, so that a quick restart after a crash needs no confirmation.
+const SAVE_PERIOD_S: u64 = 60;
+
+/// What both clocks showed at one moment.
+struct ClockReading {
+    wall: UnixSeconds,
+    monotonic_s: u64,
+}
+
+/// A step of the wall clock, in either direction.
+struct ClockJump {
+    from: UnixSeconds,
+    to: UnixSeconds,
+}
+
+impl ClockReading {
+    fn take(log: &LocalLog) -> Self {
+        Self { wall: log.now(), monotonic_s: log.confirmed_clock.monotonic_s() }
+    }
+
+    fn find_jump_since(&self, earlier: &Self) -> Option<ClockJump> {
+        let expected = earlier.wall.0.saturating_add(self.monotonic_s.saturating_sub(earlier.monotonic_s));
+        if is_same_time(expected, self.wall.0) {
+            return None;
+        }
+        Some(ClockJump { from: UnixSeconds(expected), to: self.wall })
+    }
+}
+
+/// Keeps the confirmed time current and stored, until the node stops.
+pub(crate) async fn run_time_checks(sync: Arc<Replicator>) {
+    let clock = &sync.log.confirmed_clock;
+    let mut previous = ClockReading::take(&sync.log);
+    let mut saved_at = previous.monotonic_s;
+    loop {
+        tokio::time::sleep(TICK).await;
+
+        let reading = ClockReading::take(&sync.log);
+        let jump = reading.find_jump_since(&previous);
+
+        // Also ask after a correction, so that `status` stops reporting the old difference.
+        let should_ask = jump.is_some() || clock.needs_confirmation();
+        if let Some(jump) = jump {
+            block_in_place(|| report_jump(&sync, jump));
+        }
+        let is_confirmed = should_ask && clock.confirm_by_majority(&fetch_peer_times(&sync).await);
+        if is_confirmed {
+            tracing::info!("most connected hubs confirm this hub's clock");
+            sync.withdrawals.wake_destruction();
+        }
+
+        if is_confirmed || reading.monotonic_s.saturating_sub(saved_at) >= SAVE_PERIOD_S {
+            block_in_place(|| clock.save(&sync.store));
+            saved_at = reading.monotonic_s;
+        }
+        previous = reading;
+    }
+}
+
+/// The time of each connected hub, or `None` if it does not answer. Hubs before 0.4.0 cannot, and are left out.
+async fn fetch_peer_times(sync: &Replicator) -> Vec<Option<UnixSeconds>> {
+    let mut requests = Vec::new();
+    for peer in sync.network.peers() {
+        if !peer.limited {
+            requests.push(sync.network.fetch_time(peer.hub, &sync.log.clock));
+        }
+    }
+
+    let responses = join_all(requests).await.into_iter();
+    responses.filter(|response| !matches!(response, Err(RequestError::Unsupported))).map(Result::ok).collect()
+}
+
+/// Tells operators, auditors and the inbox of a jump.
+fn report_jump(sync: &Replicator, jump: ClockJump) {
+    let ClockJump { from, to } = jump;
+    let detail = format!("the clock jumped from {} to {}", format_utc_time(from.0), format_utc_time(to.0));
+    tracing::warn!("{detail}; destruction follows only a confirmed time");
+    sync.log.log_event(HubEvent::ClockJump { from, to });
+
+    // Retries that were scheduled while the clock was ahead would wait until it is there again.
+    if to < from
+        && let Err(error) = ingest::mark_missing_envelopes_due(&sync.ingest)
+    {
+        tracing::error!(%error, "cannot reschedule the inbox entries");
+    }
+}
