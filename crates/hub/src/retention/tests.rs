@@ -126,3 +126,17 @@ async fn a_legal_hold_delays_destruction_but_not_the_end_of_serving() {
     hub.pass(RETRY_S);
     until(|| is_destroyed(&hub, 1)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_jump_destroys_nothing_until_it_has_lasted_a_day() {
+    let hub = TestHub::start(|_| ()).await;
+    publish(&hub, &event(1, 10, "cresset:retention=\"30d\""), PublishQuery::default()).await.unwrap();
+    let retention = RetentionService::new(hub.services.publisher.clone(), hub.services.withdrawals.clone());
+
+    hub.shift_wall_clock(40 * SECONDS_PER_DAY.cast_signed());
+    while cresset_tasks::block_in_place(|| retention.schedule_and_destroy_due()).unwrap() {}
+    assert!(!is_destroyed(&hub, 1));
+
+    hub.pass(SECONDS_PER_DAY);
+    until(|| is_destroyed(&hub, 1)).await;
+}

@@ -164,6 +164,13 @@ async fn personal_data_is_hidden_at_once_and_destroyed_after_the_grace_period() 
         );
     }
 
+    // A clock that jumps past the deadline does not end the grace period.
+    let before_jump = (copies(owner, 1), copies(&peer, 1));
+    hub.shift_wall_clock(GRACE_S.cast_signed());
+    [owner, &peer].into_iter().for_each(work);
+    assert_eq!((copies(owner, 1), copies(&peer, 1)), before_jump);
+    hub.shift_wall_clock(-GRACE_S.cast_signed());
+
     hub.pass(GRACE_S);
     [owner, &peer].into_iter().for_each(work);
     assert_eq!((copies(owner, 1), copies(&peer, 1), copies(&peer, 2)), (0, 0, 1));

@@ -63,6 +63,12 @@ mod tests {
         let alone = TestHub::start(|_| ()).await;
         publish(&alone, "1").await;
         assert_eq!(keys(&alone), [(1, false)]);
+
+        let jump_s = (AUDIENCE_LIFE_S + AUDIENCE_GRACE_S).cast_signed();
+        alone.shift_wall_clock(jump_s);
+        assert_eq!(keys(&alone), [(1, false)]);
+        alone.shift_wall_clock(-jump_s);
+
         alone.pass(AUDIENCE_LIFE_S + AUDIENCE_GRACE_S - 1);
         assert_eq!(keys(&alone), [(1, true)]);
         alone.pass(1);
