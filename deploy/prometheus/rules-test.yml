@@ -10,6 +10,8 @@ tests:
       - {series: 'cresset_writer_outstanding_leaves', values: 3+0x3000}
       - {series: 'cresset_log_signed_leaves', values: 0+1x3000}
       - {series: 'cresset_disk_trouble{reason="full"}', values: 0+0x3000}
+      - {series: 'cresset_disk_free_bytes', values: 50000000000+0x3000}
+      - {series: 'cresset_clock_unconfirmed_seconds', values: 0+0x3000}
       - {series: 'cresset_unreadable_objects', values: 0+0x3000}
       - {series: 'cresset_unreadable_documents', values: 0+0x3000}
       - {series: 'cresset_attachments_missing', values: 0+0x3000}
@@ -51,6 +53,8 @@ tests:
       - {series: 'cresset_writer_outstanding_leaves', values: 3+0x3000}
       - {series: 'cresset_log_signed_leaves', values: 7+0x3000}
       - {series: 'cresset_disk_trouble{reason="full"}', values: 1+0x3000}
+      - {series: 'cresset_disk_free_bytes', values: 186646528+0x3000}
+      - {series: 'cresset_clock_unconfirmed_seconds', values: 3456000+0x3000}
       - {series: 'cresset_unreadable_objects', values: 2+0x3000}
       - {series: 'cresset_unreadable_documents', values: 0+0x3000}
       - {series: 'cresset_attachments_missing', values: 1+0x3000}
@@ -89,6 +93,8 @@ tests:
           - {labels: '{alertname="CressetDatabaseUnusable"}', value: 1}
           - {labels: '{alertname="CressetNotSigning"}', value: 1}
           - {labels: '{alertname="CressetDiskTrouble"}', value: 1}
+          - {labels: '{alertname="CressetDiskLow"}', value: 1}
+          - {labels: '{alertname="CressetClockUnconfirmed"}', value: 1}
           - {labels: '{alertname="CressetObjectsUnreadable"}', value: 1}
           - {labels: '{alertname="CressetAttachmentsMissing"}', value: 1}
           - {labels: '{alertname="CressetPeerForked"}', value: 1}

@@ -37,6 +37,20 @@ groups:
         annotations:
           summary: "Disk error: {{ $labels.reason }}."
           description: "Free space, or run `cresset log fsck`."
+      - alert: CressetDiskLow
+        expr: cresset_disk_free_bytes < 2^30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk has less than 1 GiB free."
+          description: "Free space, or publishing and receiving will stop."
+      - alert: CressetClockUnconfirmed
+        expr: cresset_clock_unconfirmed_seconds > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Other hubs do not confirm this hub's clock."
+          description: "Check it with `timedatectl`. After a day, the hub destroys what has expired by it."
       - alert: CressetObjectsUnreadable
         expr: cresset_unreadable_objects + cresset_unreadable_documents > 0
         for: 1m
