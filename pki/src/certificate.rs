@@ -63,6 +63,10 @@ pub(crate) fn not_after(certificate: &Certificate) -> UnixSeconds {
     UnixSeconds(certificate.tbs_certificate().validity().not_after.to_unix_duration().as_secs())
 }
 
+pub(crate) fn not_before(certificate: &Certificate) -> UnixSeconds {
+    UnixSeconds(certificate.tbs_certificate().validity().not_before.to_unix_duration().as_secs())
+}
+
 /// A revocation list from PEM, if `issuer` signed it.
 pub(crate) fn parse_and_verify_crl(pem: &[u8], issuer: &Certificate) -> Result<CertificateList, CertificateError> {
     let list = CertificateList::from_pem(pem)?;

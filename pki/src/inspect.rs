@@ -65,6 +65,7 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
         associate::inspect_request,
         associate::inspect_contacts,
         inspect_renewal,
+        roster::recovery::inspect_request,
         inspect_succession,
         inspect_approval,
         inspect_suspension,
@@ -175,6 +176,8 @@ fn inspect_part(path: &Path, container: &Packet, part: &PacketPart) -> InspectRe
         PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(bytes).is_ok() => inspect_enrolment(path, bytes),
         PartKind::JOIN_REQUEST => associate::inspect_request(path, bytes),
         PartKind::RENEWAL => inspect_renewal(path, bytes),
+        PartKind::RECOVERY => roster::recovery::inspect_request(path, bytes),
+        PartKind::TOKEN_CHECK => crate::token_check::inspect(path, bytes),
         PartKind::OFFICER_OFFER => inspect_offer(path, bytes),
         PartKind::DECISION => inspect_approval(path, bytes),
         PartKind::PROPOSAL => inspect_roster_body(path, bytes),
@@ -225,6 +228,7 @@ fn inspect_renewal(_: &Path, bytes: &[u8]) -> InspectResult {
         ),
         format!("  new tls key      {}", if body.next_tls_key.is_some() { "one" } else { "none" }),
         format!("  new auth. key    {}", if body.next_authentication_key.is_some() { "one" } else { "none" }),
+        format!("  new recovery key {}", if parsed.next_recovery_key().is_some() { "one" } else { "none" }),
         format!("  encryption keys  {}", if periods.is_empty() { "none" } else { &periods }),
     ];
     Ok(Some(("renewal-request", lines)))

@@ -7,6 +7,7 @@ use cresset_cli::FileKind;
 use cresset_crypto::{Verifier, encryption_key_id, hpke_seal};
 use cresset_protocol::ids::{ConsortiumId, HubId};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
+use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
@@ -29,7 +30,7 @@ pub(crate) struct IssueArguments {
     pub(crate) authority: AuthorityArguments,
     #[command(flatten)]
     pub(crate) chain: ChainArguments,
-    /// The hub's request to join, or its renewal request (from `cresset renew`).
+    /// The hub's request to join, its renewal request (from `cresset renew`), or its recovery request.
     #[arg(long, value_name = "FILE")]
     pub(crate) request: PathBuf,
     /// Where to write the certificate chain (PEM).
@@ -44,7 +45,7 @@ pub(crate) struct IssueArguments {
 pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<CommandReport> {
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let roster = chain.settled()?;
-    let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
+    let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest, FileKind::RecoveryRequest];
     let request = files::read_expected_kind(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?;
     let applicant = CertificateApplicant::parse_and_verify_request(&request, &roster)?;
 
@@ -61,21 +62,26 @@ pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<Comman
     if let Some(path) = &arguments.welcome {
         files::write(path, &build_encrypted_welcome_bundle(&chain, &applicant, certificates)?.to_bytes())?;
     }
-    Ok(report_issued_certificate(arguments, hub, &authority))
+
+    let is_recovery = FileKind::RecoveryRequest.matches_content(&request);
+    let command =
+        if is_recovery { "cresset recover --recovery-key FILE --welcome WELCOME" } else { "cresset enrol finish" };
+    Ok(report_issued_certificate(arguments, hub, &authority, command))
 }
 
-/// Says which files were written for `hub`, and what to do next.
+/// Says which files were written for `hub`, and that it must run `command` next.
 fn report_issued_certificate(
     arguments: &IssueArguments,
     hub: &HubEntry,
     authority: &IssuingAuthority,
+    command: &str,
 ) -> CommandReport {
     let mut lines = vec![format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country)];
     if let Some(path) = &arguments.certificate {
         lines.push(format!("  written to {}", path.display()));
     }
     lines.push(match &arguments.welcome {
-        Some(welcome) => format!("Next: send {} to the hub, which runs `cresset enrol finish`.", welcome.display()),
+        Some(welcome) => format!("Next: send {} to the hub, which runs `{command}`.", welcome.display()),
         None => "Next: the hub needs a welcome file; repeat the command with `--welcome FILE`.".to_owned(),
     });
     if let Some(warning) = authority.expiry_warning(clock::now()) {
@@ -97,9 +103,22 @@ pub(crate) struct CertificateApplicant {
 }
 
 impl CertificateApplicant {
-    /// Reads an enrolment request, or the renewal of an enrolled hub.
+    /// Reads an enrolment request, or the renewal or recovery request of an enrolled hub.
     pub(crate) fn parse_and_verify_request(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self> {
         let now = clock::now();
+        if let Ok(recovery) = RecoveryRequest::from_bytes(bytes) {
+            let hub = recovery.verify(roster, now, &Verifier)?;
+            let body = recovery.body();
+            if !body.is_listed_in(hub) {
+                return Err(PkiError::RecoveryNotListed(hub.domain.clone()));
+            }
+
+            // This clock may be behind the hub's, and the key before is that of the lost token.
+            let key = hub.encryption_key_at(now.max(roster.body().issued));
+            let key = key.ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
+            return Ok(Self { hub: body.hub, tls_key: body.tls_key.clone(), encryption_key: key.key.clone() });
+        }
+
         if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
             let body = renewal.authenticate(roster, now, &Verifier)?;
             let hub = roster.hub(&body.hub).ok_or_else(|| hub_not_in_roster_error(&body.hub))?;

@@ -82,7 +82,8 @@ fn ensure_key_and_write_csr(arguments: &RequestArguments) -> Result<CommandRepor
     let lines = vec![
         format!("Request for a certificate of the issuing CA's key {digest}."),
         format!("  written to {}", arguments.out.display()),
-        "Next: read the key's digest to the holder of the root, who runs `cresset-pki issuing certify`.".to_owned(),
+        "Next: give it and a recent packet to the holder of the root, and read out the key's digest.".to_owned(),
+        "  The root runs `cresset-pki continue PACKET`, and then `cresset-pki issuing certify`.".to_owned(),
     ];
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
 }

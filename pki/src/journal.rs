@@ -66,6 +66,10 @@ impl SigningJournal {
         self.signed.is_empty()
     }
 
+    pub(crate) fn find_signed_digest(&self, version: RosterVersion) -> Option<RosterDigest> {
+        self.signed.get(&version).copied()
+    }
+
     /// Durably records the digest before it is signed. Signing the same digest again is allowed.
     pub(crate) fn record_before_signing(&mut self, version: RosterVersion, digest: RosterDigest) -> Result<()> {
         match self.signed.get(&version) {

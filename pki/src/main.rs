@@ -40,6 +40,7 @@ mod root;
 mod roster;
 mod suspend;
 mod token;
+mod token_check;
 mod workdir;
 
 use std::process::ExitCode;
@@ -49,6 +50,7 @@ use clap::CommandFactory;
 use crate::cli::{Cli, Command};
 use crate::error::Result;
 use crate::report::CommandReport;
+use crate::token::TokenCommand;
 use crate::workdir::Workdir;
 
 fn main() -> ExitCode {
@@ -111,7 +113,9 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
         Command::Reinstate(arguments) => suspend::reinstate(arguments),
 
         // Tools for the key device and for unknown files.
-        Command::Token(command) => token::run_token_command(command),
+        Command::Token(TokenCommand::Init(arguments)) => token::initialise_token_and_report(arguments),
+        Command::Token(TokenCommand::Doctor(arguments)) => token::doctor::diagnose_token(arguments),
+        Command::Token(TokenCommand::Check { files }) => workdir::check_token::sign_and_save_check(files),
         Command::Inspect(arguments) => inspect::describe_and_verify_file(arguments),
     }
 }

@@ -1,6 +1,6 @@
 //! Preparing tokens for a ceremony or an enrolment.
 
-mod doctor;
+pub(crate) mod doctor;
 mod pin;
 
 use std::path::{Path, PathBuf};
@@ -22,6 +22,12 @@ pub(crate) enum TokenCommand {
     Init(TokenInitArguments),
     /// Test a token, and print the settings for it. Logs in once.
     Doctor(doctor::TokenDoctorArguments),
+    /// Prove that the token of an officer or of the root still signs. Due once a year.
+    Check {
+        /// A recent packet, if you have none in the exchange folder.
+        #[arg(value_name = "FILE")]
+        files: Vec<PathBuf>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -50,14 +56,7 @@ pub(crate) struct NewToken {
     pub(crate) pin_file: Option<PathBuf>,
 }
 
-pub(crate) fn run_token_command(command: &TokenCommand) -> Result<CommandReport> {
-    match command {
-        TokenCommand::Init(arguments) => initialise_token_and_report(arguments),
-        TokenCommand::Doctor(arguments) => doctor::diagnose_token(arguments),
-    }
-}
-
-fn initialise_token_and_report(arguments: &TokenInitArguments) -> Result<CommandReport> {
+pub(crate) fn initialise_token_and_report(arguments: &TokenInitArguments) -> Result<CommandReport> {
     let (token, _) = initialise(&arguments.module, &arguments.label, &arguments.new)?;
     let json = json!({ "label": arguments.label, "slot": token.slot, "serial": token.serial.trim() });
     Ok(CommandReport::new(vec![format_ready_message(&arguments.label, &token)], json))

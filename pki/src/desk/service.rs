@@ -18,7 +18,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
 use super::rosters::RosterStore;
-use crate::certificate::{CertificateError, not_after, public_key, verify_issuer_and_validity};
+use crate::certificate::{CertificateError, not_after, not_before, public_key, verify_issuer_and_validity};
 use crate::clock;
 use crate::crl;
 use crate::error::{PkiError, Result};
@@ -188,6 +188,5 @@ fn find_issuing_problem(
 }
 
 fn is_recently_issued(certificate: &Certificate) -> bool {
-    let issued = certificate.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
-    clock::now().0.saturating_sub(issued) < REISSUE_SECONDS
+    clock::now().0.saturating_sub(not_before(certificate).0) < REISSUE_SECONDS
 }

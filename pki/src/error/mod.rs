@@ -20,6 +20,7 @@ use cresset_protocol::membership::enrolment::EnrolmentError;
 use cresset_protocol::membership::group::GroupDocumentError;
 use cresset_protocol::membership::officer_offer::OfferError;
 use cresset_protocol::membership::proven_leaf::ProvenLeafError;
+use cresset_protocol::membership::recovery::RecoveryRequestError;
 use cresset_protocol::membership::renewal::RenewalError;
 use cresset_protocol::membership::rescue::RescueError;
 use cresset_protocol::membership::rules::RosterBodyError;
@@ -53,6 +54,8 @@ pub(crate) enum PkiError {
     TooMany { what: &'static str, max: usize },
     #[error("this is not a working directory of cresset-pki")]
     NoWorkdir,
+    #[error("this working directory has no roster yet")]
+    NoSavedRoster,
     #[error("cresset-pki.toml belongs to another user, or others can access it")]
     ForeignWorkdir,
     #[error("this working directory is already set up for {0}")]
@@ -132,6 +135,8 @@ pub(crate) enum PkiError {
     SecondDigest { version: RosterVersion, signed: RosterDigest },
     #[error("this officer has signed version {version} with digest {signed}, so cannot sign a different rescue roster")]
     SignedBeforeRescue { version: RosterVersion, signed: RosterDigest },
+    #[error("you have already signed a proposal for version {version} ({signed}), so you cannot make another")]
+    SecondDraft { version: RosterVersion, signed: RosterDigest },
     #[error("hub {0} is not active in the newest roster with this TLS key")]
     NotListed(String),
     #[error("the register has no certificate of hub {0}; name each certificate file instead")]
@@ -205,6 +210,12 @@ pub(crate) enum PkiError {
     #[error(transparent)]
     Renewal(#[from] RenewalError),
     #[error(transparent)]
+    Recovery(#[from] RecoveryRequestError),
+    #[error("a version that recovers {0} cannot also apply another request of that hub")]
+    RivalRequests(String),
+    #[error("the roster does not list the keys of this recovery request for {0}")]
+    RecoveryNotListed(String),
+    #[error(transparent)]
     Suspension(#[from] SuspensionError),
     #[error(transparent)]
     Certificate(#[from] CertificateError),
@@ -242,6 +253,7 @@ impl PkiError {
             | Self::Partners(PartnersError::Unknown(_))
             | Self::NoBackups { .. }
             | Self::NoSeat(_)
+            | Self::NoSavedRoster
             | Self::NoVersion(_)
             | Self::NothingIssued(_)
             | Self::NotRegistered(_)
@@ -265,6 +277,7 @@ impl PkiError {
             | Self::NotConfirmed
             | Self::IdFromExchange
             | Self::NoChange
+            | Self::RivalRequests(_)
             | Self::NoWorkdir
             | Self::ForeignWorkdir
             | Self::OtherWorkdir(_)
@@ -326,6 +339,9 @@ impl PkiError {
 
             // The working directory and its files.
             Self::NoWorkdir => Some("change to your working directory, or create one with `cresset-pki init`"),
+            Self::NoSavedRoster => {
+                Some("get the packet of an officer or of the issuing CA, and run `cresset-pki continue PACKET` first")
+            }
 
             // The consortium id is what exchanged files are verified against, so it must arrive by another way.
             Self::IdFromExchange => {
@@ -359,6 +375,12 @@ impl PkiError {
             Self::SecondDigest { .. } => {
                 Some("two rosters of one version would split the consortium; make the next version instead")
             }
+            Self::SecondDraft { .. } => Some(
+                "let the others complete that version, run `cresset-pki continue PACKET` with the last signer's packet, then repeat this command",
+            ),
+            Self::RecoveryNotListed(_) => Some(
+                "a quorum of officers must sign it first; if they have, run `cresset-pki continue PACKET` with the last signer's packet",
+            ),
             Self::SignedBeforeRescue { .. } => {
                 Some("a rescue cannot use another version number; see docs/guides/lose-a-token.md")
             }
@@ -412,9 +434,9 @@ impl PkiError {
             Self::InOffice { .. } => Some("use a separate token and directory for each consortium"),
 
             // A hub's request to join or to renew its keys is no longer current.
-            Self::Enrolment(EnrolmentError::Expired) | Self::Renewal(RenewalError::Overtaken) => {
-                Some("ask the hub for a new request")
-            }
+            Self::Enrolment(EnrolmentError::Expired)
+            | Self::Renewal(RenewalError::Overtaken)
+            | Self::Recovery(RecoveryRequestError::Keys(RenewalError::Age)) => Some("ask the hub for a new request"),
             Self::NotRegistered(_) => Some(
                 "pass the certificate file instead of its serial number, so that the issuing service stops certifying its key",
             ),

@@ -24,6 +24,14 @@ type Failure = Box<dyn std::error::Error>;
 
 /// Sends a message, and returns the hub's unverified response.
 pub(super) fn send_message(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage> {
+    ProposalMessage::from_bytes(&fetch_response_bytes(address, account, message)?).map_err(|_| PkiError::Hub {
+        address: address.to_owned(),
+        cause: "its response is not a message about proposals".to_owned(),
+    })
+}
+
+/// Like [`send_message`], without parsing the response.
+pub(super) fn fetch_response_bytes(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<Vec<u8>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let response = runtime
         .map_err(Failure::from)
@@ -42,7 +50,7 @@ async fn post_and_read_response(
     address: &str,
     account: &HubAccount,
     message: &ProposalMessage,
-) -> Result<ProposalMessage, Failure> {
+) -> Result<Vec<u8>, Failure> {
     let request = build_client(account)?.post(format!("{address}{EXCHANGE_ROUTE}")).bearer_auth(&account.key);
     let mut response = request.header(CONTENT_TYPE, "application/cbor").body(message.to_bytes()).send().await?;
 
@@ -62,7 +70,7 @@ async fn post_and_read_response(
         }
         bytes.extend_from_slice(&chunk);
     }
-    ProposalMessage::from_bytes(&bytes).map_err(|_| "its response is not a message about proposals".into())
+    Ok(bytes)
 }
 
 fn build_client(account: &HubAccount) -> Result<Client, Failure> {

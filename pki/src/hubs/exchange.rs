@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::ids::{ConsortiumId, HubId, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::packet::Packet;
@@ -45,6 +45,20 @@ pub(crate) fn sync_with_saved_hubs(
         }
     }
     Ok(result)
+}
+
+/// Asks each saved hub when the members last signed their logs. The answers are unverified, and a hub that fails adds none.
+pub(crate) fn fetch_checkpoint_times(chain: &RosterChain) -> Result<Vec<(HubId, UnixSeconds)>> {
+    let known_rosters = chain.iter().map(|roster| roster.digest()).collect();
+    let request = ProposalMessage { known_rosters, ..ProposalMessage::default() };
+
+    let mut times = Vec::new();
+    for (address, account) in settings::read_hub_accounts()? {
+        if let Ok(response) = client::fetch_response_bytes(&address, &account, &request) {
+            times.extend(ProposalMessage::read_checkpoint_times(&response));
+        }
+    }
+    Ok(times)
 }
 
 /// Adds one hub's packet to `result`, with warnings about what the hub reports.

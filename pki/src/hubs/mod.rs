@@ -8,5 +8,5 @@ mod exchange;
 mod selection;
 mod settings;
 
-pub(crate) use exchange::sync_with_saved_hubs;
+pub(crate) use exchange::{fetch_checkpoint_times, sync_with_saved_hubs};
 pub(crate) use settings::has_hub_accounts_file;

@@ -9,6 +9,7 @@ use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate
 use cresset_protocol::membership::contacts::SealedContactDirectory;
 use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
+use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::succession::SuccessionRequest;
@@ -95,12 +96,23 @@ fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String
     Ok(None)
 }
 
-/// Verifies a hub's request to renew its keys or certificate, or to start a new log. `None` for any other file.
+/// Verifies a hub's request to renew its keys or certificate, to recover, or to start a new log. `None` for any other file.
 fn verify_hub_request(bytes: &[u8], roster: &VerifiedRoster, now: UnixSeconds) -> Result<Option<String>> {
     let version = roster.version();
     if let Ok(request) = RenewalRequest::from_bytes(bytes) {
         let body = request.authenticate(roster, now, &Verifier)?;
         return Ok(Some(format!("signed with the keys that version {version} lists for hub {}", body.hub)));
+    }
+    if let Ok(request) = RecoveryRequest::from_bytes(bytes) {
+        let hub = request.verify(roster, now, &Verifier)?;
+        if request.body().is_listed_in(hub) {
+            return Ok(Some(format!("version {version} lists these keys for {}", hub.domain)));
+        }
+        request.check(roster, now, &Verifier)?;
+        return Ok(Some(format!(
+            "would TAKE OVER {}; only its operator can tell you whether it is genuine",
+            hub.domain
+        )));
     }
     if let Ok(request) = SuccessionRequest::from_bytes(bytes) {
         request.check(roster, now, &Verifier)?;

@@ -49,6 +49,9 @@ pub(crate) struct NextArguments {
     /// Accept a hub's request for new keys (from `cresset renew`).
     #[arg(long, value_name = "FILE")]
     pub(crate) renewal: Vec<PathBuf>,
+    /// Replace the keys of a hub that has lost its token, at once (from `cresset recover --new-token`).
+    #[arg(long, value_name = "FILE")]
+    pub(crate) recovery: Vec<PathBuf>,
     /// Time until new log keys take over (`72h`, `90m`). Every hub must have this version by then.
     #[arg(long, value_name = "DURATION", default_value = "168h")]
     pub(crate) changeover: jiff::SignedDuration,

@@ -5,18 +5,19 @@
 use std::fmt::Write;
 
 use cresset_federation::{Partner, Partners};
+use cresset_protocol::codec;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::extensions::RosterExtensions;
-use cresset_protocol::membership::roster::{GroupEntry, HubEntry, LogEntry, Officer, RosterBody};
+use cresset_protocol::membership::roster::{EncryptionKeyEntry, GroupEntry, HubEntry, LogEntry, Officer, RosterBody};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use super::partners::format_end_time;
-use super::{extensions, withdrawal_warnings};
+use super::{extensions, recovery, withdrawal_warnings};
 use crate::clock;
 use crate::report::short_hex;
 use crate::request::post_quantum_key_storage_label;
@@ -39,6 +40,7 @@ pub(crate) fn list_changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u
         diff_fields(&format_consortium_fields(old), &format_consortium_fields(new))
             .map(|difference| format!("~ {difference}")),
     );
+    lines.extend(recovery::describe_takeovers(before, new));
     lines
 }
 
@@ -89,14 +91,33 @@ fn diff_hubs(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
     let mut lines = Vec::new();
     for hub in new {
         let name = format!("hub {} {} ({})", hub.country, hub.domain, hub.id);
-        let old_fields = old.iter().find(|before| before.id == hub.id).map(format_hub_fields);
-        let new_fields = format_hub_fields(hub);
-        if old_fields.as_ref() != Some(&new_fields) {
-            lines.extend(describe_entry_change(&name, old_fields, &new_fields));
+        let before = old.iter().find(|before| before.id == hub.id);
+        if before == Some(hub) {
+            continue;
         }
+
+        lines.extend(describe_entry_change(&name, before.map(format_hub_fields), &format_hub_fields(hub)));
+        let old_keys = before.map(|before| before.encryption_keys.as_slice()).unwrap_or_default();
+        lines.extend(diff_encryption_keys(old_keys, &hub.encryption_keys));
     }
     let removed = old.iter().filter(|before| !new.iter().any(|hub| hub.id == before.id));
     lines.extend(removed.map(|hub| format!("- hub {} {} ({})", hub.country, hub.domain, hub.id)));
+    lines
+}
+
+/// Counts the encryption keys that a hub gains and loses. It lists a year's worth, which nobody compares one by one.
+fn diff_encryption_keys(old: &[EncryptionKeyEntry], new: &[EncryptionKeyEntry]) -> Vec<String> {
+    let added: Vec<_> = new.iter().filter(|key| !old.contains(key)).collect();
+    let dropped: Vec<_> = old.iter().filter(|key| !new.contains(key)).collect();
+
+    let mut lines = Vec::new();
+    for (change, keys) in [("new", added), ("dropped", dropped)] {
+        let Some(first) = keys.first() else { continue };
+        let noun = if keys.len() == 1 { "key" } else { "keys" };
+        let from = clock::format_time(first.active_from);
+        let fingerprint = key_fingerprint(&codec::encode(&keys));
+        lines.push(format!("    {} {change} encryption {noun}, from {from} ({fingerprint})", keys.len()));
+    }
     lines
 }
 
@@ -284,7 +305,7 @@ fn format_partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayFie
 
 /// Lists a hub's entry in the consortium's member list as pairs of label and text. The caller compares the lists of
 /// two versions, to show the officers who must sign the new one what it changes. Keys appear as short fingerprints.
-/// The id is left out, because it is what pairs the old entry with the new.
+/// The id is left out, because it is what pairs the old entry with the new, and [`diff_encryption_keys`] shows those keys.
 fn format_hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
     // No `..`: officers sign what this shows, so a new field must not compile until it is listed.
     let HubEntry {
@@ -297,22 +318,13 @@ fn format_hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
         tls_keys,
         authentication_key,
         logs,
-        encryption_keys,
+        encryption_keys: _,
         recovery_key,
         endpoints,
         pq,
         vet_again,
     } = hub;
 
-    // Encryption keys are rotated, so a hub may have several, each with its number and start time.
-    let encryption = encryption_keys.iter().map(|entry| {
-        format!(
-            "period {} from {} {}",
-            entry.period,
-            clock::format_time(entry.active_from),
-            key_fingerprint(entry.key.as_bytes())
-        )
-    });
     vec![
         ("country", country.to_string()),
         ("jurisdiction", jurisdiction.to_string()),
@@ -322,7 +334,6 @@ fn format_hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
         ("tls keys", format_list(tls_keys.iter().map(|digest| short_hex(digest.as_bytes())))),
         ("authentication key", key_fingerprint(authentication_key.as_bytes())),
         ("logs", format_list(logs.iter().map(format_log))),
-        ("encryption keys", format_list(encryption)),
         ("recovery key", key_fingerprint(recovery_key.as_bytes())),
         ("endpoints", format_list(endpoints.iter().map(ToString::to_string))),
         // Whether those keys are kept in hardware or in software.

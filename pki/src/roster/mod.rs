@@ -15,6 +15,7 @@ pub(crate) mod inspect;
 mod next;
 mod officers;
 mod partners;
+pub(crate) mod recovery;
 mod show;
 mod sign;
 mod suspended;

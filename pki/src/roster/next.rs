@@ -16,6 +16,7 @@ use cresset_protocol::membership::departure::Departure;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeafError};
+use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest};
 use cresset_protocol::membership::roster::{HubStatus, RosterBody, VersionRange};
 use cresset_protocol::membership::succession::SuccessionRequest;
@@ -25,7 +26,7 @@ use serde_json::json;
 use super::arguments::{GroupChanges, NextArguments};
 use super::hubs::find_member_id;
 use super::inspect::describe_destruction;
-use super::{changes, extensions, groups, hub_settings, officers};
+use super::{changes, extensions, groups, hub_settings, officers, recovery};
 use crate::applicant::Applicant;
 use crate::clock;
 use crate::error::{PkiError, Result};
@@ -80,6 +81,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
 
     // Check that the draft is a valid successor before anybody is asked to sign it.
     chain.check_unsigned(&bytes, now)?;
+    recovery::fetch_and_print_last_signatures(&chain, &body)?;
     files::write(&arguments.out, &bytes)?;
     Ok(report_proposal(&chain, &body, &bytes, &changes, &arguments.out))
 }
@@ -99,6 +101,7 @@ fn apply_options_to_roster_draft(
     let mut notes = add_log_generations(&previous, body, arguments)?;
     notes.extend(record_departures(&previous, body, arguments)?);
     apply_key_renewals(chain, body, arguments)?;
+    apply_recoveries(chain, body, arguments)?;
 
     // What the officers decide about members.
     set_status(body, &arguments.suspend, HubStatus::Suspended)?;
@@ -296,6 +299,16 @@ fn apply_key_renewals(chain: &RosterChain, body: &mut RosterBody, arguments: &Ne
         }
         let hub = checked.body().hub;
         body.hubs.iter_mut().filter(|entry| entry.id == hub).for_each(|entry| checked.apply(entry, changeover));
+    }
+    Ok(())
+}
+
+/// Applies the requests of hubs that have lost their token. Each signer is shown the takeover and its digest.
+fn apply_recoveries(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
+    for path in &arguments.recovery {
+        let bytes = files::read_expected_kind(path, ENROLMENT_BYTES_MAX, &[FileKind::RecoveryRequest])?;
+        let checked = recovery::check_request(&RecoveryRequest::from_bytes(&bytes)?, chain)?;
+        recovery::apply_to_draft(&checked, &chain.effective(), body)?;
     }
     Ok(())
 }

@@ -3,14 +3,15 @@
 use cresset_protocol::codec;
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::recovery::is_takeover;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::verify::passed_changeover;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
 use super::arguments::SignArguments;
-use super::changes;
 use super::group_review::{self, GroupChangeReview};
+use super::{changes, recovery};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
@@ -55,14 +56,19 @@ pub(crate) fn check_and_print_proposal(
         eprintln!("  {line}");
     }
 
-    warn_of_passed_changeover(prev.body(), &body);
+    warn_of_passed_changeover(&prev, &body);
+    recovery::fetch_and_print_last_signatures(chain, &body)?;
 
     Ok(ReviewedProposal { body, digest, changes, groups })
 }
 
 /// Warns if the proposal changes a hub's log keys at a time that has already passed.
-fn warn_of_passed_changeover(previous: &RosterBody, proposed: &RosterBody) {
-    if let Some((hub, from)) = passed_changeover(previous, proposed, clock::now()) {
+fn warn_of_passed_changeover(previous: &VerifiedRoster, proposed: &RosterBody) {
+    // A hub that has lost its token signs nothing meanwhile, so its changeover is immediate on purpose.
+    let mut renewed = proposed.clone();
+    renewed.hubs.retain(|new| previous.hub(&new.id).is_some_and(|old| !is_takeover(old, new)));
+
+    if let Some((hub, from)) = passed_changeover(previous.body(), &renewed, clock::now()) {
         eprintln!(
             "  warning: the log keys of hub {hub} change at {}, which has passed; its checkpoints are invalid until it receives this version",
             clock::format_time(from)
@@ -79,7 +85,8 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
     let bytes = packet::read_proposed_roster_body(&arguments.body)?;
     let ReviewedProposal { body, digest, changes, groups } =
         check_and_print_proposal(&chain, &holder, &bytes, arguments.rescue)?;
-    consent::require_confirmation("Sign this version?", arguments.yes)?;
+    let question = recovery::extend_signing_question("Sign this version?", &chain.effective(), &body);
+    consent::require_confirmation(&question, arguments.yes)?;
 
     // Signing is recorded in a journal, which refuses a second, different roster of the same version.
     let signature = officer::record_and_sign_roster(&holder, &chain.effective().consortium(), body.version, digest)

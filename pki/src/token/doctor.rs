@@ -33,7 +33,7 @@ pub(crate) struct TokenDoctorArguments {
 }
 
 /// Checks a token, first without and then with a login, and reports whether it is suitable and how to configure it.
-pub(super) fn diagnose_token(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
+pub(crate) fn diagnose_token(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
     let token = arguments.label.clone().map(TokenSelector::Label).or(arguments.slot.map(TokenSelector::Slot));
     let profile = arguments.profile.clone();
     let diagnostics = TokenDiagnostics::begin(&arguments.module, token, profile)?;

@@ -112,7 +112,13 @@ fn issue_hub_certificate(
     outcome.done.push(format!("Issued a certificate for {domain}."));
 
     // Tell the user to send the result to this hub, and which command its operator must run.
-    outcome.add_packet_recipient(domain, "cresset enrol finish PACKET");
+    let is_recovery = state.pending.is_recovered_tls_key(key);
+    let command = if is_recovery {
+        "cresset recover --recovery-key FILE --welcome PACKET"
+    } else {
+        "cresset enrol finish PACKET"
+    };
+    outcome.add_packet_recipient(domain, command);
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::root_handover::CaCertificates;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::signing::P384PublicKey;
 use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 use x509_cert::der::pem::LineEnding;
@@ -97,6 +98,10 @@ impl KnownCertificates {
     /// The hub's certificate that expires last.
     pub(super) fn newest_for_hub(&self, hub: &HubEntry) -> Option<&Certificate> {
         hub.tls_keys.iter().filter_map(|key| self.hubs.get(key)).max_by_key(|one| not_after(one))
+    }
+
+    pub(super) fn root_key(&self) -> Option<P384PublicKey> {
+        public_key(self.root.as_ref()?).ok()
     }
 
     /// The certificates of both CAs.

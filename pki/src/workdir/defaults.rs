@@ -4,10 +4,12 @@ use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
+use cresset_protocol::membership::RosterChain;
 
 use super::{HOLDER_FILE, Workdir, online};
 use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
-use crate::error::Result;
+use crate::error::{PkiError, Result};
+use crate::journal::SigningJournal;
 
 /// Commands that get no defaults: their options select the key holder, or they must work even if the saved roster is damaged.
 const WITHOUT_DEFAULTS: [&str; 5] = ["init", "continue", "inspect", "ceremony found", "ceremony keys"];
@@ -23,23 +25,27 @@ impl Workdir {
         program.mut_subcommands(|command| self.apply_defaults(command.get_name().to_owned(), command, has_consortium))
     }
 
-    /// Updates the saved roster if the command is about to use it.
-    pub(crate) fn refresh_roster_if_used(&self, matches: &ArgMatches) -> Result<()> {
-        if let Some((name, inner)) = matches.subcommand() {
-            if name == "next" && inner.value_source("roster") == Some(ValueSource::DefaultValue) {
-                online::fetch_and_save_roster(self)?;
-            }
-            return self.refresh_roster_if_used(inner);
+    /// Updates the saved roster if the command is about to use it, and fails if that roster cannot serve the command.
+    pub(crate) fn refresh_roster_if_used(&self, program: &ArgMatches) -> Result<()> {
+        let mut matches = program;
+        let mut is_draft = false;
+        while let Some((name, inner)) = matches.subcommand() {
+            is_draft = name == "next";
+            matches = inner;
         }
+
         let has_roster = matches.try_contains_id("roster").unwrap_or(false);
-        if has_roster
-            && matches.value_source("roster") == Some(ValueSource::DefaultValue)
-            && let Some(id) = super::load_consortium_id()?
-            && let Some(chain) = self.load_stored_chain(&id)?
-        {
-            super::save_chain(&chain)?;
+        if !has_roster || matches.value_source("roster") != Some(ValueSource::DefaultValue) {
+            return Ok(());
         }
-        Ok(())
+        let Some(id) = super::load_consortium_id()? else { return Ok(()) };
+
+        if is_draft {
+            online::fetch_and_save_roster(self)?;
+        }
+        let chain = self.load_stored_chain(&id)?.ok_or(PkiError::NoSavedRoster)?;
+        super::save_chain(&chain)?;
+        if is_draft { check_next_version_is_unsigned(&chain) } else { Ok(()) }
     }
 
     fn apply_defaults(&self, path: String, command: Command, has_consortium: bool) -> Command {
@@ -70,5 +76,14 @@ impl Workdir {
             (_, ISSUING | ROOT) if option == self.role => Some(HOLDER_FILE.to_owned()),
             _ => None,
         }
+    }
+}
+
+/// Refuses a draft that its author could never sign, and whose version the others may have completed meanwhile.
+fn check_next_version_is_unsigned(chain: &RosterChain) -> Result<()> {
+    let version = chain.draft().version;
+    match SigningJournal::open(Path::new("."))?.find_signed_digest(version) {
+        Some(signed) => Err(PkiError::SecondDraft { version, signed }),
+        None => Ok(()),
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn format_deadline(deadline: &Deadline, now: UnixSeconds) -> String {
 
 /// Lists every date by which something in the consortium must be renewed, earliest first, so that the people who
 /// run it can be warned in time. This covers the member list (roster), the members' keys and periodic vetting, the
-/// certificates and the revocation list, as far as this user's files show them.
+/// certificates, the revocation list and the offline tokens, as far as this user's files show them.
 pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> Vec<Deadline> {
     let roster = state.roster();
     let mut deadlines = vec![Deadline::from_roster(roster.body())];
@@ -51,6 +51,11 @@ pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> V
     if let Some(issuing) = &state.certificates.issuing {
         deadlines.push(Deadline::new(DeadlineKind::IssuingCa, "", not_after(issuing)));
         deadlines.extend(read_crl_deadline(workdir, issuing));
+    }
+
+    // The issuing CA need not chase the other holders' tokens, and uses its own every few weeks.
+    if workdir.role != ISSUING {
+        deadlines.extend(state.token_checks.list_deadlines(&state.chain, &state.certificates));
     }
 
     deadlines.sort_by_key(|deadline| deadline.at);

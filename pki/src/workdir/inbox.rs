@@ -118,6 +118,7 @@ fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
         Some(FileKind::Certificate) => PartKind::CERTIFICATE,
         Some(FileKind::EnrolmentRequest | FileKind::AssociateRequest) => PartKind::JOIN_REQUEST,
         Some(FileKind::RenewalRequest) => PartKind::RENEWAL,
+        Some(FileKind::RecoveryRequest) => PartKind::RECOVERY,
         Some(FileKind::Approval) => PartKind::DECISION,
         Some(FileKind::RosterProposal) => PartKind::PROPOSAL,
         Some(FileKind::RosterSignature) => PartKind::SIGNATURE,

@@ -13,6 +13,7 @@
 
 mod authority_steps;
 mod certificates;
+pub(crate) mod check_token;
 pub(crate) mod defaults;
 mod expiry;
 mod inbox;
@@ -30,6 +31,7 @@ mod state;
 pub(crate) mod status;
 pub(crate) mod steps;
 mod tasks;
+mod token_checks;
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use cresset_protocol::ids::{PolicyDigest, RosterDigest};
 use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::recovery::is_takeover;
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use data_encoding::HEXLOWER;
 
@@ -174,7 +175,8 @@ impl OfficerSteps<'_> {
         for proposal in self.state.pending.proposals.iter_mut().filter(|open| reviewed.contains(&open.digest)) {
             let version = proposal.body.version;
             let digest = proposal.digest;
-            if consent::ask_yes_no(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
+            let question = format!("Sign version {version} ({:.16})?", digest.to_string());
+            if consent::ask_yes_no(&roster::recovery::extend_signing_question(&question, roster, &proposal.body)) {
                 let signature = officer::record_and_sign_roster(self.holder, &roster.consortium(), version, digest)?;
                 proposal.add_signature_if_valid(&signature, roster);
                 self.done.push(format!("Signed version {version} ({digest})."));
@@ -248,7 +250,8 @@ impl OfficerSteps<'_> {
             if let Some(renewal) = pending.renewals.iter().find(|renewal| renewal.matches_key_change(current, proposed))
             {
                 eprintln!("  note: {domain} must have read you this digest: {}", HEXLOWER.encode(&renewal.digest));
-            } else if has_new_keys(current, proposed) {
+            } else if has_new_keys(current, proposed) && !is_takeover(current, proposed) {
+                // A takeover needs no request here, because its digest is computed from the proposal.
                 eprintln!("  warning: {domain} gets new keys, but you have no request for exactly these");
             }
         }
@@ -279,6 +282,7 @@ fn describe_invalid_group(proposal: &PendingRosterProposal, roster: &VerifiedRos
 
 fn has_new_keys(current: &HubEntry, proposed: &HubEntry) -> bool {
     proposed.authentication_key != current.authentication_key
+        || proposed.recovery_key != current.recovery_key
         || proposed.encryption_keys != current.encryption_keys
         || proposed.tls_keys.iter().any(|key| !current.tls_keys.contains(key))
         || proposed.logs.iter().zip(&current.logs).any(|(new, old)| new.keys.len() > old.keys.len())

@@ -8,6 +8,7 @@ use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::digest::roster_signing_bytes;
 use cresset_protocol::membership::enrolment::EnrolmentBody;
+use cresset_protocol::membership::recovery::{CheckedRecovery, RecoveryRequest};
 use cresset_protocol::membership::renewal::{CheckedRenewal, RenewalBody};
 use cresset_protocol::membership::roster::{HubEntry, Officer, RosterBody, RosterSignature};
 
@@ -45,8 +46,19 @@ pub(super) struct PendingRenewal {
     pub(super) digest: [u8; 32],
     pub(super) domain: String,
     pub(super) body: RenewalBody,
+    pub(super) has_recovery_key: bool,
     /// Present if it asks for keys that the roster does not list yet.
     pub(super) new_keys: Option<CheckedRenewal>,
+}
+
+/// The request of a member that has lost its token.
+pub(super) struct PendingRecovery {
+    /// Its file in the exchange folder, if it has one.
+    pub(super) path: Option<PathBuf>,
+    pub(super) request: RecoveryRequest,
+    pub(super) domain: String,
+    /// Present until the roster lists its keys. From then on it asks for a certificate.
+    pub(super) new_keys: Option<CheckedRecovery>,
 }
 
 /// The keys of a new officer.
@@ -107,6 +119,7 @@ impl PendingRenewal {
             && body.log.is_none()
             && body.next_authentication_key.is_none()
             && body.encryption_keys.is_empty()
+            && !self.has_recovery_key
     }
 
     /// Whether applying this request to `current` gives exactly the keys of `proposed`.

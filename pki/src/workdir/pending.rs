@@ -16,6 +16,7 @@ use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
 use cresset_protocol::membership::packet::{Packet, PartKind};
+use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{HubEntry, RosterBody, RosterSignature};
 use cresset_protocol::membership::welcome::WelcomeBundle;
@@ -23,15 +24,18 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
 
 use super::inbox::{Inbox, Origin, Source, sanitise_error};
-use super::open_items::{AdmittedHubRequest, PendingJoinRequest, PendingOffer, PendingRenewal, PendingRosterProposal};
+use super::open_items::{
+    AdmittedHubRequest, PendingJoinRequest, PendingOffer, PendingRecovery, PendingRenewal, PendingRosterProposal,
+};
 use crate::applicant::{self, Applicant};
 use crate::error::{PacketError, PkiError, Result};
 use crate::report::short_hex;
+use crate::roster::recovery;
 use crate::{clock, files};
 
 /// Maximum number of competing proposals to consider. Normally there is one.
 const PROPOSALS_MAX: usize = 8;
-/// Maximum number of open requests to join, and of renewal requests.
+/// Maximum number of open requests to join, of renewal requests, and of recovery requests.
 const REQUESTS_MAX: usize = 2 * HUBS_MAX;
 
 type PartReader = fn(&mut PendingParts, &Source, &[u8], &RosterChain) -> Result<()>;
@@ -46,6 +50,7 @@ pub(super) struct PendingParts {
     pub(super) admitted: Vec<AdmittedHubRequest>,
     /// Renewal requests of members, newest first.
     pub(super) renewals: Vec<PendingRenewal>,
+    pub(super) recoveries: Vec<PendingRecovery>,
     pub(super) offers: Vec<PendingOffer>,
     /// The policy bundles that the roster or a proposal names.
     pub(super) policies: BTreeMap<PolicyDigest, Vec<u8>>,
@@ -61,9 +66,10 @@ impl PendingParts {
     /// against the member lists in `chain`, and kept only if it is still open.
     pub(super) fn collect_verified_open_parts(inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
         // Each kind comes after those that it refers to: a vote after its request, a signature after its proposal.
-        let readers: [(PartKind, PartReader); 7] = [
+        let readers: [(PartKind, PartReader); 8] = [
             (PartKind::JOIN_REQUEST, Self::add_request),
             (PartKind::RENEWAL, Self::add_renewal),
+            (PartKind::RECOVERY, Self::add_recovery),
             (PartKind::OFFICER_OFFER, Self::add_offer),
             (PartKind::DECISION, Self::add_decision),
             (PartKind::PROPOSAL, Self::add_proposal),
@@ -105,6 +111,20 @@ impl PendingParts {
         self.renewals.iter().for_each(|renewal| packet.insert(PartKind::RENEWAL, renewal.bytes.clone()));
         self.offers.iter().for_each(|offer| packet.insert(PartKind::OFFICER_OFFER, offer.bytes.clone()));
         self.policies.values().for_each(|bundle| packet.insert(PartKind::POLICY, bundle.clone()));
+
+        // Anybody can write a recovery request, so it is passed on only once an officer has signed for it.
+        for recovery in &self.recoveries {
+            let signed = self.proposals.iter().filter(|proposal| !proposal.signatures.is_empty());
+            let mut proposed_hubs = signed.flat_map(|proposal| &proposal.body.hubs);
+            if recovery.new_keys.is_none() || proposed_hubs.any(|hub| recovery.request.body().is_listed_in(hub)) {
+                packet.insert(PartKind::RECOVERY, recovery.request.to_bytes());
+            }
+        }
+    }
+
+    /// Whether `key` is the TLS key of a recovery request that the officers have accepted.
+    pub(super) fn is_recovered_tls_key(&self, key: &P384PublicKey) -> bool {
+        self.recoveries.iter().any(|recovery| recovery.new_keys.is_none() && recovery.request.body().tls_key == *key)
     }
 
     /// The listed key that the hub's newest request wants certified, and the earliest time of issue that satisfies it.
@@ -113,6 +133,12 @@ impl PendingParts {
         if let Some(renewal) = renewals.find(|one| one.is_certificate_only() || one.body.next_tls_key.is_some()) {
             return Some((renewal.body.certificate_key(hub), renewal.body.created));
         }
+
+        let mut recoveries = self.recoveries.iter().map(|recovery| recovery.request.body());
+        if let Some(recovery) = recoveries.find(|body| body.is_listed_in(hub) && hub.tls_keys.len() == 1) {
+            return Some((&recovery.tls_key, recovery.created));
+        }
+
         // With a second key in the roster, the hub has moved on from the key with which it joined.
         let admitted = self.admitted.iter().find(|one| one.body.hub == hub.id && hub.tls_keys.len() == 1)?;
         Some((&admitted.body.tls_key, admitted.body.created))
@@ -190,12 +216,40 @@ impl PendingParts {
         let Some(hub) = roster.hub(&body.hub) else { return Ok(()) };
         // A request that was already applied fails this check, and then only asks for a certificate.
         let checked = request.check(&roster, clock::now(), &Verifier).ok();
-        let new_keys = checked.filter(|checked| asks_for_new_keys(&body, hub) && !checked.ends_newer_key(chain));
+        let recovery_key = request.next_recovery_key();
+        let has_recovery_key = recovery_key.is_some();
+        let has_new_keys = asks_for_new_keys(&body, hub) || recovery_key.is_some_and(|key| key != hub.recovery_key);
+        let new_keys = checked.filter(|checked| has_new_keys && !checked.ends_newer_key(chain));
 
         check_item_count_below_limit(&self.renewals, REQUESTS_MAX, "renewal requests")?;
         let path = source.path_if_loose_exchange_file();
         let domain = hub.domain.clone();
-        self.renewals.push(PendingRenewal { path, bytes: bytes.to_vec(), digest, domain, body, new_keys });
+        self.renewals.push(PendingRenewal {
+            path,
+            bytes: bytes.to_vec(),
+            digest,
+            domain,
+            body,
+            has_recovery_key,
+            new_keys,
+        });
+        Ok(())
+    }
+
+    fn add_recovery(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let request = RecoveryRequest::from_bytes(bytes)?;
+        if self.recoveries.iter().any(|known| known.request.body() == request.body()) {
+            return Ok(());
+        }
+
+        let roster = chain.effective();
+        let hub = request.verify(&roster, clock::now(), &Verifier)?;
+        let is_accepted = request.body().is_listed_in(hub);
+        let new_keys = if is_accepted { None } else { Some(recovery::check_request(&request, chain)?) };
+
+        check_item_count_below_limit(&self.recoveries, REQUESTS_MAX, "recovery requests")?;
+        let path = source.path_if_loose_exchange_file();
+        self.recoveries.push(PendingRecovery { path, request, domain: hub.domain.clone(), new_keys });
         Ok(())
     }
 
@@ -301,7 +355,8 @@ fn classify_invalid_part(source: &Source, kind: PartKind, bytes: &[u8], error: P
             || format!("ignored an outdated part of {}: {}", files::quote_path(&source.path), sanitise_error(&error));
         return Ok(is_argument.then(warning));
     }
-    let is_left_over = [PartKind::RENEWAL, PartKind::OFFICER_OFFER, PartKind::SIGNATURE].contains(&kind);
+    let is_left_over =
+        [PartKind::RENEWAL, PartKind::RECOVERY, PartKind::OFFICER_OFFER, PartKind::SIGNATURE].contains(&kind);
     if is_left_over && !is_argument { Ok(None) } else { source.fail_or_warn(error).map(Some) }
 }
 
@@ -311,6 +366,8 @@ fn read_creation_time(bytes: &[u8]) -> Option<UnixSeconds> {
         codec::decode(&request.body, ENROLMENT_BYTES_MAX).ok().map(|body: RenewalBody| body.created)
     } else if let Ok(request) = EnrolmentRequest::from_bytes(bytes) {
         codec::decode(&request.body, ENROLMENT_BYTES_MAX).ok().map(|body: EnrolmentBody| body.created)
+    } else if let Ok(request) = RecoveryRequest::from_bytes(bytes) {
+        Some(request.body().created)
     } else if let Ok(offer) = OfficerOffer::from_bytes(bytes) {
         codec::decode(&offer.body, STATEMENT_BYTES_MAX).ok().map(|body: OfferBody| body.created)
     } else {

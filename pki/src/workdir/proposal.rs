@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::root_handover::RootHandover;
@@ -38,7 +38,8 @@ pub(super) fn draft_proposal(
 
     // Apply the waiting changes to a copy of the current roster. Each that is valid sets `is_changed`.
     builder.admit_approved_applicants(&current)?;
-    builder.confirm_and_renew_hub_keys()?;
+    let recovered = builder.confirm_and_recover_hubs(&current)?;
+    builder.confirm_and_renew_hub_keys(recovered)?;
     builder.confirm_and_appoint_officers(&current)?;
     let root = builder.confirm_root_replacement()?;
     builder.renew_roster_if_due(&current)?;
@@ -83,10 +84,31 @@ impl ProposalBuilder<'_> {
         Ok(())
     }
 
-    /// Applies, for each hub, the newest request for new keys that the officer confirms.
-    fn confirm_and_renew_hub_keys(&mut self) -> Result<()> {
-        let changeover = UnixSeconds(self.body.issued.0.saturating_add(CHANGEOVER_SECONDS));
+    /// Applies, for each hub, the recovery request that the officer confirms. Returns those hubs.
+    fn confirm_and_recover_hubs(&mut self, current: &VerifiedRoster) -> Result<BTreeSet<HubId>> {
         let mut confirmed_hubs = BTreeSet::new();
+        for recovery in &self.state.pending.recoveries {
+            let Some(keys) = &recovery.new_keys else { continue };
+            let hub = keys.body().hub;
+            if confirmed_hubs.contains(&hub) {
+                continue;
+            }
+            if !confirm_recovery(&recovery.domain, &keys.body().digest()) {
+                self.done.push(format!("Not proposed: the recovery of {}.", recovery.domain));
+                continue;
+            }
+            confirmed_hubs.insert(hub);
+
+            let mut changed = self.body.clone();
+            roster::recovery::apply_to_draft(keys, current, &mut changed)?;
+            self.apply_draft_change_if_valid(&recovery.domain, changed)?;
+        }
+        Ok(confirmed_hubs)
+    }
+
+    /// Applies the newest request for new keys that the officer confirms, for each hub that is not among `confirmed_hubs` yet.
+    fn confirm_and_renew_hub_keys(&mut self, mut confirmed_hubs: BTreeSet<HubId>) -> Result<()> {
+        let changeover = UnixSeconds(self.body.issued.0.saturating_add(CHANGEOVER_SECONDS));
         for renewal in &self.state.pending.renewals {
             let hub = renewal.body.hub;
             let Some(keys) = &renewal.new_keys else { continue };
@@ -166,6 +188,12 @@ impl ProposalBuilder<'_> {
 fn confirm_renewal(domain: &str, digest: &[u8]) -> bool {
     eprintln!("{domain} requests new keys\n  digest {}", HEXLOWER.encode(digest));
     consent::ask_yes_no(&format!("Did {domain} read you this digest?"))
+}
+
+fn confirm_recovery(domain: &str, digest: &[u8]) -> bool {
+    eprintln!("Request to recover {domain} on a new token. Anybody can write one, and it TAKES OVER this member.");
+    eprintln!("  recovery digest {}", HEXLOWER.encode(digest));
+    consent::ask_yes_no("Did you call its operator at a number that you knew before, and hear this digest?")
 }
 
 /// Shows each handover to a new root, and returns the first that the officer confirms.

@@ -20,6 +20,7 @@ use super::certificates::{HUB_RENEWAL_DAYS, KnownCertificates, encode_pem, expir
 use super::inbox::Inbox;
 use super::pending::PendingParts;
 use super::root_parts::RootReplacement;
+use super::token_checks::TokenChecks;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::{FoundingParts, ISSUING, ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, not_after, public_key, verify_issuer_and_validity};
@@ -35,6 +36,7 @@ pub(super) struct ConsortiumState {
     pub(super) pending: PendingParts,
     pub(super) certificates: KnownCertificates,
     pub(super) new_root: RootReplacement,
+    pub(super) token_checks: TokenChecks,
 }
 
 impl ConsortiumState {
@@ -43,7 +45,8 @@ impl ConsortiumState {
         let certificates = KnownCertificates::collect_verified(workdir, inbox, &chain)?;
         let new_root =
             RootReplacement::collect_valid_offers_and_handovers(inbox, &chain, &certificates, &mut pending.warnings);
-        Ok(Self { chain, pending, certificates, new_root })
+        let token_checks = TokenChecks::collect_verified(inbox, &chain.effective(), &certificates);
+        Ok(Self { chain, pending, certificates, new_root, token_checks })
     }
 
     pub(super) fn roster(&self) -> Arc<VerifiedRoster> {
@@ -105,6 +108,7 @@ impl ConsortiumState {
         }
         self.pending.add_to_packet(&mut packet);
         self.new_root.add_to_packet(&mut packet);
+        self.token_checks.add_to_packet(&mut packet);
         if workdir.role == ISSUING {
             self.add_encrypted_hub_certificates(&mut packet, &load_saved_packet(workdir))?;
         }
@@ -130,7 +134,9 @@ impl ConsortiumState {
             }
 
             // Encrypt to the hub's current key, or to its first if none is active yet.
-            let Some(key) = hub.encryption_key_at(now).or(hub.encryption_keys.first()) else { continue };
+            let Some(key) = hub.encryption_key_at(now.max(roster.body().issued)).or(hub.encryption_keys.first()) else {
+                continue;
+            };
 
             // Reuse a saved welcome for this key. Encryption is randomised, so otherwise every run would change the packet.
             let key_id = encryption_key_id(&key.key);

@@ -16,7 +16,7 @@ use crate::roster::SuspendedHubs;
 use crate::{clock, roster};
 
 /// Expiry dates shown in text output. Due dates are always shown, and `--json` lists all.
-const DATES_SHOWN: usize = 8;
+const DATES_SHOWN: usize = 12;
 
 /// Runs `cresset-pki status`, which tells an officer or CA holder where the consortium stands: its members, what
 /// expires when, and who must do what next. Builds the report as text and as JSON side by side. As a side effect,

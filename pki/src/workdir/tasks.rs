@@ -166,6 +166,14 @@ impl TaskOverview {
             let file = format_path_in_parentheses(renewal.path.as_deref());
             self.add_task(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), command);
         }
+        for recovery in state.pending.recoveries.iter().filter(|recovery| recovery.new_keys.is_some()) {
+            let file = format_path_in_parentheses(recovery.path.as_deref());
+            self.add_task(
+                format!("{}: somebody asks to recover it on a new token{file}", recovery.domain),
+                officers.clone(),
+                command,
+            );
+        }
         for role in successors {
             let other_officers = list_officers_except(&roster, &BTreeSet::from([*role]));
             self.add_task(format!("{role}: offers new keys"), other_officers, command);

@@ -6,6 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use assert_cmd::Command;
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::packet::{PacketPart, PartKind};
 use cresset_protocol::membership::proposals::ProposalMessage;
@@ -18,6 +19,7 @@ use crate::support::machines::Machines;
 #[derive(Default)]
 struct MockHub {
     response: ProposalMessage,
+    checkpoint_times: Vec<(HubId, UnixSeconds)>,
     received: Vec<PartKind>,
 }
 
@@ -59,7 +61,7 @@ fn serve(stream: StreamOwned<ServerConnection, TcpStream>, hub: &Mutex<MockHub>)
     stream.read_exact(&mut body)?;
     let mut hub = hub.lock().unwrap();
     hub.received.extend(ProposalMessage::from_bytes(&body).unwrap().parts.iter().map(|part| part.kind));
-    let response = hub.response.to_bytes();
+    let response = hub.response.to_bytes_with_checkpoint_times(&hub.checkpoint_times);
     let mut stream = stream.into_inner();
     write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", response.len())?;
     stream.write_all(&response)?;
@@ -103,4 +105,18 @@ fn a_hub_gets_a_policy_bundle_only_with_a_signature() {
 
     machines.run("officer-3", "continue");
     assert!(hub.lock().unwrap().received.contains(&PartKind::POLICY));
+}
+
+#[test]
+fn an_officer_is_warned_if_the_hub_to_recover_still_signs() {
+    let mut machines = Machines::founded();
+    let (member, _) = machines.join("AT");
+    let hub = connect(&machines);
+    machines.write_recovery(&member, "request", |_| {});
+
+    for (age_seconds, expected) in [(600, "at.hub.example STILL SIGNED"), (7200, "note: the last signature")] {
+        hub.lock().unwrap().checkpoint_times = vec![(member.body.hub, UnixSeconds(machines.now().0 - age_seconds))];
+        let (_, shown) = machines.consortium.run_as("officer-3", "continue ../request", "yes\nno\n", 0);
+        assert!(shown.split_once("Sign version").unwrap().0.contains(expected), "{shown}");
+    }
 }

@@ -280,3 +280,31 @@ fn a_proposal_with_an_unreadable_group_is_not_signed_and_blocks_no_other() {
     assert_eq!(machines.last_packet().of_kind(PartKind::SIGNATURE).count(), 0);
     says(&machines.run("officer-3", "continue ../body"), "Signed version 2");
 }
+
+#[test]
+fn an_officer_cannot_draft_a_version_again_after_signing_it() {
+    let mut machines = Machines::founded();
+    machines.expect("officer-3", "roster next --renew", 0);
+    machines.run("officer-3", "continue");
+    machines.pass("officer-1", "continue");
+
+    let before = machines.snapshot("officer-3");
+    says(&machines.expect("officer-3", "roster next --quorum 3", 9).1, "already signed a proposal for version 1");
+    assert!(machines.snapshot("officer-3") == before);
+    machines.run("officer-3", "continue ../officer-1/exchange/officer-1.packet");
+    says(&machines.expect("officer-3", "roster next --quorum 3", 0).0, "Version 2");
+}
+
+#[test]
+fn the_root_is_told_how_to_get_the_roster_for_a_new_issuing_ca() {
+    let mut machines = Machines::founded();
+    let packet = "../officer-3/exchange/officer-3.packet";
+    machines
+        .run("successor", &format!("init {packet} --role issuing --key-files --consortium ../public/consortium.id"));
+    says(&machines.expect("successor", "issuing request -o ../request", 0).0, "continue PACKET");
+
+    let certify = "issuing certify ../request --yes -o ../issuing.pem";
+    says(&machines.expect("root", certify, 5).1, "run `cresset-pki continue PACKET` first");
+    machines.run("root", &format!("continue {packet}"));
+    machines.expect("root", certify, 0);
+}

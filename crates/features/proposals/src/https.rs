@@ -44,7 +44,9 @@ async fn exchange_proposals_with_officer(
     let reply = run_blocking(move || {
         let _permit = caller;
         let message = ProposalMessage::from_bytes(&bytes).map_err(ServiceError::usage_error)?;
-        Ok(service.merge_and_reply_to_officer(&message)?.to_bytes())
+        Ok(service
+            .merge_and_reply_to_officer(&message)?
+            .to_bytes_with_checkpoint_times(&service.load_checkpoint_times()?))
     });
     Ok(([(CONTENT_TYPE, "application/cbor")], reply.await?).into_response())
 }

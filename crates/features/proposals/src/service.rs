@@ -117,6 +117,17 @@ impl ProposalService {
         Ok(reply)
     }
 
+    /// When each member last signed its log, as far as this hub knows. Officers need this to judge a recovery request.
+    pub(crate) fn load_checkpoint_times(&self) -> Result<Vec<(HubId, UnixSeconds)>, ServiceError> {
+        let snapshot = self.log.membership.snapshot();
+        let mut times = Vec::new();
+        for hub in snapshot.roster.hubs() {
+            let Some(log) = hub.current_log() else { continue };
+            times.extend(self.log.logs().head(&log.id)?.map(|head| (hub.id, head.timestamp)));
+        }
+        Ok(times)
+    }
+
     /// Adds a request for new keys, in place of the hub's earlier one.
     pub(crate) fn submit_renewal(&self, bytes: Vec<u8>) -> Result<(), ServiceError> {
         let part = PacketPart { kind: PartKind::RENEWAL, bytes };

@@ -77,7 +77,7 @@ impl PartVerifier {
         let roster = &self.snapshot.roster;
         let request = RenewalRequest::from_bytes(bytes)?;
         let body = request.authenticate(roster, self.now, &Verifier)?;
-        let Some(hub) = roster.hub(&body.hub).filter(|hub| has_keys_missing_from_roster(&body, hub)) else {
+        let Some(hub) = roster.hub(&body.hub).filter(|hub| has_keys_missing_from_roster(&request, &body, hub)) else {
             return Ok(None);
         };
 
@@ -123,10 +123,11 @@ impl PartVerifier {
     }
 }
 
-fn has_keys_missing_from_roster(body: &RenewalBody, hub: &HubEntry) -> bool {
+fn has_keys_missing_from_roster(request: &RenewalRequest, body: &RenewalBody, hub: &HubEntry) -> bool {
     let log_keys = || hub.logs.iter().flat_map(|log| &log.keys);
     body.next_tls_key.as_ref().is_some_and(|key| !hub.tls_keys.contains(&p384_spki_digest(key)))
         || body.log.as_ref().is_some_and(|next| !log_keys().any(|period| period.keys == next.keys))
         || body.next_authentication_key.as_ref().is_some_and(|key| *key != hub.authentication_key)
         || body.encryption_keys.iter().any(|key| !hub.encryption_keys.contains(key))
+        || request.next_recovery_key().is_some_and(|key| key != hub.recovery_key)
 }

@@ -6,11 +6,17 @@ use std::path::PathBuf;
 
 use assert_cmd::Command;
 use cresset_crypto::{Verifier, hpke_open};
-use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{KeyPeriod, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::membership::enrolment::PossessionProofs;
 use cresset_protocol::membership::packet::Packet;
+use cresset_protocol::membership::recovery::{RecoveryBody, RecoveryRequest};
 use cresset_protocol::membership::welcome::{WelcomeBundle, WelcomeContent};
 use cresset_protocol::membership::{RosterChain, RosterFile};
+use cresset_protocol::signing::LogSignatures;
 use cresset_protocol::suite::Suite;
+use cresset_token::KeyStore;
+use cresset_token::csr::HubKeyNames;
 use serde_json::Value;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
@@ -67,6 +73,45 @@ impl Machines {
         let rest = self.pass_along(&["officer-3", "issuing"]);
         assert_eq!(self.next_reader.as_ref(), Some(&hub.body.domain));
         (hub, shown + &rest)
+    }
+
+    /// Stands for `cresset recover --new-token`: writes a request after a `change`, and returns it with the new keys.
+    pub(crate) fn write_recovery(
+        &mut self,
+        old: &Hub,
+        name: &str,
+        change: impl FnOnce(&mut RecoveryBody),
+    ) -> (Hub, RecoveryRequest) {
+        let mut new = self.consortium.hub_named(name, old.body.country.as_str(), self.now());
+        new.body.hub = old.body.hub;
+        new.body.encryption_keys[0].period = KeyPeriod(100);
+        let keys = new.body.clone();
+        let log = LogManifest::decode(&keys.log_manifest).unwrap().into_value().keys;
+        let mut body = RecoveryBody::new(
+            keys.consortium,
+            keys.hub,
+            keys.created,
+            keys.tls_key,
+            keys.authentication_key,
+            log,
+            keys.pq,
+        )
+        .with_encryption_keys(keys.encryption_keys);
+        change(&mut body);
+
+        let names = HubKeyNames::standard().unwrap();
+        let message = body.signing_bytes();
+        let request = body.with_possession(PossessionProofs {
+            tls: new.store.sign_p384(&names.tls, &message).unwrap(),
+            authentication: new.store.sign_ml_dsa_65(&names.authentication, &message).unwrap(),
+            log: LogSignatures {
+                p384: new.store.sign_p384(&names.log_p384, &message).unwrap(),
+                ml_dsa_65: new.store.sign_ml_dsa_65(&names.log_ml_dsa, &message).unwrap(),
+            },
+        });
+        fs::write(self.consortium.path(name), request.to_bytes()).unwrap();
+        self.hub_wrote(name);
+        (new, request)
     }
 
     /// Runs a command, answers every question with yes, and returns stdout and stderr.

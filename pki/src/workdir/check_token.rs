@@ -1,0 +1,48 @@
+//! `cresset-pki token check`: signs with an offline token, and puts the proof into the holder's packet.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use super::inbox::Inbox;
+use super::token_checks::compute_next_check;
+use super::{HOLDER_FILE, Workdir, online};
+use crate::ceremony::{ISSUING, ROOT};
+use crate::error::{PacketError, PkiError, Result};
+use crate::keyholder::Keyholder;
+use crate::report::CommandReport;
+use crate::token_check::TokenCheck;
+use crate::{clock, files};
+
+/// Succeeds only if the signature verifies under the keys that the newest known roster has for the holder.
+pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> {
+    let workdir = Workdir::find_or_fail()?;
+    let role = workdir.role.as_str();
+    if role == ISSUING {
+        return Err(PkiError::Needs("the working directory of an officer or of the root"));
+    }
+
+    let input = online::fetch_and_verify(&workdir, Inbox::read(&workdir, packets)?, None)?;
+    input.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    let mut state = input.state.ok_or(PacketError::NoRoster)?;
+    let roster = state.roster();
+    let root_key = state.certificates.root_key();
+    if role == ROOT && root_key.is_none() {
+        return Err(PkiError::Needs("a packet with the root's certificate"));
+    }
+
+    let check = TokenCheck::sign(&Keyholder::open(Path::new(HOLDER_FILE))?, role, &roster.consortium())?;
+    if !check.is_valid(&roster, root_key.as_ref()) {
+        return Err(PkiError::WrongAuthority("keys that the roster has for your role"));
+    }
+    let due = compute_next_check(check.time);
+    state.token_checks.insert_verified(check);
+    state.save(&workdir)?;
+
+    let packet = workdir.packet_path();
+    let lines = vec![
+        format!("The token of `{role}` works. Check it again by {}.", clock::format_date(due)),
+        format!("Next: give {} to the officers: `cresset-pki continue PACKET`", files::quote_path(&packet)),
+    ];
+    Ok(CommandReport::new(lines, json!({ "role": role, "next_check": due.0, "packet": packet })))
+}
