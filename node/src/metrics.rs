@@ -185,6 +185,7 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
     // Stored data that is damaged, lost, or not yet processed.
     gauge("damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
     gauge("extract_lag_changes", "Changes of objects whose extracts are not stored yet", figures.extract_lag);
+    gauge("unreadable_metrics", "Metrics that could not be read, and are reported as 0", figures.unreadable_figures);
     gauge("unreadable_objects", "Stored objects whose data key or content is lost", unreadable.objects);
     gauge("unreadable_documents", "Drafts and waiting documents whose data key is lost", unreadable.documents);
 
@@ -195,7 +196,12 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
         figures.certificate_expires,
     );
     gauge("roster_expires_timestamp_seconds", "POSIX time at which the roster expires", figures.roster_expires);
-    gauge("last_backup_timestamp_seconds", "POSIX time of the last complete `cresset backup`; 0 for none", last_backup);
+    gauge("last_backup_timestamp_seconds", "POSIX time of the last good `cresset backup`; 0 for none", last_backup);
+    gauge(
+        "backup_overdue",
+        "Whether the last good backup is missing, older than two days or dated in the future",
+        u64::from(figures.backup_overdue),
+    );
 
     // Background work that could otherwise fail unnoticed.
     gauge(
@@ -328,6 +334,8 @@ mod tests {
             roster_expires: 1_810_000_000,
             deadlines: vec![(DeadlineLevel::Due, Deadline::new(DeadlineKind::IssuingCa, "", UnixSeconds(9)))],
             last_backup: 1_790_000_001,
+            backup_overdue: true,
+            unreadable_figures: 2,
             erasure_incomplete: false,
             last_time_stamp: 0,
             time_stamps_failing: false,
@@ -380,6 +388,8 @@ mod tests {
             "cresset_publishes_on_hold 1",
             "cresset_roster_expires_timestamp_seconds 1810000000",
             "cresset_last_backup_timestamp_seconds 1790000001",
+            "cresset_backup_overdue 1",
+            "cresset_unreadable_metrics 2",
             "cresset_targets_failing 1",
             r#"cresset_target_backlog{kind="notify",name="duty"} 4"#,
             r#"cresset_target_last_success_timestamp_seconds{kind="notify",name="duty"} 1790000002"#,

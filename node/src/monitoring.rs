@@ -22,6 +22,8 @@ use crate::replica::ReplicaView;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const NOT_RUNNING: &str = "the hub is starting or stopping";
+/// Why a standby that is able to take over refuses commands.
+pub(crate) const STANDBY_WITHOUT_FAULT: &str = "another process is the writer";
 
 #[derive(Clone)]
 pub(crate) enum ProcessRole {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::files::to_absolute_path;
-use cresset_api::{CommandError, Output};
+use cresset_api::{CommandError, ExitCode, Output};
 use cresset_control::disk;
 use cresset_control::disk::backup::{back_up, build_backup_response, describe_lost_journal, list_restore_warnings};
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
@@ -40,6 +40,18 @@ use crate::storage::{self, StorageError, files};
 pub(crate) struct BackupArguments {
     /// Backup directory, ideally on another disk. A running hub must be allowed to write there.
     pub(crate) directory: PathBuf,
+    /// If the new backup is good, delete those older than this, such as 30d.
+    #[arg(long, value_name = "DURATION", value_parser = cresset_hub::duration::parse_seconds, conflicts_with_all = ["verify", "token", "recovery_key"])]
+    pub(crate) keep: Option<u64>,
+    /// Make no backup: check every digest of those in the directory. Needs no hub and no configuration.
+    #[arg(long)]
+    pub(crate) verify: bool,
+    /// With --verify: also decrypt every object of the newest backup, with the hub's token.
+    #[arg(long, requires = "verify", conflicts_with = "recovery_key")]
+    pub(crate) token: bool,
+    /// With --verify: also decrypt every object of the newest backup, with this recovery file.
+    #[arg(long, value_name = "FILE", requires = "verify")]
+    pub(crate) recovery_key: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
@@ -57,7 +69,7 @@ pub(crate) struct RestoreArguments {
 /// Backs up through the daemon if it is running, otherwise directly from the store.
 pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
     let directory = to_absolute_path(&arguments.directory)?;
-    let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
+    let request = BackupRequest { directory: directory.to_string_lossy().into_owned(), keep_s: arguments.keep };
     let client = ControlClient::new(&config.api.socket);
     let request = Cursor::new(serde_json::to_vec(&request).map_err(ClientError::Json)?);
     // Without a deadline: copying attachments may take hours.
@@ -65,11 +77,21 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_running_as_root(config)?;
             let store = open_store(&config.hub)?;
-            back_up(&store, &DataDir::new(&config.hub), &config.attachments_dir(), &directory, system_clock()())?
+            back_up(
+                &store,
+                &DataDir::new(&config.hub),
+                &config.attachments_dir(),
+                &directory,
+                system_clock()(),
+                arguments.keep,
+            )?
         }
         response => response.map_err(ClientError::with_write_hint)?,
     };
-    Ok(output.print_success(&response, disk::text::render_backup_summary)?)
+
+    output.print(&response, disk::text::render_backup_summary);
+    let has_pruning_failed = arguments.keep.is_some() && response.pruned.is_none();
+    Ok(if has_pruning_failed { ExitCode::Failure } else { ExitCode::Ok })
 }
 
 fn open_store(hub: &HubConfig) -> Result<Store, NodeError> {

@@ -1,6 +1,7 @@
 //! `cresset doctor`: checks everything that a hub depends on, and suggests remedies.
 
 mod blocklist;
+mod daemon;
 mod deadlines;
 mod environment;
 mod membership;
@@ -15,12 +16,13 @@ use std::path::Path;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output, Table};
 use cresset_control::status::checks::{build_stalled_delivery_warning, check_confirmed_time, check_connections};
-use cresset_control::status::types::{PeerResponse, PeersResponse, StatusResponse};
+use cresset_control::status::types::{PeersResponse, StatusResponse};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
 use serde::Serialize;
 
+use self::daemon::{fetch_for_check, list_further_warnings};
 use crate::cli::error::NodeCommandResult;
 use crate::config::Config;
 
@@ -54,9 +56,15 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
 
     // Other hubs, about which only a running daemon knows.
-    let peers = if is_running { fetch_peers(&client) } else { None };
-    if let Some(peers) = &peers {
-        checks.extend(check_connections(peers));
+    let mut peers = Vec::new();
+    if is_running {
+        match fetch_for_check::<PeersResponse>(&client, "other hubs", "/v1/peers") {
+            Ok(response) => {
+                checks.extend(check_connections(&response.peers));
+                peers = response.peers;
+            }
+            Err(unchecked) => checks.push(unchecked),
+        }
     }
     if let Some(status) = status {
         checks.extend(status.queued.iter().filter_map(build_stalled_delivery_warning));
@@ -64,19 +72,17 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     }
 
     // This machine, and the systems that it serves.
-    checks.push(environment::check_clock(&data_dir, &peers.unwrap_or_default()));
+    checks.push(environment::check_clock(&data_dir, &peers));
     checks.extend(status.and_then(|status| check_confirmed_time(status.clock_unconfirmed_s)));
     checks.extend(check_disks_and_ports(&config, &daemon));
     checks.extend(check_external_systems(&config, &client, status));
+    if let Some(status) = status {
+        checks.extend(list_further_warnings(status, &checks));
+    }
 
     let failed = checks.iter().any(|finding| finding.verdict == TokenCheckStatus::Fail);
     output.print(&DoctorOutput { config: path.display().to_string(), checks }, format_report);
     Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })
-}
-
-/// Asks the daemon for the state of the other hubs; `None` if that fails.
-fn fetch_peers(client: &ControlClient) -> Option<Vec<PeerResponse>> {
-    Some(client.get::<PeersResponse>("/v1/peers").ok()?.peers)
 }
 
 /// Checks the free space, the place of the fence, and the listening ports.
@@ -90,7 +96,7 @@ fn check_disks_and_ports(config: &Config, daemon: &Result<StatusResponse, Client
 
     // A standby waits to take over from another process, and does not serve on the hub's ports yet.
     if !environment::is_standby(daemon) {
-        checks.extend(environment::check_ports(config, daemon.is_ok()));
+        checks.extend(environment::check_ports(config, daemon.as_ref().ok()));
     }
     checks
 }
@@ -100,6 +106,7 @@ fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Fi
     let mut checks = Vec::new();
     checks.extend(status.and_then(environment::check_disk_fault));
     checks.extend(storage::check_storage(config));
+    checks.extend(storage::check_last_backup(config, status));
     checks.extend(environment::check_data_keys(config, status));
     checks.extend(status.and_then(environment::check_pending_contributions));
     checks.extend(status.and_then(environment::check_attachments));

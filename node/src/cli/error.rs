@@ -221,6 +221,9 @@ impl NodeError {
             Self::KeyStore(KeyStoreError::NoToken { .. }) => {
                 "correct [keys] token; for a new hub, `cresset enrol request` initialises an empty token at a terminal or with --so-pin-file"
             }
+            Self::KeyStore(error) if error.is_transient() => {
+                "the device is locked, starting or out of sessions; run the command again when it is ready"
+            }
             Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
 
             // Setting up and joining the consortium. The desk is the online service that issues certificates.

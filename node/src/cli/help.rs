@@ -53,7 +53,8 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset migrate --to postgres",
     "cresset openapi > openapi.json",
     "cresset doctor",
-    "cresset backup /var/backups/cresset",
+    "cresset backup /var/backups/cresset --keep 30d",
+    "cresset backup /var/backups/cresset --verify",
     "cresset restore /var/backups/cresset --consortium consortium.id",
     "cresset recover --recovery-key recovery.key --welcome hub-at.welcome",
 ];

@@ -297,6 +297,7 @@ async fn run_node(
     };
     tracing::info!(socket = %config.api.socket.display(), metrics = %config.metrics.listen, "the hub runs");
 
+    *node.control.status.listening.lock() = [config.hub.network.listen.as_slice(), &[config.metrics.listen]].concat();
     let (mut tasks, domain) = start_servers(&node, frontends, control, authority, role);
     notify_systemd("READY=1");
 

@@ -181,6 +181,8 @@ impl ControlServices {
                 history: services.history.clone(),
                 replication: services.replication.clone(),
                 sign_us: services.sign_us.clone(),
+                token_probe_failure: Arc::default(),
+                listening: Arc::default(),
                 timestamps: Arc::default(),
                 targets: Arc::default(),
                 block_lists: Arc::default(),

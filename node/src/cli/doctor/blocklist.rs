@@ -5,11 +5,17 @@ use cresset_feeds::BlockListStatus;
 use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, format_growth_warning};
 use cresset_token::TokenCheck as Finding;
 
+use super::daemon::fetch_for_check;
+
 const CHECK: &str = "blocklist";
 
-/// Reports nothing if the block lists are unused, or the running hub is too old to have the route.
+/// Reports nothing if the block lists are unused.
 pub(super) fn check_block_lists(client: &ControlClient) -> Vec<Finding> {
-    let Ok(status) = client.get::<BlockListStatus>(ROUTE) else { return Vec::new() };
+    let status = match fetch_for_check::<BlockListStatus>(client, CHECK, ROUTE) {
+        Ok(status) => status,
+        Err(unchecked) => return vec![unchecked],
+    };
+
     let waiting = status.sources.iter().filter(|source| source.waiting > 0);
     let mut findings =
         Vec::from_iter(waiting.map(|source| Finding::warn(CHECK, format_growth_warning(source), GROWTH_REMEDY)));

@@ -24,6 +24,7 @@ use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_token::TokenCheck as Finding;
 
 use crate::config::Config;
+use crate::monitoring::STANDBY_WITHOUT_FAULT;
 
 pub(super) fn check_daemon(response: &Result<StatusResponse, ClientError>) -> Finding {
     match response {
@@ -31,7 +32,13 @@ pub(super) fn check_daemon(response: &Result<StatusResponse, ClientError>) -> Fi
             Finding::ok("daemon", format!("{hub} has run for {}", format_time_span(*uptime_s)))
         }
         Ok(StatusResponse { gate, .. }) => {
-            Finding::warn("daemon", format!("does not sign: {gate}"), "see its log; publishes are durable meanwhile")
+            let finding = format!("does not sign: {gate}");
+            let remedy = "see its log; publishes are durable meanwhile";
+            if gate.has_failed() {
+                Finding::fail("daemon", finding, remedy)
+            } else {
+                Finding::warn("daemon", finding, remedy)
+            }
         }
         Err(ClientError::Unreachable { source, .. }) if source.kind() == std::io::ErrorKind::PermissionDenied => {
             let remedy = "ask to be added to the group `cresset`";
@@ -40,7 +47,10 @@ pub(super) fn check_daemon(response: &Result<StatusResponse, ClientError>) -> Fi
         Err(ClientError::Unreachable { .. }) => {
             Finding::warn("daemon", "not running", "`systemctl start cresset`, or `cresset run` by hand")
         }
-        Err(error) if is_standby(response) => Finding::ok("daemon", error.to_string()),
+        // A standby that could not take over gives its fault as the reason.
+        Err(error) if is_standby(response) && error.to_string().ends_with(STANDBY_WITHOUT_FAULT) => {
+            Finding::ok("daemon", error.to_string())
+        }
         Err(error) => Finding::fail("daemon", error.to_string(), "see its log"),
     }
 }
@@ -147,17 +157,22 @@ pub(super) fn check_fence_location(config: &Config) -> Finding {
     )
 }
 
-pub(super) fn check_ports(config: &Config, running: bool) -> Vec<Finding> {
+pub(super) fn check_ports(config: &Config, status: Option<&StatusResponse>) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
-        config.hub.network.listen.iter().map(|address| check_port("port", *address, running)).collect();
+        config.hub.network.listen.iter().map(|address| check_port("port", *address, status)).collect();
     if findings.is_empty() {
         findings.push(Finding::ok("port", "none: outgoing connections only"));
     }
-    findings.push(check_port("metrics", config.metrics.listen, running));
+    findings.push(check_port("metrics", config.metrics.listen, status));
     findings
 }
 
-fn check_port(check: &'static str, address: SocketAddr, running: bool) -> Finding {
+fn check_port(check: &'static str, address: SocketAddr, status: Option<&StatusResponse>) -> Finding {
+    if status.is_some_and(|status| status.listening.contains(&address)) {
+        return Finding::ok(check, format!("the daemon listens at {address}"));
+    }
+
+    let running = status.is_some();
     match TcpListener::bind(address) {
         Ok(_) if running => Finding::warn(
             check,
@@ -166,7 +181,8 @@ fn check_port(check: &'static str, address: SocketAddr, running: bool) -> Findin
         ),
         Ok(_) => Finding::ok(check, format!("{address} can be bound")),
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && running => {
-            Finding::ok(check, format!("{address} is in use, presumably by the daemon"))
+            let finding = format!("{address} is in use, and the daemon does not report it as its own");
+            Finding::warn(check, finding, "`ss -ltnp` names the program")
         }
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Finding::fail(
             check,

@@ -4,10 +4,14 @@ use cresset_api::client::{ControlClient, percent_encode};
 use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
 use cresset_token::TokenCheck as Finding;
 
+use super::daemon::fetch_for_check;
+
 /// Runs the tests through the running hub, which has the network access.
 pub(super) fn check_misp_servers(client: &ControlClient) -> Vec<Finding> {
-    let Ok(list) = client.get::<ConnectorList>("/v1/misp") else { return Vec::new() };
-    list.servers.iter().flat_map(|server| test_server(client, server)).collect()
+    match fetch_for_check::<ConnectorList>(client, "misp", "/v1/misp") {
+        Ok(list) => list.servers.iter().flat_map(|server| test_server(client, server)).collect(),
+        Err(unchecked) => vec![unchecked],
+    }
 }
 
 fn test_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {

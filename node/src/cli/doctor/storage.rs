@@ -1,5 +1,10 @@
-//! Checks the storage back end.
+//! Checks the storage back end and its backups.
 
+use cresset_control::disk::backup::read_last_backup_time_beside;
+use cresset_control::status::backups::check_backup_age;
+use cresset_control::status::types::StatusResponse;
+use cresset_hub::config::BackendKind;
+use cresset_hub::state::clock::system_clock;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::TokenCheck as Finding;
 
@@ -18,4 +23,17 @@ pub(super) fn check_storage(config: &Config) -> Vec<Finding> {
         Ok(databases) => databases.into_iter().map(judge).collect(),
         Err(error) => vec![Finding::fail(CHECK, error.problem().one_line(), "see docs/guides/high-availability.md")],
     }
+}
+
+/// Reports nothing if there is no database yet, or if it is PostgreSQL and the writer does not answer here.
+pub(super) fn check_last_backup(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
+    let database = config.hub.database_dir();
+    let last = match status {
+        Some(status) => status.last_backup,
+        None if config.hub.storage.backend == BackendKind::Embedded && database.exists() => {
+            read_last_backup_time_beside(&database)
+        }
+        None => return None,
+    };
+    Some(check_backup_age(last, system_clock()()))
 }

@@ -49,7 +49,10 @@ fn check_keys(data_dir: &DataDir, stores: &KeyStores, keys: &dyn KeyStore) -> Ve
         let advice = "is this the right token? Before enrolment, `cresset enrol request` makes what is missing";
         return vec![Finding::fail("keys", finding, advice)];
     }
-    let mut findings = vec![Finding::ok("keys", "tls, auth, log (both), wrap")];
+
+    // Without a manifest, the log keys were not looked for.
+    let found = if data_dir.load_manifest().is_ok() { "tls, auth, log (both), wrap" } else { "tls, auth, wrap" };
+    let mut findings = vec![Finding::ok("keys", found)];
 
     // Wrapping a dummy secret shows which mechanism the token uses.
     if let Ok(wrapped) = keys.wrap(&names.wrapping, PROBE, &[0; 32]) {
@@ -183,16 +186,21 @@ fn check_log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreErr
     keys.ml_dsa_65(&names.ml_dsa_65).map(drop)
 }
 
-/// Times a signature over a probe message. Uses the authentication key, because log keys must sign only checkpoints.
+/// Times both signatures of a checkpoint. Uses the connection keys, because log keys must sign only checkpoints.
 fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
-    let held = load_authentication_keys(keys).unwrap_or_default();
-    let name = held.first().map_or(&names.authentication, |(name, _)| name);
+    let tls_keys = load_tls_keys(keys).unwrap_or_default();
+    let p384 = tls_keys.first().map_or(&names.tls, |(name, _)| name);
+    let authentication_keys = load_authentication_keys(keys).unwrap_or_default();
+    let ml_dsa = authentication_keys.first().map_or(&names.authentication, |(name, _)| name);
+
+    // The ML-DSA key may be in a file, so only P-384 shows that the token signs.
     let start = Instant::now();
-    if let Err(error) = keys.sign_ml_dsa_65(name, PROBE) {
+    if let Err(error) = keys.sign_p384(p384, PROBE).and_then(|_| keys.sign_ml_dsa_65(ml_dsa, PROBE)) {
         return Finding::fail("signing", error.to_string(), suggest_remedy(&error));
     }
     let took = start.elapsed();
-    let finding = format!("an ML-DSA-65 signature takes {} ms", took.as_millis());
+
+    let finding = format!("a P-384 and an ML-DSA-65 signature take {} ms", took.as_millis());
     let remedy = "publishes wait this long at least; is the token far away or busy?";
     if took > SIGN_SLOW { Finding::warn("signing", finding, remedy) } else { Finding::ok("signing", finding) }
 }
@@ -223,6 +231,7 @@ fn suggest_remedy(error: &KeyStoreError) -> &'static str {
         }
         KeyStoreError::BadProfile { .. } => "correct the profile; see docs/reference/token-profiles.md",
         KeyStoreError::Permissions { .. } => "give the directory mode 0700 and its files 0600",
+        _ if error.is_transient() => "unlock the device, or wait until it has started; a running hub resumes by itself",
         _ => "check [keys] in the configuration, and the token itself",
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cresset_api::caller::Caller;
 use cresset_console::Console;
-use cresset_control::status::service_log;
+use cresset_control::status::{service_log, token};
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
@@ -95,6 +95,7 @@ impl ServerTasks {
         self.spawn_until_stopped(context.accounts.clone().retry_unsaved_revocations().boxed());
         let changes = context.access.follower("submissions");
         self.spawn_until_stopped(context.submissions.clone().run_erased_copy_cleanup(changes).boxed());
+        self.spawn_until_stopped(token::probe_token_periodically(node.control.status.clone()).boxed());
         self.spawn_until_stopped(service_log::log_warnings_periodically(node.control.status.clone()).boxed());
     }
 

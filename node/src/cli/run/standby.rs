@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::error::NodeError;
-use crate::monitoring::ProcessRole;
+use crate::monitoring::{ProcessRole, STANDBY_WITHOUT_FAULT};
 use crate::service::notify::notify_systemd;
 use crate::storage::{self, StorageError, files};
 
@@ -178,7 +178,7 @@ async fn reject_request_on_standby(
         ProcessRole::Standby { fault: Some(fault) } => {
             (&*fault.message, fault.hint.as_deref().unwrap_or("see this process's log"))
         }
-        _ => ("another process is the writer", "run the command on the machine whose /readyz says ok"),
+        _ => (STANDBY_WITHOUT_FAULT, "run the command on the machine whose /readyz says ok"),
     };
     let error = format!("this process is a standby: {reason}");
     (StatusCode::SERVICE_UNAVAILABLE, Json(ApiErrorBody { code: ErrorCode::Standby, error, hint: Some(hint.into()) }))

@@ -11,15 +11,10 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, SigningStatus};
-use cresset_hub::text::format_time_span;
-use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_ui::text::capitalise_first_letter;
 
 use super::status::{HealthCheck, HealthLevel, suggest_connection_remedy};
-
-/// Backup age that causes a warning: daily backups, plus one day of grace.
-const BACKUP_AGE_MAX_S: u64 = 2 * SECONDS_PER_DAY;
 
 pub(super) fn run_core_health_checks(
     lifecycle: &LifecycleService,
@@ -28,16 +23,12 @@ pub(super) fn run_core_health_checks(
 ) -> Vec<HealthCheck> {
     let log = &lifecycle.log;
     let now = log.now();
-    let mut checks = vec![check_signing(log), check_key_token_health(lifecycle), check_storage(disk)];
+    let mut checks = vec![check_signing(log), check_key_token_health(lifecycle, status), check_storage(disk)];
     let peers = status.list_peers().peers;
     checks
         .extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
     checks.extend(status.collect_deadlines().iter().map(|one| convert_to_health_check(check_deadline(one, now))));
-
-    // PostgreSQL may be backed up with its own tools, which the hub cannot detect.
-    if disk.database_dir().is_some() || disk.last_backup_time().is_some() {
-        checks.push(check_last_backup(log, disk));
-    }
+    checks.extend(status.check_last_backup().map(convert_to_health_check));
 
     let notice = |fault: String| new_check("Notice", HealthLevel::Warning, fault, "run `cresset doctor` for details");
     checks.extend(status.collect_console_warnings(now).into_iter().map(notice));
@@ -75,8 +66,8 @@ fn check_signing(log: &LocalLog) -> HealthCheck {
     }
 }
 
-fn check_key_token_health(lifecycle: &LifecycleService) -> HealthCheck {
-    match (lifecycle.keys.trouble(), lifecycle.keys.pq_custody()) {
+fn check_key_token_health(lifecycle: &LifecycleService, status: &StatusService) -> HealthCheck {
+    match (status.describe_token_problem(), lifecycle.keys.pq_custody()) {
         (Some(trouble), _) => {
             new_check("Token", HealthLevel::Fault, trouble, "`cresset doctor` tests the token and its PIN")
         }
@@ -109,16 +100,6 @@ fn check_storage(disk: &StoreMaintenance) -> HealthCheck {
     };
     let remedy = "free up disk space, or lower `relay_bytes` in `[storage]`";
     new_check("Disk", verdict, format!("{} GiB free", free >> 30), remedy)
-}
-
-fn check_last_backup(log: &LocalLog, disk: &StoreMaintenance) -> HealthCheck {
-    let remedy = "run `cresset backup DIRECTORY` daily";
-    let Some(time) = disk.last_backup_time() else {
-        return new_check("Backup", HealthLevel::Warning, "no backup has been made", remedy);
-    };
-    let age = log.now().0.saturating_sub(time);
-    let verdict = if age > BACKUP_AGE_MAX_S { HealthLevel::Warning } else { HealthLevel::Ok };
-    new_check("Backup", verdict, format!("the last backup is {} old", format_time_span(age)), remedy)
 }
 
 fn new_healthy_check(name: &str, finding: &str) -> HealthCheck {

@@ -6,10 +6,14 @@ use cresset_hub::catalog::unreadable;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::copy_to_backups;
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_provenance::backup::{BackupManifest, BackupOutcome, RestoreOutcome, other_key_copies};
+use cresset_provenance::backup::{
+    BackupManifest, BackupOutcome, RestoreOutcome, latest, other_key_copies, verify_backup,
+};
 use cresset_provenance::{Store, StoreError};
 
+use super::backup_pruning::prune_or_warn;
 use super::types::BackupResponse;
 
 /// Directories next to the database that are also backed up: roster and certificates, wrapped keys, accounts.
@@ -19,13 +23,21 @@ const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 /// cursor, which survives a failover.
 const LAST_BACKUP: &str = "last-backup";
 
-/// When the last complete backup was made.
+/// When the last good backup was made.
 pub fn read_last_backup_time(store: &Store) -> Option<u64> {
-    let text = match store.is_postgres() {
-        true => store.cursors.cursor(LAST_BACKUP).ok()??,
-        false => std::fs::read(store.path().with_file_name(LAST_BACKUP)).ok()?,
-    };
-    str::from_utf8(&text).ok()?.trim().parse().ok()
+    if store.is_postgres() {
+        return parse_backup_time(&store.cursors.cursor(LAST_BACKUP).ok()??);
+    }
+    read_last_backup_time_beside(store.path())
+}
+
+/// [`read_last_backup_time`] for the embedded database at this path, without opening it.
+pub fn read_last_backup_time_beside(database: &Path) -> Option<u64> {
+    parse_backup_time(&std::fs::read(database.with_file_name(LAST_BACKUP)).ok()?)
+}
+
+fn parse_backup_time(text: &[u8]) -> Option<u64> {
+    str::from_utf8(text).ok()?.trim().parse().ok()
 }
 
 fn set_last_backup_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
@@ -39,12 +51,15 @@ fn set_last_backup_time(store: &Store, time: UnixSeconds) -> std::io::Result<()>
 /// Writes a backup of the hub's database, keys and attachments into `directory`, and returns its size and any
 /// warnings. It deliberately omits the fence, the record of the last log state that the hub signed: by comparing
 /// with that record, a hub detects that it was restored to an older state.
+///
+/// If the backup is good, those older than `keep_s` are deleted.
 pub fn back_up(
     store: &Store,
     data_dir: &DataDir,
     attachments: &Path,
     directory: &Path,
     now: UnixSeconds,
+    keep_s: Option<u64>,
 ) -> Result<BackupResponse, StoreError> {
     // A backup holds the store, the folders beside it, and the keys that are kept on disk.
     let name = format_backup_name(now);
@@ -57,41 +72,61 @@ pub fn back_up(
     let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let attachment_copy = cresset_attachments::backup::back_up_and_prune(store, attachments, directory);
 
-    let mut warnings = Vec::from_iter(record_backup_time_or_warn(store, &manifest, attachment_copy.is_ok(), now));
-
     // Also save what was erased and what operators decided, which a restore must not undo.
-    warnings.extend(back_up_erasures_and_actions(store, data_dir, directory));
-    warnings.extend(list_content_warnings(store, directory, &name)?);
+    let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory);
+    shortcomings.extend(describe_unreadable_content(store, &manifest));
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let attachment_copy = attachment_copy?;
-    let response = build_backup_response(directory, &name, &manifest, new_bytes + attachment_copy.new_bytes);
+
+    // Only a backup that was read back counts as good, and may replace older ones.
+    let check = verify_backup(directory, &name);
+    if manifest.has_data_keys() && !check.faults.is_empty() {
+        let source = std::io::Error::other(format!("the new backup is not whole: {}", check.faults.join("; ")));
+        return Err(StoreError::Io { path: directory.to_owned(), source });
+    }
+    shortcomings.extend(describe_database_damage(store));
+    let is_good = shortcomings.is_empty();
+
+    let mut warnings = shortcomings;
+    if is_good && let Err(error) = set_last_backup_time(store, now) {
+        warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
+    }
+    let pruned = match keep_s {
+        Some(keep_s) if is_good => prune_or_warn(store, directory, &check, keep_s, &mut warnings),
+        Some(_) => {
+            warnings.push("no backup was deleted, because this one cannot replace them".to_owned());
+            None
+        }
+        None => None,
+    };
+    warnings.extend(list_directory_warnings(directory, &name)?);
+
     Ok(BackupResponse {
         warnings,
-        files: response.files + attachment_copy.files,
-        bytes: response.bytes + attachment_copy.bytes,
-        ..response
+        pruned,
+        files: check.files + attachment_copy.files,
+        bytes: check.bytes + attachment_copy.bytes,
+        ..build_backup_response(directory, &name, &manifest, new_bytes + attachment_copy.new_bytes)
     })
 }
 
-/// Records a backup's time for monitoring, if it has its keys and attachments. Returns a warning if it lacks the
-/// keys, or if the time cannot be recorded.
-fn record_backup_time_or_warn(
-    store: &Store,
-    manifest: &BackupManifest,
-    has_attachments: bool,
-    now: UnixSeconds,
-) -> Option<String> {
-    // Objects are stored encrypted, so a backup without their keys is unreadable.
+/// Warns if objects in the backup cannot be decrypted.
+fn describe_unreadable_content(store: &Store, manifest: &BackupManifest) -> Option<String> {
     if !manifest.has_data_keys() {
         return Some("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
     }
-    if !has_attachments {
+    let loss = unreadable::describe_unreadable_counts(store.unreadable())?;
+    Some(format!("{loss}, in this backup too; keep the earlier backups"))
+}
+
+/// Warns if the files that were copied are damaged. A backup of PostgreSQL has read each row already.
+fn describe_database_damage(store: &Store) -> Option<String> {
+    if store.is_postgres() {
         return None;
     }
-
-    let error = set_last_backup_time(store, now).err()?;
-    Some(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"))
+    let cause = store.read_every_row().err()?.problem().one_line();
+    Some(format!("this backup is a copy of a damaged database; keep the earlier backups: {cause}"))
 }
 
 /// Copies erasures and operator actions, so that they also survive the restore of an earlier backup in this
@@ -107,11 +142,15 @@ fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &P
     warnings
 }
 
-/// Warns of unreadable objects in a backup, and of old data keys beside it.
-fn list_content_warnings(store: &Store, directory: &Path, name: &str) -> Result<Vec<String>, StoreError> {
+/// Warns of what lies beside the backup `name`: one that seems newer, and old data keys.
+fn list_directory_warnings(directory: &Path, name: &str) -> Result<Vec<String>, StoreError> {
     let mut warnings = Vec::new();
-    if let Some(loss) = unreadable::describe_unreadable_counts(store.unreadable()) {
-        warnings.push(format!("{loss}, in this backup too; keep the earlier backups"));
+    if let Ok((last, _)) = latest(directory)
+        && last != name
+    {
+        warnings.push(format!(
+            "`cresset restore` would take {last} for the newest backup. Check the clock; if it is right now, delete that folder"
+        ));
     }
     for path in other_key_copies(directory, name)? {
         warnings.push(format!(
@@ -220,6 +259,7 @@ pub fn build_backup_response(
         signed_size: manifest.head.map_or(0, |head| head.size.0),
         warnings: Vec::new(),
         rolled_back: Vec::new(),
+        pruned: None,
     }
 }
 

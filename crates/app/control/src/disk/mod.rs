@@ -1,6 +1,7 @@
 //! Checking the store, and backing it up.
 
 pub mod backup;
+mod backup_pruning;
 pub mod inspection;
 pub mod text;
 pub mod types;
@@ -69,7 +70,7 @@ async fn handle_backup(State(control): State<StoreMaintenance>, body: Body) -> A
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = require_absolute_path(&request.directory)?;
     let task = run_blocking(move || {
-        Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?)
+        Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now(), request.keep_s)?)
     });
     Ok(Json(task.await?))
 }
@@ -120,7 +121,6 @@ impl StoreMaintenance {
 
     /// The state of the disk, with a remedy if it has a problem.
     pub fn assess_disk_state(&self) -> DiskState {
-        let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
         DiskState::Faulty(match self.store.trouble() {
             Some(StorageProblem::Full) => {
                 "full: nothing is logged and no withdrawal is applied until space is freed; stored data is still served"
@@ -139,8 +139,11 @@ impl StoreMaintenance {
                 "full: publishing and receiving wait until space is freed; reads, withdrawals and revocations go on"
                     .to_owned()
             }
-            None if gaps > 0 => format!("{gaps} damaged ranges are being fetched again from peers"),
-            None => return DiskState::Works,
+            None => match self.store.logs.gaps() {
+                Ok(gaps) if gaps.is_empty() => return DiskState::Works,
+                Ok(gaps) => format!("{} damaged ranges are being fetched again from peers", gaps.len()),
+                Err(error) => format!("cannot be read: {}", error.with_causes()),
+            },
         })
     }
 

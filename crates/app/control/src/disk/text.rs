@@ -1,10 +1,10 @@
 //! Text output of store checks, backups and restores.
 
 use cresset_api::Table;
-use cresset_api::output::{format_byte_size, format_warning_lines};
+use cresset_api::output::{format_byte_size, format_warning_lines, pluralise_count};
 use cresset_hub::text::escape_untrusted;
 
-use super::types::{ATTACHMENT_PART, BackupResponse, FsckFinding, FsckResponse, RepairResponse};
+use super::types::{ATTACHMENT_PART, BackupResponse, FsckFinding, FsckResponse, PrunedBackups, RepairResponse};
 
 /// Renders the result of a store check or repair.
 pub fn render_fsck(answer: &FsckResponse) -> String {
@@ -84,8 +84,9 @@ fn format_leaf_range(finding: &FsckFinding) -> String {
 
 /// Renders the result of a backup.
 pub fn render_backup_summary(answer: &BackupResponse) -> String {
+    let pruning = answer.pruned.as_ref().map(render_pruning).unwrap_or_default();
     format!(
-        "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n\
+        "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n{pruning}\
          Keep the whole directory on another disk or machine. To restore it you also need the token and the configuration.\n{}",
         answer.signed_size,
         answer.files,
@@ -95,6 +96,10 @@ pub fn render_backup_summary(answer: &BackupResponse) -> String {
         escape_untrusted(&answer.name),
         format_warning_lines(&answer.warnings)
     )
+}
+
+fn render_pruning(pruned: &PrunedBackups) -> String {
+    format!("Deleted {}, and kept {}.\n", pluralise_count(pruned.deleted.len(), "old backup"), pruned.kept.len())
 }
 
 /// Renders the result of a restore, with the next steps.

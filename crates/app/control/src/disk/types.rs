@@ -97,6 +97,9 @@ pub struct RepairResponse {
 pub struct BackupRequest {
     /// Absolute path. The backup is incremental if the directory has earlier ones.
     pub directory: String,
+    /// If this backup is good, then delete those that are older than this many seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_s: Option<u64>,
 }
 
 /// A backup, made or restored.
@@ -120,6 +123,16 @@ pub struct BackupResponse {
     /// After a restore: each kind of data that was rolled back, with the consequence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rolled_back: Vec<String>,
+    /// The result of `keep_s`. If that was given and this is absent, a warning says why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pruned: Option<PrunedBackups>,
+}
+
+/// The backups of a directory after the old ones were deleted, by name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PrunedBackups {
+    pub deleted: Vec<String>,
+    pub kept: Vec<String>,
 }
 
 /// Whether the store accepts writes.

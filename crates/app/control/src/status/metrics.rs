@@ -12,6 +12,7 @@ use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_provenance::queues::Queue;
 
 use super::StatusService;
+use super::checks::Verdict;
 use crate::disk::backup;
 use crate::limits::COUNTED_MAX;
 use crate::withdrawals::WithdrawalBacklog;
@@ -87,6 +88,10 @@ pub struct HubMetricsSnapshot {
     pub deadlines: Vec<(DeadlineLevel, Deadline)>,
     /// POSIX seconds of the last backup; 0 if there is none.
     pub last_backup: u64,
+    /// Whether `status` warns of the last good backup's age.
+    pub backup_overdue: bool,
+    /// The number of figures that could not be read, and are given as 0.
+    pub unreadable_figures: u64,
     /// Whether PostgreSQL keeps erased rows in its files.
     pub erasure_incomplete: bool,
     /// POSIX seconds of the newest RFC 3161 time stamp; 0 if there is none.
@@ -101,6 +106,17 @@ pub struct HubMetricsSnapshot {
     pub ready: bool,
 }
 
+/// Counts the figures that cannot be read, so that a failing store neither hides the other metrics nor looks idle.
+#[derive(Default)]
+struct ReadFailures(u64);
+
+impl ReadFailures {
+    fn default_on_error<T: Default, E>(&mut self, figure: Result<T, E>) -> T {
+        self.0 += u64::from(figure.is_err());
+        figure.unwrap_or_default()
+    }
+}
+
 impl StatusService {
     /// Takes a snapshot of the figures that a monitoring system collects from this hub: log sizes, the state of the
     /// other hubs, queue lengths and expiry times. It never fails. A leaf is one log entry, and a head is a log's
@@ -108,7 +124,8 @@ impl StatusService {
     pub fn collect_metrics(&self) -> HubMetricsSnapshot {
         let writer = self.log.writer.status();
         let replication = self.replication.borrow().clone();
-        let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
+        let connected: BTreeSet<HubId> =
+            self.sync.network.peers().iter().filter(|peer| !peer.limited).map(|peer| peer.hub).collect();
         let snapshot = self.log.membership.snapshot();
 
         // For each other hub: whether it is connected, and the size and state of our copy (mirror) of its log.
@@ -120,10 +137,10 @@ impl StatusService {
             statuses.extend(mirror.log_status.map(|status| (hub.domain.clone(), status)));
         }
 
-        // A figure that cannot be read counts as 0, so that a failing store does not hide the other metrics.
+        let mut failures = ReadFailures::default();
         HubMetricsSnapshot {
             // The logs, and how far they are signed and copied.
-            leaves: self.store.logs.log_size(&self.log.id).map_or(0, |size| size.0),
+            leaves: failures.default_on_error(self.store.logs.log_size(&self.log.id).map(|size| size.0)),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),
             sign_us: self.sign_us.load(Ordering::Relaxed),
             lag: replication.lag,
@@ -132,7 +149,7 @@ impl StatusService {
 
             // Traffic and storage.
             writer_outstanding: writer.outstanding as u64,
-            outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
+            outbox: failures.default_on_error(self.store.queues.delivery_count(COUNTED_MAX)),
             envelopes_missing: replication.envelopes_missing,
             deferred: self.count_objects_needing_newer_software(),
             patches_waiting: self.list_stalled_patches().len() as u64,
@@ -143,20 +160,20 @@ impl StatusService {
             not_taken: self.ingest.not_accepted.counts_by_code(),
 
             // Work that waits for a person or a deadline.
-            review: cresset_hub::review::count_backlog(&self.review).unwrap_or_default(),
-            holds: self.store.queues.count(Queue::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
+            review: failures.default_on_error(cresset_hub::review::count_backlog(&self.review)),
+            holds: failures.default_on_error(self.store.queues.count(Queue::Hold, COUNTED_MAX)) as u64,
             blocklist_waiting: self.block_lists.waiting_sources().iter().map(|source| source.waiting as u64).sum(),
-            withdrawals: self.withdrawals.count_backlog().unwrap_or_default(),
+            withdrawals: failures.default_on_error(self.withdrawals.count_backlog()),
             refused: replication.refused,
 
             // The health of the stored data.
             disk_trouble: self.disk.disk_problem_label(),
             disk_free_bytes: self.log.disk.free_bytes().unwrap_or(0),
             clock_unconfirmed_s: self.log.confirmed_clock.lag_s(),
-            extract_lag: self.catalog.count_changes_awaiting_extracts().unwrap_or_default(),
+            extract_lag: failures.default_on_error(self.catalog.count_changes_awaiting_extracts()),
             unreadable: self.disk.count_unreadable(),
             attachments: self.disk.attachments.collect_metrics(),
-            gaps: self.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
+            gaps: failures.default_on_error(self.store.logs.gaps().map(|gaps| gaps.len() as u64)),
 
             // Membership, and what is due to expire.
             certificate_expires: certificate::expiry_time(&self.lifecycle).0,
@@ -167,12 +184,14 @@ impl StatusService {
 
             // Background jobs and outside systems.
             last_backup: backup::read_last_backup_time(&self.store).unwrap_or(0),
+            backup_overdue: self.check_last_backup().is_some_and(|finding| finding.verdict != Verdict::Ok),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
             targets: self.targets.list_statuses(),
             transfers: self.transfers.status(),
             ready: self.list_readiness_problems().is_empty(),
+            unreadable_figures: failures.0,
         }
     }
 
@@ -187,7 +206,7 @@ impl StatusService {
         let is_signing = log_status::current_signing_status(&self.log) == SigningStatus::Open;
         let faults = [
             (!is_signing, "the log is not open for signing; see `cresset status`"),
-            (self.lifecycle.keys.trouble().is_some(), "the token does not answer"),
+            (self.describe_token_problem().is_some(), "the token does not answer"),
             (self.disk.disk_problem_label().is_some(), "the disk is full, damaged or refuses writes"),
             (self.log.membership.snapshot().roster.validity(now) == RosterValidity::Expired, "the roster has expired"),
             (certificate::expiry_time(&self.lifecycle) <= now, "the certificate has expired"),

@@ -1,5 +1,6 @@
 //! The status of this hub and its peers.
 
+pub mod backups;
 pub mod checks;
 pub mod commands;
 pub mod conditions;
@@ -10,10 +11,12 @@ pub(crate) mod patches;
 pub mod service_log;
 pub mod targets;
 pub mod text;
+pub mod token;
 pub mod types;
 mod upgrade;
 mod warnings;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -43,6 +46,7 @@ use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStat
 use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::queues::Queue;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::monitors::{BlockListMonitor, TransferMonitor};
@@ -78,6 +82,10 @@ pub struct StatusService {
     pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) replication: watch::Receiver<ReplicationStatus>,
     pub(super) sign_us: Arc<AtomicU64>,
+    /// Why the last probe of the token failed. Before the first one, the start has used the token.
+    pub(super) token_probe_failure: Arc<Mutex<Option<String>>>,
+    /// The addresses that this process has bound for other hubs and for the metrics.
+    pub listening: Arc<Mutex<Vec<SocketAddr>>>,
     pub timestamps: Arc<targets::TimestampStatus>,
     pub targets: Arc<targets::ConnectorRegistry>,
     pub block_lists: Arc<BlockListMonitor>,
@@ -273,6 +281,8 @@ impl StatusService {
             disk: self.disk.assess_disk_state(),
             clock_unconfirmed_s: self.log.confirmed_clock.lag_s(),
             database: self.lease.as_ref().map(describe_database_writer_lease),
+            last_backup: self.disk.last_backup_time(),
+            listening: self.listening.lock().clone(),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
     }

@@ -73,6 +73,9 @@ pub fn render_status(answer: &StatusResponse) -> String {
     }
 
     table.add_row(["disk", if let DiskState::Faulty(fault) = &answer.disk { fault } else { "works" }]);
+    if let Some(time) = answer.last_backup {
+        table.add_row(["last backup", &format_utc_time(time)]);
+    }
     table.add_row(["up", &format_time_span(answer.uptime_s)]);
     for warning in &answer.warnings {
         table.add_row(["warning", warning]);

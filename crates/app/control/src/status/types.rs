@@ -196,6 +196,12 @@ pub struct StatusResponse {
     /// On PostgreSQL: the primary server, and this process's epoch, which rises with each takeover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
+    /// POSIX seconds of the last good backup.
+    #[serde(default)]
+    pub last_backup: Option<u64>,
+    /// The addresses that the hub has bound for other hubs and for the metrics.
+    #[serde(default)]
+    pub listening: Vec<std::net::SocketAddr>,
     /// Seconds since the start.
     pub uptime_s: u64,
 }

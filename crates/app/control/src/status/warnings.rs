@@ -32,6 +32,7 @@ impl StatusService {
         let peers = self.list_peers();
         let mut findings = checks::check_connections(&peers.peers);
         findings.extend(queued.iter().filter_map(checks::build_stalled_delivery_warning));
+        findings.extend(self.check_last_backup());
 
         // These are for operators only: the console checks them separately, or must not show them.
         let mut operator_warnings: Vec<String> =
@@ -67,7 +68,7 @@ impl StatusService {
         warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_frozen_log(hub)));
 
         // Next is what may keep this hub from signing, publishing or receiving.
-        if let Some(trouble) = self.lifecycle.keys.trouble()
+        if let Some(trouble) = self.describe_token_problem()
             && operator_warnings.is_some()
         {
             warnings.push(format!("{trouble}; publishes are kept and wait for their signature, new connections fail"));
