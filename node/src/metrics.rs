@@ -134,6 +134,7 @@ fn register_replication_gauges(registry: &mut Registry, figures: &HubMetricsSnap
     gauge("objects_deferred", "Objects of other hubs that wait for an upgrade; counting stops at 10,000", deferred);
     gauge("peers_connected", "Other hubs with a session", connected as u64);
     gauge("peers_known", "Other hubs in the roster", figures.peers.len() as u64);
+    gauge("quarantined_hubs", "Other hubs in quarantine", figures.quarantined);
     gauge("releases_stopped", "Whether operators stopped all releases", u64::from(figures.stopped));
     gauge("store_envelope_bytes", "Disk space of envelopes, opening backups and large values", figures.envelope_bytes);
     gauge("disk_free_bytes", "Free space on the file system of the data directory", figures.disk_free_bytes);
@@ -330,6 +331,7 @@ mod tests {
             unreadable: cresset_provenance::unreadable::UnreadableCounts { objects: 7, documents: 0 },
             certificate_expires: 1_800_000_000,
             barred: ["lu.hub.example".to_owned()].into(),
+            quarantined: 1,
             stopped: true,
             roster_expires: 1_810_000_000,
             deadlines: vec![(DeadlineLevel::Due, Deadline::new(DeadlineKind::IssuingCa, "", UnixSeconds(9)))],
@@ -379,6 +381,7 @@ mod tests {
             "cresset_certificate_expires_timestamp_seconds 1800000000",
             "cresset_peer_barred{peer=\"lu.hub.example\"} 1",
             "cresset_peer_barred{peer=\"ee.hub.example\"} 0",
+            "cresset_quarantined_hubs 1",
             "cresset_releases_stopped 1",
             "cresset_objects_not_taken_total{reason=\"fork\"} 2",
             "cresset_objects_not_taken_total{reason=\"policy\"} 0",

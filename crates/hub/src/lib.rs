@@ -18,6 +18,7 @@
 //! | [`review`] | Review queue and quality checks |
 //! | [`publish`] | Plan, hold, release |
 //! | [`withdrawal`] | Withdrawals, destruction, legal holds |
+//! | [`quarantine`] | Setting aside what another hub has sent |
 //! | `cleanup` | What else goes when a version is erased |
 //! | [`retention`] | Destroy-by times |
 //! | [`access`] | Reads for one principal |
@@ -60,6 +61,7 @@ pub mod order;
 pub mod parallel;
 pub mod policy;
 pub mod publish;
+pub mod quarantine;
 pub mod retention;
 pub mod review;
 pub mod sightings;

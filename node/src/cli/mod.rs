@@ -178,7 +178,7 @@ pub(crate) enum Command {
     Log(LogArguments),
     /// List the other hubs with their connection and replication state.
     Peers,
-    /// Block or unblock a hub.
+    /// Block, unblock or quarantine a hub.
     #[command(subcommand)]
     Peer(orders::commands::PeerCommand),
     /// Stop or resume all sharing (emergency stop).

@@ -90,6 +90,8 @@ pub const EXAMPLES: &[&str] = &[
     "cresset release start --reason \"feed corrected\"",
     "cresset peer block EE --reason \"suspected breach\"",
     "cresset peer unblock EE --reason \"keys replaced\"",
+    "cresset peer quarantine EE --since 2026-12-01T08:00Z --reason \"breach confirmed\"",
+    "cresset peer quarantine EE --lift --reason \"false objects withdrawn\"",
     "cresset impact EE --since 2026-12-01",
     "cresset contacts",
     "cresset contacts state contacts.toml",

@@ -30,6 +30,7 @@ pub mod orders;
 pub mod plans;
 pub mod policy;
 pub mod publish;
+pub mod quarantine;
 pub mod recovery;
 pub mod renewal;
 pub mod review;

@@ -12,6 +12,7 @@ use cresset_misp::MispGateway;
 
 use crate::objects::{self, convert};
 use crate::publish::{self, holds};
+use crate::quarantine::{self, QuarantineOrders};
 use crate::roster::{self, consent};
 use crate::search;
 use crate::search::listing::{self, BlockListExplainer};
@@ -50,7 +51,7 @@ impl ControlServices {
             .merge(export::build_router(self.export.clone()))
             .merge(history::build_router(services.history.clone(), self.action_log.clone()))
             .merge(holds::build_router(self.holds.clone()))
-            .merge(impact::build_router(self.logs.clone()))
+            .merge(impact::build_router(self.logs.clone(), services.withdrawals.clone()))
             .merge(leaving::build_router(self.leave.clone()))
             .merge(legal_holds::build_router(self.withdrawals.clone()))
             .merge(list::build_router(self.list.clone()))
@@ -61,6 +62,7 @@ impl ControlServices {
             .merge(plans::build_router(self.plans.clone(), self.publishing.uploads.clone()))
             .merge(policy::build_router(self.policies.clone()))
             .merge(publish::build_router(self.publishing.clone()))
+            .merge(quarantine::build_router(QuarantineOrders::new(services)))
             .merge(recovery::build_router(self.logs.clone(), services.lifecycle.clone()))
             .merge(renewal::build_router(services.log.clone(), services.lifecycle.clone()))
             .merge(review::build_router(self.reviews.clone()))

@@ -46,6 +46,8 @@ pub(crate) struct AlertIndex {
     references: BTreeSet<(ObjectUuid, ObjectUuid)>,
     /// The change feed position and the access rules at the last scan; `None` before the first scan.
     pub(crate) position: Option<(String, Vec<Vec<u8>>)>,
+    /// The digest of the quarantines under which the rows were read.
+    pub(crate) quarantines: Option<u64>,
     /// Incremented on every change.
     pub(crate) generation: u64,
     /// Alerts whose lifecycle steps may not all be in the hub's log yet.

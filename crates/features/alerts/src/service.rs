@@ -125,6 +125,12 @@ impl AlertService {
         let reader = self.reader(&AlertAuthor::service()).unredacted_if_author(true);
         let rules = self.publisher.collect_release_rule_fingerprints();
 
+        // The change feed does not report what a quarantine sets aside or brings back.
+        let quarantines = self.access.quarantine_digest();
+        if index.quarantines != quarantines {
+            *index = AlertIndex { quarantines, generation: index.generation, ..AlertIndex::default() };
+        }
+
         let cursor = self.rebuild_index_if_outdated(&reader, &mut index, &rules)?;
 
         // Apply the change feed, saving the position after each page so that a failure resumes there.

@@ -36,7 +36,7 @@ pub struct ReadCheckpoint {
 }
 
 impl ReadCheckpoint {
-    /// Whether both checkpoints were taken under the same policy, roster and account, and the same forked logs and damaged objects.
+    /// Whether both checkpoints were taken under the same policy, roster and account, and the same quarantines, forks and damage.
     pub fn has_same_access_inputs(&self, other: &Self) -> bool {
         self.basis == other.basis
     }
@@ -125,7 +125,14 @@ impl Reader<'_> {
         expires.fetch_min(taken.0.saturating_add(age), Ordering::Relaxed);
 
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
-        let basis = codec::encode(&(self.digest_policy_inputs(), forks, log.store.unreadable().objects));
+        let mut basis = codec::encode(&(self.digest_policy_inputs(), forks, log.store.unreadable().objects));
+
+        // The count reveals a quarantine that began during one read and ended before the next.
+        let quarantines = (self.access.quarantine_digest(), *self.access.catalog.quarantine_changes.borrow());
+        if quarantines != (None, 0) {
+            basis.extend(codec::encode(&quarantines));
+        }
+
         let feed = self.access.catalog.feed_head()?;
         Ok(ReadCheckpoint {
             feed,

@@ -19,7 +19,7 @@ use crate::catalog::superseded;
 pub enum Unavailability {
     /// Its owner withdrew it, or a reviewer here dropped it.
     Permanently,
-    /// Policy hides it or its next version is not served, and it may be shown again.
+    /// Policy or a quarantine hides it, or its next version is not served, and it may be shown again.
     Temporarily,
 }
 
@@ -58,7 +58,12 @@ impl UnitHistory {
 impl Reader<'_> {
     /// One handle for each version of an object, visible or not, oldest first.
     pub fn list_version_handles(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
-        let records = self.access.catalog.load_version_history(id)?;
+        let catalog = &self.access.log.store.catalog;
+        let records = if self.ignores_quarantine {
+            catalog.unfiltered_version_history(id)?
+        } else {
+            catalog.version_history(id)?
+        };
         Ok(records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect())
     }
 
@@ -96,6 +101,10 @@ impl Reader<'_> {
     /// Why an object is unavailable. `None` if it is visible, or if the cause is uncertain (damaged, in review, not yet received).
     pub fn find_unavailability_reason(&self, id: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
         let Some(newest) = self.list_version_handles(id)?.pop() else {
+            if self.is_newest_version_quarantined(id)? {
+                return Ok(Some(Unavailability::Temporarily));
+            }
+
             let all = self.access.log.store.catalog.object_records(id)?;
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
             return Ok(is_dropped.then_some(Unavailability::Permanently));

@@ -105,6 +105,11 @@ impl Reader<'_> {
         let Some(current) = catalog.current_version(&input.uuid)?.live() else { return Ok(false) };
         let Some(version) = input.version.filter(|read| *read != current.object.version) else { return Ok(true) };
 
+        // The text may quote a version that is now in quarantine.
+        if version > current.object.version && self.is_newest_version_quarantined(&input.uuid)? {
+            return Ok(false);
+        }
+
         // A part that its owner has taken back from this hub is in no later version here.
         let source = LineageSource { uuid: input.uuid, version, origin: current.origin };
         if current.origin != self.access.log.me && lineage::load_withdrawal_reason(&catalog.store, &source)?.is_some() {

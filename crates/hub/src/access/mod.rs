@@ -34,6 +34,7 @@ mod narrowing;
 mod open;
 mod output;
 mod principal;
+mod quarantine;
 mod reach;
 mod reader;
 mod reference;

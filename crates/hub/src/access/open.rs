@@ -43,6 +43,7 @@
 //! The whole object is refused if:
 //!
 //! - its top-level unit is left out, or its origin or this hub is not in the roster;
+//! - the version is in quarantine;
 //! - it has an internal format, such as a partner's roster, that the reader was not made for;
 //! - it is raw telemetry for another organisation or an AI assistant, and names no victim within the principal's assets;
 //! - it is erased or damaged, or it must be redacted and has a marking that its summary lacks.

@@ -34,6 +34,7 @@ pub struct Reader<'a> {
     pub(super) media_type: Option<&'static str>,
     pub(super) is_author: bool,
     pub(super) ignores_assets: bool,
+    pub(super) ignores_quarantine: bool,
     request: Weak<()>,
 }
 
@@ -52,7 +53,16 @@ impl AccessService {
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),
         };
-        Reader { access: self, principal, decider, media_type: None, is_author: false, ignores_assets: false, request }
+        Reader {
+            access: self,
+            principal,
+            decider,
+            media_type: None,
+            is_author: false,
+            ignores_assets: false,
+            ignores_quarantine: false,
+            request,
+        }
     }
 }
 

@@ -35,6 +35,11 @@ impl Reader<'_> {
             return Ok(Visibility::Hidden);
         }
 
+        // It may also name a version in quarantine, which no look-up returns.
+        if !self.ignores_quarantine && self.is_quarantined(handle) {
+            return Ok(Visibility::Hidden);
+        }
+
         // Authors see their own local document whole, so that they can correct a label that hides it from them.
         if self.is_author && !self.decider.output.is_assistant() && handle.origin == self.access.log.me {
             return Ok(Visibility::Visible(ReadGrant::allow_all(profile)));

@@ -20,7 +20,7 @@ use crate::log::erasures::find_version_at_leaf;
 /// Key prefix for the sources of each version of a local derived object.
 const SOURCES: &str = "lineage/sources/";
 /// For each source: a [`DerivedVersion`] for each version that is derived from it.
-const DEPENDENTS: &str = "lineage/dependents/";
+pub(crate) const DEPENDENTS: &str = "lineage/dependents/";
 /// Key prefix for fully or partly withdrawn versions. The value is the withdrawal class to apply to derived objects.
 const WITHDRAWN: &str = "lineage/withdrawn/";
 

@@ -42,7 +42,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use cresset_interop::Formats;
 use cresset_interop::stix::graph::Graph;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::proven::VerifiedViewCache;
@@ -100,6 +100,8 @@ pub struct Catalog {
     /// Views that were verified since the start.
     pub(crate) proven: VerifiedViewCache,
     changed: watch::Sender<()>,
+    /// Counts the quarantines that this process has ordered or lifted.
+    pub(crate) quarantine_changes: watch::Sender<u64>,
     /// The position up to which extracts are stored; `None` unless this process stores them.
     pub(crate) extracted: Mutex<Option<Cursor>>,
     is_indexing: AtomicBool,
@@ -145,6 +147,7 @@ impl Catalog {
             formats: formats.with(partner_rosters::PartnerRosters),
             proven: VerifiedViewCache::default(),
             changed,
+            quarantine_changes: watch::Sender::new(0),
             extracted: Mutex::default(),
             is_indexing: AtomicBool::new(!is_indexed),
             has_words: AtomicBool::new(is_empty),
@@ -157,12 +160,25 @@ impl Catalog {
         }
     }
 
+    /// Tells caches and subscribers that current versions have changed without an entry in the change feed.
+    pub(crate) fn announce_quarantine_change(&self) {
+        self.quarantine_changes.send_modify(|count| *count += 1);
+        self.changed.send_replace(());
+    }
+
     /// The current version of an object. Records from the catalog have no title: the summary has it.
     pub fn current_version(&self, uuid: &ObjectUuid) -> Result<CurrentVersion, StoreError> {
         self.store.catalog.current(uuid)
     }
 
-    /// One record for each version that was published or admitted, oldest first, withdrawn ones included.
+    /// The version that is served, and the one that would be without a quarantine. A restriction must reach both.
+    pub(crate) fn list_servable_versions(&self, uuid: &ObjectUuid) -> Result<BTreeSet<ObjectVersion>, StoreError> {
+        let Some(newest) = self.store.catalog.unfiltered_current(uuid)?.live() else { return Ok(BTreeSet::new()) };
+        let served = self.current_version(uuid)?.live();
+        Ok(served.into_iter().chain([newest]).map(|record| record.object.version).collect())
+    }
+
+    /// One record for each version that was published or admitted, oldest first: withdrawn ones too, but none that a quarantine sets aside.
     pub fn load_version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
         self.store.catalog.version_history(uuid)
     }

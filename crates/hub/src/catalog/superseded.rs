@@ -94,7 +94,7 @@ impl DeliveredSuccessor {
     pub(crate) fn store_if_newer_version(&self, store: &Store) -> Result<(), StoreError> {
         let ObjectRef { uuid, version, log, .. } = self.object;
         // The earlier version may be hidden already, because its supersession in the log can arrive first.
-        let versions = store.catalog.version_history(&uuid)?;
+        let versions = store.catalog.unfiltered_version_history(&uuid)?;
         if versions.last().is_none_or(|newest| newest.object.version >= version) {
             return Ok(());
         }

@@ -164,7 +164,7 @@ impl IngestBatch<'_> {
         first_released: Option<UnixSeconds>,
     ) -> Result<(), ReceiveError> {
         if record.standing == ObjectStatus::Admitted {
-            self.sightings.extend(sightings::extract_received_sightings(record.origin, self.ingest.log.now(), view));
+            self.sightings.extend(sightings::extract_sightings_with_leaf(record, self.ingest.log.now(), view));
         }
         self.count_history_arrival(record.origin, view, first_released)?;
 

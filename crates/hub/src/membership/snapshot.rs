@@ -7,7 +7,7 @@ use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::group::{GroupError, open_group_document};
 use cresset_federation::{Partner, Partners};
 use cresset_network::transport;
-use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::group::{SealedDocument, StanzaRecipient};
@@ -19,7 +19,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::block::{BlockedHubs, HubBlockReason};
 use super::history::{self, HistoryRequest};
-use crate::state::orders::{OperatorDecision, OperatorRestrictions};
+use crate::state::orders::{HubQuarantine, OperatorDecision, OperatorRestrictions};
 
 /// An immutable view of the membership under one roster version.
 pub struct MembershipSnapshot {
@@ -33,6 +33,10 @@ pub struct MembershipSnapshot {
     pub associates: Vec<Associate>,
     /// Suspended or blocked hubs, which receive nothing even if the roster lists them as active.
     pub barred: BlockedHubs,
+    /// The hubs that an officer has suspended. `barred` names only the block of one that is also blocked.
+    suspended: BTreeSet<HubId>,
+    /// The quarantines in force, at most one for each hub.
+    pub quarantines: Vec<HubQuarantine>,
     /// The emergency stop, if releases are stopped.
     pub stopped: Option<OperatorDecision>,
     /// Officers' statements that other hubs may still need.
@@ -87,6 +91,25 @@ impl MembershipSnapshot {
     /// Whether a hub may be given anything.
     pub fn may_receive(&self, hub: &HubId) -> bool {
         self.roster.hub(hub).is_some_and(|hub| self.status(hub) == HubStatus::Active)
+    }
+
+    /// The quarantine of a hub, if one is in force.
+    pub fn quarantine_of(&self, hub: &HubId) -> Option<&HubQuarantine> {
+        self.quarantines.iter().find(|quarantine| quarantine.hub == *hub)
+    }
+
+    /// Whether a leaf in a log of `origin` is in quarantine.
+    pub fn is_quarantined(&self, origin: &HubId, log: &LogId, index: LeafIndex) -> bool {
+        self.quarantine_of(origin).is_some_and(|quarantine| quarantine.covers(log, index))
+    }
+
+    /// Whether a hub is in quarantine, suspended or removed, so that an intruder may have used its keys.
+    pub(crate) fn may_be_compromised(&self, hub: &HubId) -> bool {
+        let status = self.roster.hub(hub).map(|entry| entry.status);
+        matches!(status, Some(HubStatus::Suspended | HubStatus::Removed))
+            || self.suspended.contains(hub)
+            || self.removed_by_conflict.as_ref().is_some_and(|removed| removed.contains(hub))
+            || self.quarantine_of(hub).is_some()
     }
 
     /// Whether a hub that has this roster admits objects of an origin. An officer's suspension cuts the origin off, but does not
@@ -146,6 +169,8 @@ pub(super) fn build_snapshot(
         groups,
         associates: state.chain.associates(),
         barred: state.blocked_hubs(now),
+        suspended: state.suspensions.counting(roster.active_hubs().count(), now).into_keys().collect(),
+        quarantines: state.restrictions.quarantines.clone().unwrap_or_default(),
 
         // The operator's emergency stop, if there is one.
         stopped: state.restrictions.releases.clone(),

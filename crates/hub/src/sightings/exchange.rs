@@ -134,8 +134,10 @@ impl ForwardingRound {
             }
         };
 
+        let snapshot = service.membership.snapshot();
         for (name, reported) in names.iter().zip(stored) {
-            match reported.and_then(|reported| routes.route_sighting(service, reported)) {
+            let trusted = reported.filter(|reported| !reported.is_quarantined(&snapshot));
+            match trusted.and_then(|reported| routes.route_sighting(service, reported)) {
                 Some((audience, sighting)) => self.by_audience.entry(audience).or_default().push((*name, sighting)),
                 None => self.not_forwarded.push(*name),
             }

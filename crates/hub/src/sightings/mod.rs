@@ -19,6 +19,7 @@ use std::sync::Arc;
 use cresset_interop::sightings;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use cresset_provenance::{Store, StoreError};
 
@@ -76,6 +77,14 @@ impl SightingService {
             reported_values,
         }
     }
+
+    /// The sightings of an event, without those in quarantine.
+    fn load_trusted_sightings(&self, event: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
+        let snapshot = self.membership.snapshot();
+        let mut sightings = load_for_event(&self.store, event)?;
+        sightings.retain(|reported| !reported.is_quarantined(&snapshot));
+        Ok(sightings)
+    }
 }
 
 /// Stores sightings, and returns the UUIDs of the new ones.
@@ -103,8 +112,20 @@ pub fn extract_received_sightings(hub: HubId, now: UnixSeconds, view: &VerifiedV
     let reported = marked.into_iter().map(|marked| ReportedSighting {
         sighting: marked.sighting,
         stored: now,
+        leaf: None,
         authority: SightingAuthority::None,
         reporter: SightingReporter::Hub { hub, marking: marked.marking, is_passed_on: marked.is_passed_on },
     });
     reported.collect()
+}
+
+/// [`extract_received_sightings`] for another hub's object. Each sighting names its leaf, so that a quarantine can find it.
+pub fn extract_sightings_with_leaf(
+    record: &ObjectRecord,
+    now: UnixSeconds,
+    view: &VerifiedView,
+) -> Vec<ReportedSighting> {
+    let leaf = Some((record.object.log, record.object.index));
+    let sightings = extract_received_sightings(record.origin, now, view);
+    sightings.into_iter().map(|reported| ReportedSighting { leaf, ..reported }).collect()
 }

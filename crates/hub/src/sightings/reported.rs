@@ -2,13 +2,14 @@
 
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
 use cresset_provenance::sightings::{NewSighting, SightingName};
 use minicbor::{Decode, Encode};
 
 use crate::access::AccountId;
+use crate::membership::MembershipSnapshot;
 
 /// The size limit of an encoded sighting. Its marking is the largest part.
 const ROW_BYTES_MAX: usize = 1 << 20;
@@ -24,6 +25,8 @@ pub struct ReportedSighting {
     pub reporter: SightingReporter,
     /// Whom it applies to, if it reports a false positive or an expiry.
     pub authority: SightingAuthority,
+    /// The leaf with which another hub sent it.
+    pub leaf: Option<(LogId, LeafIndex)>,
 }
 
 /// The accounts for which a false-positive or expiry sighting excludes a value from detection.
@@ -93,15 +96,38 @@ struct StoredSightingRow {
     /// Absent in rows of version 0.2.
     #[n(7)]
     authority: Option<SightingAuthority>,
+    /// Absent in rows of releases up to 0.4.0.
+    #[n(8)]
+    leaf: Option<(LogId, LeafIndex)>,
 }
 
 impl ReportedSighting {
+    /// Whether a quarantine of its reporter sets it aside.
+    pub(super) fn is_quarantined(&self, membership: &MembershipSnapshot) -> bool {
+        let SightingReporter::Hub { hub, .. } = &self.reporter else { return false };
+        let Some(quarantine) = membership.quarantine_of(hub) else { return false };
+        match &self.leaf {
+            Some((log, index)) => quarantine.covers(log, *index),
+            None => self.stored >= quarantine.since,
+        }
+    }
+
     pub(super) fn to_new_sighting(&self) -> NewSighting {
         let Sighting { uuid, event, attribute, seen, kind } = self.sighting;
         let stored = self.stored;
         let reporter = self.reporter.clone();
         let authority = Some(self.authority);
-        let row = StoredSightingRow { uuid, event, attribute, seen, kind: kind.number(), stored, reporter, authority };
+        let row = StoredSightingRow {
+            uuid,
+            event,
+            attribute,
+            seen,
+            kind: kind.number(),
+            stored,
+            reporter,
+            authority,
+            leaf: self.leaf,
+        };
 
         let reporter = match &self.reporter {
             // False positives and expiries get a separate quota, so that an organisation's sensors cannot evict them.
@@ -117,7 +143,7 @@ impl ReportedSighting {
     pub(super) fn from_row(bytes: &[u8]) -> Result<Self, StoreError> {
         let inconsistent = || StoreError::Inconsistent { what: "sighting" };
         let row = codec::decode::<StoredSightingRow>(bytes, ROW_BYTES_MAX).map_err(|_| inconsistent())?;
-        let StoredSightingRow { uuid, event, attribute, seen, kind, stored, reporter, authority } = row;
+        let StoredSightingRow { uuid, event, attribute, seen, kind, stored, reporter, authority, leaf } = row;
         let kind = SightingKind::of_number(kind).ok_or_else(inconsistent)?;
 
         // Rows of version 0.2 have no authority.
@@ -125,7 +151,7 @@ impl ReportedSighting {
             SightingReporter::Account { .. } => SightingAuthority::Organisation,
             SightingReporter::Hub { .. } => SightingAuthority::None,
         });
-        Ok(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter, authority })
+        Ok(Self { sighting: Sighting { uuid, event, attribute, seen, kind }, stored, reporter, authority, leaf })
     }
 
     /// Its name in the store.
@@ -154,8 +180,13 @@ mod tests {
             SightingReporter::Account { account, organisation: ObjectUuid([5; 16]), source: "sensor".to_owned() },
             SightingReporter::Hub { hub: HubId([6; 16]), marking: Marking::new(Tlp::Green), is_passed_on: true },
         ] {
-            let reported =
-                ReportedSighting { sighting, stored: UnixSeconds(7), reporter, authority: SightingAuthority::Hub };
+            let reported = ReportedSighting {
+                sighting,
+                stored: UnixSeconds(7),
+                reporter,
+                authority: SightingAuthority::Hub,
+                leaf: Some((LogId([8; 32]), LeafIndex(9))),
+            };
             assert_eq!(ReportedSighting::from_row(&reported.to_new_sighting().sighting).unwrap(), reported);
         }
         assert!(matches!(ReportedSighting::from_row(b"x"), Err(StoreError::Inconsistent { what: "sighting" })));

@@ -99,7 +99,7 @@ impl SightingService {
         handle: &ObjectHandle,
         hidden: HiddenAttributes,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
-        let mut sightings = super::load_for_event(&self.store, &handle.object.uuid)?;
+        let mut sightings = self.load_trusted_sightings(&handle.object.uuid)?;
         remove_sightings_revealing_hidden_times(&mut sightings, reader, handle, hidden)?;
 
         // Keep the newest time of each kind. `decisions` caches policy's answers.

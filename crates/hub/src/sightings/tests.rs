@@ -49,7 +49,13 @@ fn seen(number: usize, reporter: SightingReporter) -> ReportedSighting {
         seen: UnixSeconds(1_790_000_000),
         kind: SightingKind::Seen,
     };
-    ReportedSighting { sighting, stored: UnixSeconds(1_790_000_000), reporter, authority: SightingAuthority::None }
+    ReportedSighting {
+        sighting,
+        stored: UnixSeconds(1_790_000_000),
+        reporter,
+        authority: SightingAuthority::None,
+        leaf: None,
+    }
 }
 
 fn by_account() -> SightingReporter {

@@ -31,7 +31,7 @@ impl From<ReportedSighting> for VisibleSighting {
 impl SightingService {
     /// The sightings of an object whose attributes the reader sees. Those of other hubs also have to pass policy themselves.
     pub fn list_visible(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<VisibleSighting>, StoreError> {
-        let all = super::load_for_event(&self.log.store, &handle.object.uuid)?;
+        let all = self.load_trusted_sightings(&handle.object.uuid)?;
         if all.is_empty() {
             return Ok(Vec::new());
         }
@@ -106,6 +106,7 @@ impl SightingService {
             stored: self.log.now(),
             reporter: SightingReporter::Account { account, organisation, source: screened(source) },
             authority,
+            leaf: None,
         });
         let mut reported: Vec<ReportedSighting> = reported.collect();
 

@@ -35,6 +35,7 @@ use crate::missed::MissedUpdateService;
 use crate::policy::PolicyService;
 use crate::publish::secrets::PublishSecrets;
 use crate::publish::{Publisher, PublisherParts};
+use crate::quarantine::QuarantineFilter;
 use crate::review::quality::QualityChecks;
 use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::SightingService;
@@ -101,6 +102,7 @@ pub(super) fn build_services(
         Clocks { wall: clock, monotonic },
         events,
     )?;
+    QuarantineFilter::install(&log);
     let publishing = PublisherDependencies { formats, detectors, checks, drafts };
     let publisher = build_publisher(config, &log, peers, &secret, publishing)?;
     let catalog = publisher.catalog().clone();

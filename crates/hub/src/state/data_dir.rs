@@ -32,7 +32,8 @@ const CERTIFICATES_BYTES_MAX: usize = 64 << 10;
 /// Room for one suspension per officer and hub, the most allowed in 30 days.
 const SUSPENSIONS_BYTES_MAX: usize = OFFICERS_MAX * HUBS_MAX * STATEMENT_BYTES_MAX;
 /// Room for a block of every hub and the emergency stop, with their reasons.
-const BRAKE_BYTES_MAX: usize = (HUBS_MAX + 1) * (REASON_BYTES_MAX + 64);
+/// A block and a quarantine for each hub, with room for the sizes of its logs.
+const BRAKE_BYTES_MAX: usize = (HUBS_MAX + 1) * (2 * REASON_BYTES_MAX + 4_096);
 /// The most objects that a leaving hub can keep under a legal hold.
 pub const LEGAL_HOLDS_MAX: usize = 10_000;
 const LEAVING_BYTES_MAX: usize = (LEGAL_HOLDS_MAX + 1) * (REASON_BYTES_MAX + 64);

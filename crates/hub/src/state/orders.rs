@@ -1,8 +1,9 @@
-//! Operator actions that apply regardless of the roster: blocks, the emergency stop, and leaving.
+//! Operator actions that apply regardless of the roster: blocks, quarantines, the emergency stop, and leaving.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, TreeSize, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 use crate::text::{escape_untrusted, format_utc_time};
@@ -34,7 +35,33 @@ pub struct OperatorHubBlock {
     pub order: OperatorDecision,
 }
 
-/// All blocks and the emergency stop, in one file so that it is replaced atomically.
+/// An order to set aside what a hub has logged since a time.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+#[non_exhaustive]
+pub struct HubQuarantine {
+    /// The hub.
+    #[n(0)]
+    pub hub: HubId,
+    /// The time that the operator gave.
+    #[n(1)]
+    pub since: UnixSeconds,
+    /// The size of each of the hub's logs before that time. A log that is not listed is set aside whole.
+    #[n(2)]
+    pub trusted: BTreeMap<LogId, TreeSize>,
+    /// Who ordered it, when and why.
+    #[n(3)]
+    pub order: OperatorDecision,
+}
+
+impl HubQuarantine {
+    /// Whether a leaf in one of the hub's logs is set aside.
+    pub fn covers(&self, log: &LogId, index: LeafIndex) -> bool {
+        self.trusted.get(log).is_none_or(|size| index.0 >= size.0)
+    }
+}
+
+/// All blocks, quarantines and the emergency stop, in one file so that it is replaced atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OperatorRestrictions {
@@ -44,9 +71,22 @@ pub struct OperatorRestrictions {
     /// The emergency stop, if releases are stopped.
     #[n(1)]
     pub releases: Option<OperatorDecision>,
+    /// The quarantines. Absent if there are none, as in the files of releases up to 0.4.0.
+    #[n(2)]
+    pub quarantines: Option<Vec<HubQuarantine>>,
 }
 
 impl OperatorRestrictions {
+    /// Replaces or, with `None`, ends the quarantine of a hub.
+    pub(crate) fn set_quarantine(&mut self, hub: &HubId, quarantine: Option<HubQuarantine>) {
+        let mut all = self.quarantines.take().unwrap_or_default();
+        all.retain(|other| other.hub != *hub);
+        all.extend(quarantine);
+        if !all.is_empty() {
+            self.quarantines = Some(all);
+        }
+    }
+
     /// Blocks a hub, replacing any earlier block.
     pub fn block(&mut self, hub: HubId, order: OperatorDecision) {
         self.unblock(&hub);

@@ -58,7 +58,9 @@ impl Withdrawals {
         }
 
         // Write it all together: the hiding, the cases, the follow-up on derived objects, and the new count.
+        let is_quarantined = self.log.membership.snapshot().quarantine_of(&origin).is_some();
         for case in cases.values_mut() {
+            case.is_mass |= is_quarantined && case.is_unconfirmed_destruction();
             case.is_mass |= recent.requires_confirmation(case, log_size);
             case.save_as_open(&mut update);
             self.queue_cascade_for_case(case, &mut update);

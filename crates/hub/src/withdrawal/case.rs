@@ -37,7 +37,7 @@ pub struct WithdrawalCase {
     /// The time of the withdrawal by the owner's clock, so that an offline or restored hub keeps the same deadline.
     #[n(5)]
     pub since: UnixSeconds,
-    /// Whether destruction needs confirmation: in a mass withdrawal, or for a local copy whose withdrawal request was lost.
+    /// Whether destruction needs confirmation: in a mass withdrawal or a quarantine, or for a local copy whose withdrawal request was lost.
     #[n(6)]
     pub is_mass: bool,
     /// A person here confirmed the destruction.
@@ -71,6 +71,11 @@ impl WithdrawalCase {
     pub(super) fn save_as_closed(&self, update: &mut WithdrawalBatch) {
         update.cursors.push(rows::encode_row(rows::key_for_leaf(CASE, &self.log, self.index), self));
         update.cursors.push((rows::key_for_leaf(OPEN, &self.log, self.index), None));
+    }
+
+    /// Whether the owner asks for the destruction of a copy that still exists, and nobody here has confirmed that.
+    pub(super) fn is_unconfirmed_destruction(&self) -> bool {
+        self.object.is_some() && self.class.0 != Class::Error && self.destroyed.is_none() && !self.is_confirmed
     }
 
     /// Whether nothing may be deleted until a person confirms it.
@@ -138,7 +143,7 @@ impl Withdrawals {
             _ if case.is_confirmed => Receipt::Scheduled(case.since),
             Class::Error => Receipt::Revoked,
             Class::LegalOrder => Receipt::AwaitsPerson,
-            _ if case.is_mass => Receipt::AwaitsPerson,
+            _ if self.is_destruction_paused(case) => Receipt::AwaitsPerson,
             _ => Receipt::Scheduled(UnixSeconds(case.since.0.saturating_add(self.destroy_after_s))),
         })
     }

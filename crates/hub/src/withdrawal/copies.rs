@@ -74,8 +74,7 @@ impl Withdrawals {
         versions: &WithdrawnVersions,
     ) -> Result<Vec<(LoggedWithdrawal, ObjectRecord)>, StoreError> {
         let Some((newest, withdrawal)) = versions.values().next_back() else { return Ok(Vec::new()) };
-        let served_version =
-            self.publisher.catalog().current_version(&newest.uuid)?.live().map(|copy| copy.object.version);
+        let servable = self.publisher.catalog().list_servable_versions(&newest.uuid)?;
 
         // A stricter version uses this class for selected views, and leaves other outdated versions alone.
         let is_selective = withdrawal.class == Class::SourceProtection;
@@ -83,7 +82,7 @@ impl Withdrawals {
         let mut covered = Vec::new();
         for copy in self.store.catalog.object_records(&newest.uuid)? {
             let ObjectRef { version, log, index, .. } = copy.object;
-            let is_in_scope = !is_selective || versions.contains_key(&version) || served_version == Some(version);
+            let is_in_scope = !is_selective || versions.contains_key(&version) || servable.contains(&version);
             if is_in_scope && newest.covers(&copy) {
                 covered.push((LoggedWithdrawal { log, index, ..*withdrawal }, copy));
             }

@@ -392,7 +392,7 @@ impl Withdrawals {
     /// Adds a case's envelope to `plan`, unless it must be kept until a person confirms. Returns whether it is kept.
     fn plan_envelope_deletion(&self, case: &WithdrawalCase, plan: &mut DestructionPlan) -> Result<bool, StoreError> {
         let Some(envelope) = self.find_envelope_digest(case)? else { return Ok(false) };
-        if case.awaits_confirmation() && self.store.envelopes.holds_envelope(&envelope)? {
+        if self.is_destruction_paused(case) && self.store.envelopes.holds_envelope(&envelope)? {
             return Ok(true);
         }
 

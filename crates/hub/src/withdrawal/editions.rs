@@ -50,7 +50,8 @@ impl Withdrawals {
         Ok(pruned)
     }
 
-    /// Destroys a feed's outdated editions, unless it is under a legal hold. `select_needed` gets the times at which the editions were
+    /// Destroys a feed's outdated editions, unless it is under a legal hold or its hub is in quarantine.
+    /// `select_needed` gets the times at which the editions were
     /// stored, oldest edition first, and returns the positions of those that must stay.
     pub fn prune_editions(
         &self,
@@ -61,7 +62,14 @@ impl Withdrawals {
             return Ok(());
         }
 
-        let outdated = select_outdated(&self.load_edition_copies(feed)?, select_needed);
+        // An intruder's editions must not displace the last genuine one.
+        let copies = self.load_edition_copies(feed)?;
+        let snapshot = self.log.membership.snapshot();
+        if copies.iter().any(|copy| snapshot.quarantine_of(&copy.origin).is_some()) {
+            return Ok(());
+        }
+
+        let outdated = select_outdated(&copies, select_needed);
 
         // Each destruction compacts the database, so it waits for a batch.
         if outdated.len() >= BATCH_MIN

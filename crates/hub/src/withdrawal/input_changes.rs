@@ -86,6 +86,9 @@ impl Withdrawals {
     /// Withdraws or hides a derived object if its input is stricter now, or no longer shared with this hub.
     fn apply_input_restriction(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<(), ServiceError> {
         if let Some(class) = self.withdrawal_class_for_restricted_input(dependent, raised)? {
+            // A hub in quarantine can have derived objects hidden, but not destroyed.
+            let is_quarantined = self.log.membership.snapshot().quarantine_of(&dependent.source.origin).is_some();
+            let class = if is_quarantined { Class::Error } else { class };
             self.withdraw_or_hide_dependent(dependent, class, INPUT_RESTRICTED)?;
         } else if self.is_annotated_object_now_unshared(dependent)? {
             self.withdraw_or_hide_dependent(dependent, Class::Error, INPUT_UNSHARED)?;
@@ -123,7 +126,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        let versions = self.publisher.catalog().load_version_history(&source.uuid)?;
+        let versions = self.store.catalog.unfiltered_version_history(&source.uuid)?;
         let had_content = versions.iter().any(|copy| copy.object.version == source.version && copy.units > 1);
         Ok(had_content && versions.last().is_some_and(|newest| newest.units == 1))
     }
@@ -164,7 +167,7 @@ impl Withdrawals {
         }
 
         let catalog = self.publisher.catalog();
-        let current = catalog.current_version(&dependent.source.uuid)?.live();
+        let current = self.store.catalog.unfiltered_current(&dependent.source.uuid)?.live();
         let Some(later) = current.filter(|copy| copy.object.version > dependent.source.version) else {
             return Ok(false);
         };

@@ -13,6 +13,7 @@ mod class;
 mod copies;
 mod destruction;
 mod direct;
+mod distrust;
 mod editions;
 mod follow;
 mod imported;

@@ -81,13 +81,15 @@ impl Withdrawals {
         superseded_up_to: Option<ObjectVersion>,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
-        let versions = self.publisher.catalog().load_version_history(uuid)?;
+        let versions = self.store.catalog.unfiltered_version_history(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
         let successor = UnservedSuccessor::find_for_copy(&self.store, &newest.object)?;
 
-        // Go on only if we know of such a version, or the owner is blocked, so that its next version would wait
-        // unopened.
-        let is_cut_off = origin != self.log.me && !self.log.membership.snapshot().may_receive(&origin);
+        // Go on only if we know of such a version, or the owner is blocked or in quarantine, so that its next version
+        // would wait unopened.
+        let snapshot = self.log.membership.snapshot();
+        let is_cut_off =
+            origin != self.log.me && (!snapshot.may_receive(&origin) || snapshot.quarantine_of(&origin).is_some());
         if successor.is_none() && !is_cut_off {
             return Ok(());
         }
@@ -153,8 +155,8 @@ impl Withdrawals {
         last: ObjectVersion,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
-        // Of the accepted versions only the current one needs hiding, since an older one never takes its place.
-        let current = self.store.catalog.current(uuid)?.live().map(|record| record.object.version);
+        // Of the accepted versions only a servable one needs hiding, since no older one takes the place of a hidden one.
+        let servable = self.publisher.catalog().list_servable_versions(uuid)?;
 
         for record in self.store.catalog.object_records(uuid)? {
             if record.origin != origin || record.object.version > last {
@@ -164,7 +166,7 @@ impl Withdrawals {
             match record.standing {
                 // It waits for review, and a reviewer must no longer be able to accept it.
                 ObjectStatus::Held => self.hide_in_batch(&record, update)?,
-                ObjectStatus::Own | ObjectStatus::Admitted if Some(record.object.version) == current => {
+                ObjectStatus::Own | ObjectStatus::Admitted if servable.contains(&record.object.version) => {
                     queue_hiding_of_copy(&record.object, update);
                 }
                 _ => {}

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_network::Receipt;
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
@@ -92,6 +92,15 @@ impl WithdrawalRecord {
     /// Whether a hub was given one of the withdrawn per-recipient views.
     pub fn was_given_to(&self, hub: &HubId) -> bool {
         self.views.values().any(|(view, _)| view.hubs.contains(hub))
+    }
+
+    /// Whether a hub had reported before `time` that it has no copy of a version any more.
+    pub fn was_destroyed_before(&self, hub: &HubId, version: ObjectVersion, time: UnixSeconds) -> bool {
+        let Some(report) = self.reports.get(hub) else { return false };
+        let is_withdrawn = self.views.values().any(|(view, _)| view.version == version && view.hubs.contains(hub));
+
+        // An intruder writes the time in a receipt, so the time at which this hub asked counts.
+        is_withdrawn && report.at < time && matches!(report.receipt, Some(Receipt::NoCopy | Receipt::Destroyed(_)))
     }
 
     /// Whether the record of a release was lost with the disk, so that more hubs may have been given it.

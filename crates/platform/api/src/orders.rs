@@ -291,7 +291,8 @@ impl OperatorActionLog {
         }
     }
 
-    fn find_other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
+    /// Looks up the hub that an order names, which must not be this one.
+    pub fn find_other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let hub =
             snapshot.roster.find(text).map_err(|error| ServiceError::not_found_with_message(error.to_string()))?;
@@ -311,7 +312,7 @@ fn parse_action_record(entry: &[u8]) -> Option<OperatorActionRecord> {
     })
 }
 
-/// Warnings about blocks, suspensions and stopped releases.
+/// Warnings about blocks, quarantines, suspensions and stopped releases.
 pub fn list_restriction_warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
     let mut warnings = Vec::new();
     if snapshot.roster.hub(me).is_some_and(|own| own.status != HubStatus::Active) {
@@ -327,6 +328,18 @@ pub fn list_restriction_warnings(snapshot: &MembershipSnapshot, me: &HubId) -> V
             }
             _ => format!("{} is {bar}", format_hub_name(hub)),
         });
+    }
+
+    for quarantine in &snapshot.quarantines {
+        // The quarantine of a former member stays for good, and needs nobody's attention.
+        let Some(hub) = snapshot.roster.hub(&quarantine.hub).filter(|hub| hub.status.in_standing()) else { continue };
+        warnings.push(format!(
+            "what {} has sent since {} is in quarantine, by order of {}; `cresset peer quarantine {} --lift` ends it",
+            format_hub_name(hub),
+            format_utc_time(quarantine.since.0),
+            quarantine.order,
+            hub.country
+        ));
     }
 
     if let Some(order) = &snapshot.stopped {

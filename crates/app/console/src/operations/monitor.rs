@@ -104,6 +104,7 @@ impl NodeMonitor {
 fn classify_peer_health(peer: &PeerResponse) -> (HealthLevel, &str) {
     match (peer.standing, peer.connection, peer.log) {
         (_, _, Some(MirroredLogStatus::Frozen(_))) => (HealthLevel::Fault, "log forked"),
+        _ if peer.quarantined_since.is_some() => (HealthLevel::Fault, "in quarantine"),
         (PeerStatus::Active, PeerConnectionState::Connected, Some(MirroredLogStatus::Stale)) => {
             (HealthLevel::Warning, "log is stale")
         }

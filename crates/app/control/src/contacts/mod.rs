@@ -125,7 +125,7 @@ impl ContactService {
 
     /// Loads the contact cards of all hubs.
     fn load_directory(&self) -> Result<ContactDirectory, ServiceError> {
-        let stored = self.store.contacts()?;
+        let stored = self.log.load_trusted_contacts()?;
         let cards =
             stored.iter().map(|stored| Ok((stored.hub, parse_card(stored)?))).collect::<Result<_, ServiceError>>()?;
         Ok(ContactDirectory { cards })
@@ -135,7 +135,7 @@ impl ContactService {
     pub fn list_contacts(&self) -> Result<ContactsResponse, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();
         let mut hubs = Vec::new();
-        for stored in self.store.contacts()? {
+        for stored in self.log.load_trusted_contacts()? {
             let Some(hub) = roster.hub(&stored.hub) else { continue };
             let card = parse_card(&stored)?;
             if !card.contacts.is_empty() {

@@ -7,7 +7,7 @@ use cresset_cli::period;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::types::ImpactResponse;
+use super::types::{ImpactClass, ImpactRelease, ImpactResponse};
 
 /// Maximum number of releases in the text output; `--json` lists all.
 const RELEASES_SHOWN: usize = 20;
@@ -16,7 +16,7 @@ const RELEASES_SHOWN: usize = 20;
 pub struct ImpactArguments {
     /// Country, domain or hub id.
     pub(crate) hub: String,
-    /// Only releases since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    /// Start of the period: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "DATE", value_parser = period::parse_start)]
     pub(crate) since: Option<UnixSeconds>,
 }
@@ -45,28 +45,49 @@ fn render_impact(answer: &ImpactResponse) -> String {
     } else {
         format!(
             "This hub released to {name} since {since}:\n{}\nThe newest of {} releases:\n{}",
-            render_totals(answer),
+            render_totals(&answer.classes),
             answer.releases.len(),
-            render_newest_releases(answer)
+            render_newest_releases(&answer.releases)
         )
     };
 
-    format!("{text}{}Ask the other hubs what they released to it.\n", render_caveats(answer))
+    format!("{text}{}{}Ask the other hubs what they released to it.\n", render_held(answer), render_caveats(answer))
+}
+
+/// Renders the earlier releases that the hub still held when the period began.
+fn render_held(answer: &ImpactResponse) -> String {
+    let mut text = String::new();
+    if !answer.held_releases.is_empty() {
+        text.push_str(&format!(
+            "\nFrom before, {} may still have held these, which an intruder could read too:\n{}\nThe newest of {} earlier releases:\n{}",
+            answer.country,
+            render_totals(&answer.held),
+            answer.held_releases.len(),
+            render_newest_releases(&answer.held_releases)
+        ));
+    }
+    if answer.held_unreadable > 0 {
+        text.push_str(&format!(
+            "NOT COMPLETE: {} earlier records are missing; `cresset recover` brings them back.\n",
+            answer.held_unreadable
+        ));
+    }
+    text
 }
 
 /// Renders how much was released under each marking.
-fn render_totals(answer: &ImpactResponse) -> String {
+fn render_totals(totals: &[ImpactClass]) -> String {
     let mut classes = Table::with_heading(0, &["marking", "personal data of", "units", "releases"]);
-    for class in &answer.classes {
+    for class in totals {
         classes.add_row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
     }
     classes.render()
 }
 
 /// Renders a row for each of the newest releases.
-fn render_newest_releases(answer: &ImpactResponse) -> String {
+fn render_newest_releases(all: &[ImpactRelease]) -> String {
     let mut releases = Table::with_heading(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
-    for release in answer.releases.iter().rev().take(RELEASES_SHOWN) {
+    for release in all.iter().rev().take(RELEASES_SHOWN) {
         let version = release.version.to_string();
         let units = release.units.to_string();
         releases.add_row([

@@ -4,12 +4,14 @@ pub mod commands;
 pub mod types;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::http::{ApiResult, Params, run_blocking};
 use cresset_hub::error::ServiceError;
+use cresset_hub::withdrawal::Withdrawals;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
@@ -22,15 +24,15 @@ use self::types::{ImpactClass, ImpactQuery, ImpactRelease, ImpactResponse};
 use crate::limits::COUNTED_MAX;
 use crate::log::LogQueryService;
 
-pub(crate) fn build_router(logs: LogQueryService) -> Router {
-    Router::new().route("/v1/impact", get(handle_report_releases_to_hub)).with_state(logs)
+pub(crate) fn build_router(logs: LogQueryService, withdrawals: Arc<Withdrawals>) -> Router {
+    Router::new().route("/v1/impact", get(handle_report_releases_to_hub)).with_state((logs, withdrawals))
 }
 
 /// Reports what this hub has released to another hub since a given time, for example to assess the damage if that
 /// hub was compromised. The answer comes from the records in this hub's log, including earlier logs (generations)
 /// that were replaced after a loss or fork.
 async fn handle_report_releases_to_hub(
-    State(logs): State<LogQueryService>,
+    State((logs, withdrawals)): State<(LogQueryService, Arc<Withdrawals>)>,
     Params(query): Params<ImpactQuery>,
 ) -> ApiResult<ImpactResponse> {
     let LogQueryService { log: local, store } = logs;
@@ -43,10 +45,16 @@ async fn handle_report_releases_to_hub(
     let hub_id = hub.id;
 
     // Add up the releases in each of this hub's logs, and count the deliveries that are still queued.
-    let (impact, waiting) = run_blocking(move || {
-        let mut impact = ImpactTotals::default();
+    let (ImpactScan { released, held, .. }, waiting) = run_blocking(move || {
+        let mut impact = ImpactScan {
+            withdrawals,
+            hub: hub_id,
+            since,
+            released: ImpactTotals::default(),
+            held: ImpactTotals::default(),
+        };
         for log in &own_logs {
-            impact.add_releases_from_log(&store, log, &hub_id, since)?;
+            impact.add_releases_from_log(&store, log)?;
         }
         let waiting = store.queues.deliveries_to(&hub_id, COUNTED_MAX)?.len() as u64;
         Ok((impact, waiting))
@@ -59,9 +67,12 @@ async fn handle_report_releases_to_hub(
         since: since.0,
 
         // Totals by sharing label and kind of personal data.
-        classes: impact.list_totals_by_marking(),
-        releases: impact.releases,
-        unreadable: impact.unreadable,
+        classes: released.list_totals_by_marking(),
+        releases: released.releases,
+        unreadable: released.unreadable,
+        held: held.list_totals_by_marking(),
+        held_releases: held.releases,
+        held_unreadable: held.unreadable,
         waiting,
     }))
 }
@@ -70,6 +81,100 @@ const ENTRIES_PER_READ: usize = 1_024;
 
 /// Marking and personal-data class, ascending by strictness.
 type MarkingClassKey = (Tlp, IdentifierRole);
+
+/// Sorts this hub's releases to `hub` by whether they were made before or after `since`.
+struct ImpactScan {
+    withdrawals: Arc<Withdrawals>,
+    hub: HubId,
+    since: UnixSeconds,
+    released: ImpactTotals,
+    /// Earlier releases, unless the hub had destroyed them by then.
+    held: ImpactTotals,
+}
+
+impl ImpactScan {
+    /// Scans one of this hub's logs, and adds what was released to the hub to the totals.
+    /// Missing records are counted as `unreadable`, because they could have released anything.
+    fn add_releases_from_log(&mut self, store: &Store, log: &LogEntry) -> Result<(), StoreError> {
+        let size = match store.logs.log_size(&log.id) {
+            // The whole log is missing from this store, which counts as one unreadable record.
+            Err(StoreError::UnknownLog { .. }) => {
+                self.released.unreadable += 1;
+                return Ok(());
+            }
+            size => size?.0,
+        };
+
+        // Read in batches to bound memory. Releases are logged as private leaves: entries whose record other hubs
+        // cannot read.
+        for from in (0..size).step_by(ENTRIES_PER_READ) {
+            let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
+            for (index, entry) in (from..).map(LeafIndex).zip(store.logs.entries(&log.id, from..to)?) {
+                if entry.leaf.kind == LeafKind::Private {
+                    self.tally_leaf_if_release(store, log, index, entry.leaf.time)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Examines one private log entry (leaf), while adding up what was shared with the hub. If it records a release,
+    /// adds that to the totals; other records are ignored. If its data is missing or damaged, counts it as
+    /// unreadable, because it may have been a release.
+    fn tally_leaf_if_release(
+        &mut self,
+        store: &Store,
+        log: &LogEntry,
+        index: LeafIndex,
+        time: UnixSeconds,
+    ) -> Result<(), StoreError> {
+        // The log holds only a hash of the record. The record itself, its opening, is stored separately.
+        let opening = store.logs.opening(&log.id, index)?;
+        if let Some(opening) = &opening
+            && RecordKind::of_share(&opening.share) != Some(RecordKind::Release)
+        {
+            return Ok(());
+        }
+
+        // The audit part is the table of which hub got what. A release is readable only with both that and its opening.
+        let table = match store.logs.audit_part(&log.id, index)? {
+            Some(part) if opening.is_some() => ReleaseAudit::from_bytes(&part.audit).ok(),
+            _ => None,
+        };
+
+        let is_earlier = time < self.since;
+        if is_earlier
+            && let Some(table) = &table
+            && self.was_destroyed_before_period(table)?
+        {
+            return Ok(());
+        }
+
+        let totals = if is_earlier { &mut self.held } else { &mut self.released };
+        match table {
+            Some(table) => totals.add_release(&table, &self.hub, time, &log.origin, index),
+            None => totals.unreadable += 1,
+        }
+        Ok(())
+    }
+
+    /// Whether the hub had destroyed a release before the period. A replaced or hidden version stays on its disk.
+    fn was_destroyed_before_period(&self, table: &ReleaseAudit) -> Result<bool, StoreError> {
+        let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == self.hub) else {
+            return Ok(false);
+        };
+
+        // A holder destroys a whole version when its first unit expires.
+        let mut classes =
+            table.released_classes(recipient).into_iter().filter_map(|class| table.classes.get(class as usize));
+        if classes.any(|class| class.destroy_by.is_some_and(|time| time < self.since)) {
+            return Ok(true);
+        }
+
+        let withdrawal = self.withdrawals.find_record(&table.object)?;
+        Ok(withdrawal.is_some_and(|record| record.was_destroyed_before(&self.hub, table.version, self.since)))
+    }
+}
 
 #[derive(Default)]
 struct ImpactTotals {
@@ -89,68 +194,6 @@ impl ImpactTotals {
             releases,
         });
         classes.collect()
-    }
-
-    /// Scans one of this hub's logs, and adds what was released to `hub` from `since` onwards to the totals.
-    /// Missing records are counted as `unreadable`, because they could have released anything.
-    fn add_releases_from_log(
-        &mut self,
-        store: &Store,
-        log: &LogEntry,
-        hub: &HubId,
-        since: UnixSeconds,
-    ) -> Result<(), StoreError> {
-        let size = match store.logs.log_size(&log.id) {
-            // The whole log is missing from this store, which counts as one unreadable record.
-            Err(StoreError::UnknownLog { .. }) => {
-                self.unreadable += 1;
-                return Ok(());
-            }
-            size => size?.0,
-        };
-
-        // Read in batches to bound memory. Releases are logged as private leaves: entries whose record other hubs
-        // cannot read.
-        for from in (0..size).step_by(ENTRIES_PER_READ) {
-            let to = from.saturating_add(ENTRIES_PER_READ as u64).min(size);
-            for (index, entry) in (from..).map(LeafIndex).zip(store.logs.entries(&log.id, from..to)?) {
-                if entry.leaf.kind == LeafKind::Private && entry.leaf.time >= since {
-                    self.tally_leaf_if_release(store, log, index, entry.leaf.time, hub)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Examines one private log entry (leaf), while adding up what was shared with `hub`. If it records a release,
-    /// adds that to the totals; other records are ignored. If its data is missing or damaged, counts it as
-    /// unreadable, because it may have been a release.
-    fn tally_leaf_if_release(
-        &mut self,
-        store: &Store,
-        log: &LogEntry,
-        index: LeafIndex,
-        time: UnixSeconds,
-        hub: &HubId,
-    ) -> Result<(), StoreError> {
-        // The log holds only a hash of the record. The record itself, its opening, is stored separately.
-        let opening = store.logs.opening(&log.id, index)?;
-        if let Some(opening) = &opening
-            && RecordKind::of_share(&opening.share) != Some(RecordKind::Release)
-        {
-            return Ok(());
-        }
-
-        // The audit part is the table of which hub got what. A release is readable only with both that and its opening.
-        let table = match store.logs.audit_part(&log.id, index)? {
-            Some(part) if opening.is_some() => ReleaseAudit::from_bytes(&part.audit).ok(),
-            _ => None,
-        };
-        match table {
-            Some(table) => self.add_release(&table, hub, time, &log.origin, index),
-            None => self.unreadable += 1,
-        }
-        Ok(())
     }
 
     /// Adds the units (labelled parts of an object) that one release gave to `hub` to the totals, by class: their

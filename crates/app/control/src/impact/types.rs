@@ -28,6 +28,15 @@ pub struct ImpactResponse {
     pub classes: Vec<ImpactClass>,
     /// Each release, oldest first.
     pub releases: Vec<ImpactRelease>,
+    /// Totals of the earlier releases that the hub may still have held at `since`.
+    #[serde(default)]
+    pub held: Vec<ImpactClass>,
+    /// Each of those releases, oldest first.
+    #[serde(default)]
+    pub held_releases: Vec<ImpactRelease>,
+    /// Number of private leaves before `since` that cannot be read.
+    #[serde(default)]
+    pub held_unreadable: u64,
     /// Number of private leaves and log generations that cannot be read, and may contain further releases.
     pub unreadable: u64,
     /// Number of deliveries that are still queued for the hub.

@@ -6,12 +6,16 @@ use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorA
 use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
+use crate::quarantine::commands::{QuarantineArguments, run_quarantine_command};
+
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
     /// Disconnect a hub and send it nothing. Its new objects wait here; its withdrawals still apply.
     Block(PeerBlockArguments),
     /// Unblock a hub, admit its waiting objects and send it the updates that it missed.
     Unblock(PeerBlockArguments),
+    /// Set aside all that a hub has sent since a time, in every output and connector. Nothing is destroyed.
+    Quarantine(QuarantineArguments),
 }
 
 #[derive(Debug, Args)]
@@ -40,6 +44,7 @@ pub struct ReleaseSwitchArguments {
 
 pub fn run_peer_command(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
     let request = match command {
+        PeerCommand::Quarantine(arguments) => return run_quarantine_command(client, arguments, output),
         PeerCommand::Block(arguments) => {
             EmergencyStopRequest::Block { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
         }

@@ -175,8 +175,7 @@ impl ReviewService {
     /// Records an object's sightings, which take effect when the object is admitted.
     fn record_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        let reported =
-            sightings::extract_received_sightings(record.origin, self.log.now(), &self.open_stored_view(case)?);
+        let reported = sightings::extract_sightings_with_leaf(&record, self.log.now(), &self.open_stored_view(case)?);
         Ok(sightings::add(&self.store, &reported).map(drop)?)
     }
 

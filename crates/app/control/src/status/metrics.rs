@@ -80,6 +80,8 @@ pub struct HubMetricsSnapshot {
     pub certificate_expires: u64,
     /// Domains of the hubs that are suspended or blocked.
     pub barred: BTreeSet<String>,
+    /// The number of hubs in quarantine.
+    pub quarantined: u64,
     /// Whether operators stopped releases.
     pub stopped: bool,
     /// POSIX seconds at which the roster expires.
@@ -177,6 +179,7 @@ impl StatusService {
 
             // Membership, and what is due to expire.
             certificate_expires: certificate::expiry_time(&self.lifecycle).0,
+            quarantined: snapshot.quarantines.len() as u64,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,

@@ -57,6 +57,7 @@ use crate::contacts::ContactService;
 use crate::disk::StoreMaintenance;
 use crate::limits::COUNTED_MAX;
 use crate::publish::holds::HeldPublishService;
+use crate::quarantine::list_quarantined_hubs;
 use crate::review::ReviewService;
 use crate::withdrawals::WithdrawalService;
 
@@ -154,6 +155,7 @@ impl StatusService {
             domain: hub.domain.clone(),
             hub: hub.id.to_string(),
             standing: determine_peer_status(snapshot, hub),
+            quarantined_since: snapshot.quarantine_of(&hub.id).map(|quarantine| quarantine.since.0),
             connection,
             mirrored,
             lag,
@@ -234,6 +236,7 @@ impl StatusService {
             consortium: snapshot.roster.body().name.clone(),
             history: self.history.progress()?.retain_unfinished_or_recent(now),
             consortium_id: self.log.consortium.to_string(),
+            quarantines: list_quarantined_hubs(&snapshot),
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,
             wire_version: self.summarise_wire_versions(),

@@ -26,13 +26,15 @@ fn render_peer_table(answer: &PeersResponse) -> String {
         &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"],
     );
     for peer in &answer.peers {
+        let quarantine = if peer.quarantined_since.is_some() { ", in quarantine" } else { "" };
+        let standing = format!("{}{quarantine}", peer.standing.name());
         let head = peer.head_time.map_or_else(|| "never seen".to_owned(), format_utc_time);
         let mirrored = peer.mirrored.to_string();
         let lag = peer.lag.to_string();
         table.add_row([
             &peer.country,
             &peer.domain,
-            peer.standing.name(),
+            standing.as_str(),
             peer.connection.name(),
             &mirrored,
             &lag,

@@ -13,6 +13,7 @@ use cresset_protocol::membership::roster::PqCustody;
 use serde::{Deserialize, Serialize};
 
 use crate::disk::types::DiskState;
+use crate::quarantine::types::QuarantinedHub;
 
 /// `GET /v1/peers`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct PeerResponse {
     pub hub: String,
     /// Its membership.
     pub standing: PeerStatus,
+    /// The start of its quarantine, in POSIX seconds, if one is in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quarantined_since: Option<u64>,
     /// Whether it is connected.
     pub connection: PeerConnectionState,
     /// Size of this hub's mirror of its log.
@@ -104,6 +108,9 @@ pub struct StatusResponse {
     pub consortium: String,
     /// Hexadecimal consortium id.
     pub consortium_id: String,
+    /// The quarantines in force.
+    #[serde(default)]
+    pub quarantines: Vec<QuarantinedHub>,
     /// Roster version in force.
     pub roster_version: u64,
     /// POSIX seconds at which it expires.

@@ -153,7 +153,7 @@ fn render_received_withdrawals(withdrawals: &[ReceivedWithdrawal]) -> Vec<String
         Vec::from_iter((!withdrawals.is_empty()).then(|| format!("Withdrawn by other hubs\n{}", table.render())));
     if let Some(mass) = withdrawals.iter().find(|one| one.mass && one.here.awaits_operator_confirmation()) {
         parts.push(format!(
-            "{0} has withdrawn unusually many objects; its key may be stolen. Call that hub, and then:\n  \
+            "{0} has withdrawn unusually many objects, or was in quarantine; its key may be stolen. Call that hub, and then:\n  \
              cresset withdrawals confirm --from {0}\n",
             mass.domain
         ));

@@ -156,7 +156,7 @@ pub struct ReceivedWithdrawal {
     pub class: String,
     /// POSIX seconds.
     pub at: u64,
-    /// Whether the owner withdrew unusually many objects at once.
+    /// Whether the owner withdrew unusually many objects at once, or was in quarantine.
     pub mass: bool,
     pub here: CopyStatus,
 }

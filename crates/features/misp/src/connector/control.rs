@@ -45,6 +45,7 @@ impl MispConnectorSet {
         let mut rounds = Vec::new();
         for connector in self.0.values() {
             followers.spawn_boxed(connector.clone().handle_removals_from_change_feed());
+            followers.spawn_boxed(connector.clone().wake_on_quarantines());
             rounds.push((connector.handle.clone(), ScheduledSync(connector.clone())));
         }
         runner::run_connectors_until_stopped(rounds, stop).await;

@@ -24,6 +24,14 @@ impl MispConnector {
         self.follower.follow_removals(handle).await;
     }
 
+    /// Corrects the server's copies as soon as a quarantine is ordered or lifted. Runs until the future is dropped.
+    pub(super) async fn wake_on_quarantines(self: Arc<Self>) {
+        let mut changes = self.events.access.subscribe_to_quarantines();
+        while self.config.kind == MispSourceKind::Server && changes.changed().await.is_ok() {
+            self.handle.wake();
+        }
+    }
+
     /// Visits the events whose stored sync details contain a value from a data subject request, and erases the
     /// details of those for which `visit` returns `true`.
     pub(crate) fn search_or_erase_subject_data(

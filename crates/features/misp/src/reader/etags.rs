@@ -76,7 +76,7 @@ impl EventReader<'_> {
     /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
     fn may_affect_lists(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
         for event in changed.iter().filter(|event| self.handles_kind_of_event(event)) {
-            match self.objects.list_version_handles(event)?.as_slice() {
+            match self.list_versions_for_server(event)?.as_slice() {
                 [] => {}
                 [only] if !only.is_withdrawn && matches!(self.decide_visibility(only)?, Visibility::Hidden) => {}
                 _ => return Ok(true),

@@ -26,7 +26,7 @@ use crate::pushed_clusters::PushedClusters;
 /// The shared state from which [`EventReader`]s are created.
 pub struct MispEventService {
     pub(crate) hub: HubInfo,
-    pub(super) access: Arc<AccessService>,
+    pub(crate) access: Arc<AccessService>,
     pub(super) sightings: Arc<SightingService>,
     pub(super) benign: Arc<BenignValueService>,
     pub(super) accounts: Arc<Accounts>,

@@ -141,7 +141,7 @@ impl EventReader<'_> {
     /// Finds an event's versions, and decides what the server may get of it.
     fn authorise_pull(&self, name: EventName) -> Result<Option<PullRequest>, StoreError> {
         let Some(uuid) = self.resolve_pulled_event(name)? else { return Ok(None) };
-        let mut superseded = self.objects.list_version_handles(&uuid)?;
+        let mut superseded = self.list_versions_for_server(&uuid)?;
         let Some(newest) = superseded.last().cloned() else { return Ok(None) };
         let fetched = self.load_fetched_versions(&uuid)?;
 
@@ -190,6 +190,12 @@ impl EventReader<'_> {
         });
         if self.has_visibility_changed_since_fetch(previous, &request.superseded)? {
             // Other rights turn other elements of the fetched version into deletions, which the server was never sent.
+            served.repeated = None;
+        }
+
+        // In a quarantine and after it, the server gets versions out of order, so any of its elements may be wrong.
+        if previous.is_some_and(|previous| previous.is_followed_out_of_order(&state, &request.fetched)) {
+            served.restamp = Some((0, served.timestamp));
             served.repeated = None;
         }
 
@@ -319,7 +325,7 @@ impl EventReader<'_> {
     pub(crate) fn build_tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
         let Some(handle) = self.current_handle(event)? else {
             let is_held = self.handles_kind_of_event(event) && self.has_fetched(event)?;
-            let withdrawn = if is_held { self.objects.list_version_handles(event)?.pop() } else { None };
+            let withdrawn = if is_held { self.list_versions_for_server(event)?.pop() } else { None };
             return Ok(withdrawn
                 .filter(|handle| handle.is_withdrawn)
                 .map(|handle| self.build_empty_placeholder(&handle)));
@@ -367,6 +373,10 @@ impl EventReader<'_> {
 
     /// Whether the account can see a version before this one.
     pub(crate) fn can_see_earlier_version(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
+        // A version in quarantine may have been visible although the one in its place is not.
+        if self.objects.is_newest_version_quarantined(&newest.object.uuid)? && self.has_fetched(&newest.object.uuid)? {
+            return Ok(true);
+        }
         if has_non_misp_format(newest) {
             let fetched = self.load_fetched_versions(&newest.object.uuid)?;
             return Ok(fetched.iter().any(|version| *version < newest.object.version));
@@ -385,7 +395,7 @@ impl EventReader<'_> {
 
     /// The visible part of a superseded version, and whether it comes with sharing groups.
     fn open_superseded_version(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
-        Ok(self.objects.open_version_unlogged(handle)?.and_then(|authorised| {
+        Ok(self.objects.ignoring_quarantine().open_version_unlogged(handle)?.and_then(|authorised| {
             let has_groups = self.may_see_sharing_groups(handle, authorised.grant());
             Some((self.render_authorised_view(authorised)?, has_groups))
         }))

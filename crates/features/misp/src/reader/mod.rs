@@ -15,6 +15,7 @@ mod index;
 mod listing;
 mod outlines;
 mod published;
+mod quarantine;
 mod query;
 mod read_ahead;
 mod related;

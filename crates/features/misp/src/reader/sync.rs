@@ -102,7 +102,11 @@ impl EventReader<'_> {
         let Some(grant) = self.decide_visibility(handle)?.grant() else { return Ok(()) };
         let version = handle.object.version.0;
         let sightings = self.compute_sightings_digest(handle)?;
-        let fingerprint = EventFingerprint { version, view: grant.digest(), sightings, annotations: 0 };
+
+        // An older version alone is no reason to push, as after a restore. One that replaces a version in quarantine is.
+        let is_fallback = self.objects.is_newest_version_quarantined(&handle.object.uuid)?;
+        let view = if is_fallback { !grant.digest() ^ version } else { grant.digest() };
+        let fingerprint = EventFingerprint { version, view, sightings, annotations: 0 };
         fingerprints.insert(handle.object.uuid, fingerprint);
         Ok(())
     }
@@ -198,7 +202,7 @@ impl EventReader<'_> {
 
     /// The elements and tags of all versions of an event, to compare with a server's copy. Includes hidden ones: never serve it.
     pub(crate) fn collect_known_elements(&self, event: &ObjectUuid) -> Result<KnownElements, StoreError> {
-        if self.objects.list_version_handles(event)?.last().is_some_and(has_non_misp_format) {
+        if self.objects.ignoring_quarantine().list_version_handles(event)?.last().is_some_and(has_non_misp_format) {
             return Ok(KnownElements { converted: Some(*event), ..KnownElements::default() });
         }
 

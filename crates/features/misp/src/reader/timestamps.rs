@@ -74,6 +74,13 @@ impl LastFetch {
         Self::from_first_fetch(ServedState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
+    /// Whether `next` goes back to an earlier version, or forward from one that replaced a later `fetched` version.
+    pub(super) fn is_followed_out_of_order(&self, next: &ServedState, fetched: &[ObjectVersion]) -> bool {
+        let version = self.state.version;
+        let was_fallback = matches!(self.restamp, Some((0, _))) && fetched.iter().any(|other| other.0 > version);
+        next.version < version || (next.version > version && was_fallback)
+    }
+
     /// Chooses the timestamps with which to serve an event to a MISP server, which takes it only if it looks newer
     /// than its own copy. `previous` is that server's last fetch. `state` is what it would get now: the version,
     /// and a digest of the visible content (`view`, which is `None` for an emptied event). `restricts_after`
@@ -176,7 +183,7 @@ impl EventReader<'_> {
         event: &ObjectUuid,
     ) -> Result<Option<u64>, StoreError> {
         let Some(previous) = fetches.0.get(event) else { return Ok(None) };
-        let Some(newest) = self.objects.list_version_handles(event)?.pop() else { return Ok(None) };
+        let Some(newest) = self.list_versions_for_server(event)?.pop() else { return Ok(None) };
         let grant = if newest.is_withdrawn { None } else { self.decide_visibility(&newest)?.grant() };
         let state = self.compute_served_state(&newest, grant.as_ref())?;
         Ok(Some(LastFetch::compute_next_fetch_timestamps(Some(*previous), state, self.now().0, |_| true).timestamp))

@@ -149,7 +149,8 @@ fn find_version_status(
     object: &DerivationInput,
     now: UnixSeconds,
 ) -> Result<VersionStatus, ServiceError> {
-    let versions = reader.list_version_handles(&object.uuid)?;
+    // A quarantine destroys no comment.
+    let versions = reader.ignoring_quarantine().list_version_handles(&object.uuid)?;
     let Some(newest) = versions.last() else { return Ok(VersionStatus::Withdrawn) };
     let exists = matches!(reader.load_version_status(newest)?, VersionStatus::Kept | VersionStatus::Superseded);
     if !exists || newest.has_expired_unit(now) {

@@ -76,6 +76,9 @@ struct TimelinePosition {
     /// The end of the newest slot.
     #[n(1)]
     end: UnixMicros,
+    /// The digest of the quarantines under which the slots were assigned.
+    #[n(2)]
+    quarantines: Option<u64>,
 }
 
 type TimelineWrites = Vec<(String, Option<Vec<u8>>)>;
@@ -119,6 +122,14 @@ impl Timeline {
         // Only one update runs at a time. It continues from the stored position.
         let _writing = self.writing.lock();
         let mut position: TimelinePosition = self.load_row(POSITION)?.unwrap_or_default();
+
+        // The feed does not report what a quarantine sets aside or brings back, so read it again. Other documents keep their slots.
+        let quarantines = self.access.quarantine_digest();
+        if position.quarantines != quarantines {
+            position.quarantines = quarantines;
+            position.cursor.clear();
+        }
+
         let page = self.access.resume_feed(&position.cursor, CHANGES_PAGE)?.next_page()?;
         let cursor = self.access.encode_cursor(page.next)?;
         let changed = page.objects();

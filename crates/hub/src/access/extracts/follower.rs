@@ -150,7 +150,13 @@ impl AccessService {
         let uuids = Vec::from_iter(changes.iter().map(|change| change.record.object.uuid));
         let mut newest = Vec::<ObjectRecord>::new();
         let mut units = 0;
-        for (change, current) in changes.iter().zip(self.log.store.catalog.currents(&uuids)?) {
+        let snapshot = self.log.membership.snapshot();
+        for (change, mut current) in changes.iter().zip(self.log.store.catalog.currents(&uuids)?) {
+            // The feed does not report a version again when its quarantine is lifted.
+            if snapshot.quarantine_of(&change.record.origin).is_some() {
+                current = self.log.store.catalog.unfiltered_current(&change.record.object.uuid)?;
+            }
+
             let (CurrentVersion::Live(record) | CurrentVersion::Withdrawn(record)) = current else { continue };
             // The erasure of an earlier version counts, because the newest extract may be a patch against it.
             let is_superseded = change.kind == ChangeKind::Stored && change.record.object != record.object;

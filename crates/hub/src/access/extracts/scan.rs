@@ -235,6 +235,10 @@ impl Reader<'_> {
         forked: &BTreeSet<LogId>,
     ) -> Result<Option<GroupDecision>, StoreError> {
         let Some(handle) = self.find_extracted_version(header, id)? else { return Ok(None) };
+        if self.access.log.membership.snapshot().quarantine_of(&handle.origin).is_some() {
+            return Ok(None);
+        }
+
         let Some(profile) = self.access.load_profile_uncached(&handle)? else { return Ok(None) };
         if forked.contains(&handle.object.log) || self.access.compute_decision_group(&handle, &profile)? != header.group
         {

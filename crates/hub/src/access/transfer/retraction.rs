@@ -150,9 +150,11 @@ impl TransferReader<'_> {
             return Ok(Some(STRICTER));
         }
 
-        // Finally, hide it if less of it would be sent today, or if a later version was withdrawn or lost: the
-        // receiver must not fall back to this one.
-        let is_replaced = offer.is_none() && has_removed_successor(records, sent.version);
+        // Finally, hide it if less of it would be sent today, or if a later version was withdrawn, lost or set
+        // aside: the receiver must not fall back to this one.
+        let is_replaced = offer.is_none()
+            && (has_removed_successor(records, sent.version)
+                || self.reader.is_newest_version_quarantined(&record.object.uuid)?);
         Ok((is_replaced || disclosure.is_narrower_than(sent)).then_some(HIDDEN))
     }
 

@@ -101,7 +101,7 @@ impl<'c> OwnershipResolver<'c> {
         if let Some(known) = self.histories.get(object) {
             return Ok(known.clone());
         }
-        let versions = self.catalog.load_version_history(object)?;
+        let versions = self.catalog.store.catalog.unfiltered_version_history(object)?;
         let history =
             self.catalog.find_owner_of_versions(&versions)?.map(|owner| Rc::new(OwnedVersions { owner, versions }));
         self.histories.insert(*object, history.clone());

@@ -84,6 +84,16 @@ pub(crate) fn find_transitive_dependents(
     Ok(found)
 }
 
+/// The objects from which any stored version is derived, as their UUIDs appear in the names of rows.
+pub(crate) fn list_known_inputs(store: &Store) -> Result<BTreeSet<String>, StoreError> {
+    let mut inputs = BTreeSet::new();
+    for prefix in [lineage::DEPENDENTS, DISCOVERED] {
+        let names = store.cursors.cursor_names(prefix)?;
+        inputs.extend(names.iter().filter_map(|name| name.split('/').next()).map(str::to_owned));
+    }
+    Ok(inputs)
+}
+
 /// Whether this version is the live one of its object.
 fn is_version_served(service: &Publisher, object: &ObjectRef) -> Result<bool, StoreError> {
     let served = service.catalog.current_version(&object.uuid)?.live();
@@ -176,7 +186,7 @@ fn infer_version_at_annotation_time(
     subject: &ObjectUuid,
     parents: &[Parent],
 ) -> Result<Option<LineageSource>, StoreError> {
-    let versions = service.catalog.load_version_history(subject)?;
+    let versions = service.store.catalog.unfiltered_version_history(subject)?;
     let Some(served) = versions.iter().rfind(|version| version.stored <= annotation.stored) else { return Ok(None) };
 
     // A note can overtake the version that it names, and must then not be tied to the one before.

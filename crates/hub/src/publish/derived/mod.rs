@@ -24,7 +24,7 @@ use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
 pub use marking::may_quote;
 pub(crate) use marking::{find_missing_restriction, load_container_class};
 pub(super) use parents::{encode_share_with_parents, select_parents_per_view};
-pub(crate) use raised::{ALL_VERSIONS, RaisedParts};
+pub(crate) use raised::{ALL_VERSIONS, RaisedParts, decode_strictest_class};
 
 const PREFETCHED: usize = 1_024;
 

@@ -263,7 +263,7 @@ fn select_base_copy(copies: &[ObjectRecord]) -> Option<&ObjectRecord> {
     copies.iter().min_by_key(|copy| (copy.object.version, std::cmp::Reverse(copy.units)))
 }
 
-fn decode_strictest_class(copy: &ObjectRecord) -> Option<MarkingClass> {
+pub(crate) fn decode_strictest_class(copy: &ObjectRecord) -> Option<MarkingClass> {
     codec::decode::<Marking>(&copy.marking, SHARE_BYTES_MAX).ok().as_ref().map(MarkingClass::from)
 }
 

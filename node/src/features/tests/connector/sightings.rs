@@ -33,6 +33,7 @@ impl Bench {
             stored: self.alone.node.services.log.now(),
             reporter,
             authority: SightingAuthority::None,
+            leaf: None,
         };
         assert_eq!(add(&self.alone.node.services.store, &[reported]).unwrap().len(), 1);
     }

@@ -1,0 +1,38 @@
+//! A hub whose key may be stolen can still have its objects hidden, but not destroyed (`protocol-spec/13-withdrawal.md`, 13.4).
+
+use cresset_protocol::ids::HubId;
+use cresset_provenance::StoreError;
+use cresset_provenance::withdrawal::WithdrawalBatch;
+
+use super::{WithdrawalCase, Withdrawals};
+
+impl Withdrawals {
+    /// Whether nothing of a case may be deleted now, unless a person confirms it.
+    pub(super) fn is_destruction_paused(&self, case: &WithdrawalCase) -> bool {
+        if case.awaits_confirmation() {
+            return true;
+        }
+
+        // The owner dates its withdrawals, so those from before a breach cannot be told from the others.
+        case.origin != self.log.me
+            && case.is_unconfirmed_destruction()
+            && self.log.membership.snapshot().may_be_compromised(&case.origin)
+    }
+
+    /// The cases in which `hub` has asked for the destruction of a copy that still exists, and nobody has confirmed that.
+    pub(crate) fn list_pending_destructions(&self, hub: &HubId) -> Result<Vec<WithdrawalCase>, StoreError> {
+        let mut cases = self.list_open_cases()?;
+        cases.retain(|case| case.origin == *hub && case.is_unconfirmed_destruction());
+        Ok(cases)
+    }
+
+    /// Makes those cases wait for a person even when the hub is trusted again.
+    pub(crate) fn require_confirmation_of_pending_destructions(&self, hub: &HubId) -> Result<(), StoreError> {
+        let _cases = self.cases.lock();
+        let mut update = WithdrawalBatch::default();
+        for case in self.list_pending_destructions(hub)? {
+            WithdrawalCase { is_mass: true, ..case }.save_as_open(&mut update);
+        }
+        if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
+    }
+}
