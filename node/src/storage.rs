@@ -7,10 +7,10 @@ use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, forwarding};
 use cresset_hub::config::{BackendKind, DatabaseConfig, HubConfig};
 use cresset_hub::state::backend::StorageBackend;
-use cresset_provenance::StoreError;
 use cresset_provenance::postgres::{
     DatabaseSettings, DatabaseStatus, Lease, Postgres, PostgresError, ReadFrom, Settings,
 };
+use cresset_provenance::{Store, StoreError, StoreOptions};
 
 pub(crate) use self::error::StorageError;
 
@@ -64,6 +64,14 @@ pub(crate) fn open_for_writing(config: &HubConfig) -> Result<StorageBackend, Sto
     match configure_postgres_if_selected(config)? {
         None => Ok(StorageBackend::Embedded),
         Some(postgres) => try_acquire_lease_and_initialise(&postgres, config)?.ok_or(StorageError::WriterRuns),
+    }
+}
+
+/// Opens the store of a stopped hub without its data keys, and so without the token. `backend` is from [`open_for_writing`].
+pub(crate) fn open_store(config: &HubConfig, backend: &StorageBackend) -> Result<Store, StoreError> {
+    match backend.lease() {
+        Some(lease) => Store::open_postgres(lease, &config.database_dir()),
+        None => Store::open(&config.database_dir(), &StoreOptions::default()),
     }
 }
 

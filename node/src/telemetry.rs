@@ -19,8 +19,6 @@ pub(crate) enum LogFormat {
 
 /// Initialises logging. The default level is `info` for our crates and `warn` for libraries.
 pub(crate) fn init_logging(format: Option<LogFormat>, verbose: u8) {
-    let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
-
     // cryptoki logs an error for every token mechanism that it does not know, although we never use those. Targets match by prefix,
     // so `cresset` covers all our crates. Key and store operations are never traced. rmcp logs client input, even in warnings.
     let directives = match verbose {
@@ -33,9 +31,19 @@ pub(crate) fn init_logging(format: Option<LogFormat>, verbose: u8) {
         }
     };
 
+    let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
+    install_subscriber(format.unwrap_or_else(by_terminal), directives);
+}
+
+/// Initialises logging for a command that runs the hub, but reports its own progress: only errors, as text.
+pub(crate) fn init_error_logging() {
+    install_subscriber(LogFormat::Human, "error,cryptoki=off");
+}
+
+fn install_subscriber(format: LogFormat, directives: &str) {
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::new(directives)).with_ansi(false);
     // This fails only if a subscriber is already installed, which is fine.
-    let _ = match format.unwrap_or_else(by_terminal) {
+    let _ = match format {
         LogFormat::Human => logs.with_target(false).with_writer(EscapedStderr).try_init(),
         LogFormat::Json => logs.json().flatten_event(true).with_writer(EscapedStderr).try_init(),
     };

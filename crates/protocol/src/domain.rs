@@ -112,6 +112,8 @@ domains! {
     BUNDLE = "bundle";
     /// The exporting hub's signatures over an audit bundle.
     BUNDLE_SIGNATURE = "bundle-signature";
+    /// HPKE info of the escrow of a hub's wrapped secrets, and the id of a secret in it.
+    ESCROW = "escrow";
     /// A data key wrapped at rest.
     AT_REST = "at-rest";
     /// A private encryption key wrapped by a token key.

@@ -12,9 +12,10 @@ use crate::catalog::Catalog;
 use crate::cursors::Cursors;
 use crate::db::{Db, StorageProblem, StoreCounts};
 use crate::envelopes::Envelopes;
-use crate::erasure::DataKeys;
+use crate::erasure::{DataKeys, KEK};
 use crate::error::{Result, StoreError};
 use crate::fence::Fence;
+use crate::files::read_if_present;
 use crate::keys::Keys;
 use crate::logs::{Logs, load_log_numbers};
 use crate::objects::Objects;
@@ -184,6 +185,14 @@ impl Store {
         match self.db.postgres_databases() {
             Some(databases) => DataKeys::open_in_postgres(KeySlots::new(databases), dir, keys, name),
             None => DataKeys::open(dir, keys, name),
+        }
+    }
+
+    /// The key-encryption key as the token has wrapped it; `None` if there is none. PostgreSQL ignores `dir`.
+    pub fn read_wrapped_kek(&self, dir: &Path) -> Result<Option<Vec<u8>>> {
+        match self.db.postgres_databases() {
+            Some(databases) => Ok(KeySlots::new(databases).read_wrapped_kek()?),
+            None => read_if_present(&dir.join(KEK)),
         }
     }
 

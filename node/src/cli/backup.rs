@@ -32,6 +32,7 @@ use cresset_provenance::{Store, StoreOptions};
 
 use super::init;
 use super::migrate::{self, MigrationTarget};
+use super::recover::token_check::advise_after_restore;
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::storage::{self, StorageError, files};
@@ -137,6 +138,9 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     data_dir.set_consortium(&consortium)?;
     let has_fence = has_fence_file(&config.hub);
 
+    let advice = advise_after_restore(config, &data_dir);
+    warnings.extend(advice.warning);
+
     // A hub on PostgreSQL is first restored into the data directory, and migrated from there.
     if let Some(lease) = lease {
         move_into_postgres(&config.hub, &lease)?;
@@ -146,7 +150,7 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     let rolled_back = cresset_hub::datasets::restore_notes();
     let response =
         BackupResponse { warnings, rolled_back, ..build_backup_response(&directory, &name, &restored.manifest, 0) };
-    Ok(output.print_success(&response, |response| disk::text::render_restore(response, has_fence))?)
+    Ok(output.print_success(&response, |response| disk::text::render_restore(response, has_fence, advice.next_step))?)
 }
 
 /// Returns the consortium id of the data directory, or else that of `--consortium`.

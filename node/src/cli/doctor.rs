@@ -4,6 +4,7 @@ mod blocklist;
 mod daemon;
 mod deadlines;
 mod environment;
+mod escrow;
 mod membership;
 mod misp;
 mod siem;
@@ -52,6 +53,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
 
     // The device that holds the keys (token), the hub's membership, and whatever is about to expire.
     checks.extend(token::check_key_store(&config, &data_dir));
+    checks.extend(escrow::check_escrow(&config, &data_dir));
     checks.extend(membership::check_membership(&data_dir, &config.hub.network.networks));
     checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
 

@@ -1,6 +1,6 @@
 //! `cresset enrol`: the hub's side of joining a consortium.
 
-mod finish;
+pub(super) mod finish;
 mod recovery_key;
 mod request;
 mod token;

@@ -12,9 +12,11 @@ use cresset_gateway::listener::ListenerError;
 use cresset_gateway::oidc::OidcError;
 use cresset_hub::lifecycle::enrol::EnrolError;
 use cresset_hub::lifecycle::enrol::recovery::RecoveryError;
+use cresset_hub::lifecycle::new_token::NewTokenError;
 use cresset_hub::lifecycle::renewal::desk_client::DeskError;
 use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::data_dir::DataDirError;
+use cresset_hub::state::escrow::EscrowError;
 use cresset_hub::supervisor::TaskEnded;
 use cresset_hub::text::escape_untrusted;
 use cresset_misp::MispOpenError;
@@ -65,6 +67,14 @@ pub(crate) enum NodeError {
     Signer(#[from] ServeError),
     #[error(transparent)]
     Enrol(#[from] EnrolError),
+    #[error(transparent)]
+    Escrow(#[from] EscrowError),
+    #[error(transparent)]
+    NewToken(#[from] NewTokenError),
+    #[error("`{}` is the recovery file of {found}, which is not this hub", path.display())]
+    ForeignRecoveryFile { path: PathBuf, found: String },
+    #[error("none of the recovery files opens the supplement `{}`", .0.display())]
+    ForeignSupplement(PathBuf),
     #[error(transparent)]
     Socket(#[from] SocketError),
     #[error(transparent)]
@@ -162,7 +172,11 @@ impl NodeError {
 
             // The device that holds the keys (token) failed, or refused the PIN.
             Self::PinsDiffer => ExitCode::Token,
+            Self::NewToken(NewTokenError::OtherToken | NewTokenError::SameToken | NewTokenError::NotEmpty) => {
+                ExitCode::Token
+            }
             Self::KeyStore(error)
+            | Self::NewToken(NewTokenError::KeyStore(error) | NewTokenError::DataDir(DataDirError::KeyStore(error)))
             | Self::DataDir(DataDirError::KeyStore(error))
             | Self::Start(StartError::Hub(
                 HubStartError::KeyStore(error) | HubStartError::DataDir(DataDirError::KeyStore(error)),
@@ -191,6 +205,12 @@ impl NodeError {
             }
             Self::Restore(RestoreError::Damaged { .. }) => ExitCode::Integrity,
             Self::Store(StoreError::Damaged { .. } | StoreError::Inconsistent { .. }) => ExitCode::Integrity,
+
+            // A recovery file or an escrow does not fit the data.
+            Self::ForeignRecoveryFile { .. }
+            | Self::ForeignSupplement(_)
+            | Self::Escrow(EscrowError::OtherRecoveryKey { .. } | EscrowError::Damaged | EscrowError::Incomplete)
+            | Self::NewToken(NewTokenError::Escrow(EscrowError::Incomplete)) => ExitCode::Integrity,
 
             Self::Restore(RestoreError::Absent { .. }) => ExitCode::NotFound,
             _ => ExitCode::Failure,
@@ -245,6 +265,15 @@ impl NodeError {
             }
 
             // Repair and recovery.
+            Self::Escrow(error) => error.hint()?,
+            Self::NewToken(error) => error.hint()?,
+            Self::Start(StartError::Hub(HubStartError::DataDir(DataDirError::KeyStore(
+                KeyStoreError::NotFound { .. } | KeyStoreError::NotAuthentic { .. },
+            )))) => NewTokenError::OtherToken.hint()?,
+            Self::ForeignRecoveryFile { .. } => "nothing was changed; name this hub's own file",
+            Self::ForeignSupplement(_) => {
+                "repeat --recovery-key with the file that was in force when the supplement was written"
+            }
             Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
             Self::RecoveryFile(_) => "use the file that `cresset enrol request` completed when the request was made",
             Self::WelcomeMissing => "pass the welcome file with --welcome; the officers can create it again",

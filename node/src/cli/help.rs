@@ -57,4 +57,5 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset backup /var/backups/cresset --verify",
     "cresset restore /var/backups/cresset --consortium consortium.id",
     "cresset recover --recovery-key recovery.key --welcome hub-at.welcome",
+    "cresset recover --recovery-key recovery.key --new-token --request hub-at.request",
 ];

@@ -48,7 +48,10 @@ use crate::telemetry::{self, LogFormat};
 /// its exit code. With `--json`, results and errors are both printed as JSON for scripts.
 pub fn main() -> ProcessExitCode {
     let cli: Cli = cresset_cli::parse_arguments_or_exit(&HELP);
-    telemetry::init_logging(cli.log_format, cli.verbose);
+    match cli.command {
+        Some(Command::Recover(_)) if cli.log_format.is_none() && cli.verbose == 0 => telemetry::init_error_logging(),
+        _ => telemetry::init_logging(cli.log_format, cli.verbose),
+    }
     let output = Output { json: cli.json };
 
     // Handled here and not by the argument parser, so that the version can be printed as JSON too.
@@ -249,7 +252,7 @@ pub(crate) enum Command {
     Renew(renewal::commands::RenewArguments),
     /// Show which requests and roster proposals wait for which officers.
     Proposals,
-    /// Rebuild a lost data directory from the other hubs.
+    /// Bring a hub back after the loss of its disk or its token.
     Recover(recover::RecoverArguments),
     /// Export the logs as a signed bundle for an auditor.
     Export(export::commands::ExportArguments),

@@ -1,6 +1,10 @@
 //! `cresset recover`: rebuilds a lost data directory from the recovery file, the token and the other hubs.
 
-use std::path::{Path, PathBuf};
+mod key_files;
+mod requests;
+pub(super) mod token_check;
+
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,23 +13,19 @@ use cresset_api::{ExitCode, Output, Table, files};
 use cresset_control::disk::backup::describe_lost_journal;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
-use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
+use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, verify_and_store_welcome};
+use cresset_hub::lifecycle::new_token::{self, NewTokenError};
 use cresset_hub::lifecycle::recover::{self, HubRecoveryReport, RecoveredOpenings};
-use cresset_hub::lifecycle::renewal::connection_keys::load_authentication_keys;
-use cresset_hub::lifecycle::renewal::request::build_certificate_request;
-use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::discover_and_record_current_log;
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::shared_keys::StandbyKeySync;
-use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
-use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::KeyStore;
-use data_encoding::HEXLOWER;
-use serde::Serialize;
 
+use self::key_files::RecoveryKeys;
+use crate::cli::enrol::finish::{download_welcome_bundle, read_welcome_file};
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::startup::{Node, StartError};
@@ -36,18 +36,27 @@ const THREADS_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArguments {
-    /// The recovery file, from `cresset enrol request --recovery-key-out`.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) recovery_key: PathBuf,
-    /// Only write a request for a new welcome file. Use this if yours is too old.
+    /// The recovery file, from `--recovery-key-out`. If the key was replaced since the backup, repeat this for each file.
+    #[arg(long, value_name = "FILE", required = true)]
+    pub(crate) recovery_key: Vec<PathBuf>,
+    /// Only write a request: for a new welcome file if yours is too old, or with --new-token for new keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) request: Option<PathBuf>,
+    /// The hub's token is lost: move to the empty one in the configuration. Needs a backup or a disk with escrow.
+    #[arg(long, requires = "request", conflicts_with_all = ["welcome", "desk"])]
+    pub(crate) new_token: bool,
+    /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
+    #[arg(long, value_name = "FILE", requires = "new_token")]
+    pub(crate) recovery_out: Option<PathBuf>,
     /// A file from `cresset renew --recovery-out`; repeat for each renewal.
     #[arg(long, value_name = "FILE")]
     pub(crate) supplement: Vec<PathBuf>,
     /// Welcome file from the officers. Needed if the roster and certificates are lost, or older than the keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) welcome: Option<PathBuf>,
+    /// Fetch the welcome bundle from the issuing service at this address.
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "welcome")]
+    pub(crate) desk: Option<String>,
 }
 
 /// Runs `cresset recover`, which rebuilds a hub after the loss of its disk. It draws on the recovery file that the
@@ -58,27 +67,41 @@ pub(crate) fn recover_hub_or_request_welcome(
     arguments: &RecoverArguments,
     output: Output,
 ) -> NodeCommandResult {
-    let file = load_and_restore_recovery_keys(&DataDir::new(&config.hub), arguments)?;
-
-    // If the token cannot hold post-quantum (ML-DSA) keys, they were on the lost disk. Unless they have been
-    // restored by now, this hub cannot authenticate to the others.
-    let keys = key_stores::open(config)?;
-    if keys.pq_custody() == PqCustody::Software && matches!(load_authentication_keys(&*keys).as_deref(), Ok([])) {
-        return Err(NodeError::SoftwareKeysMissing);
+    let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub).unwrap_or_default(), &config.hub);
+    let recovery = RecoveryKeys::read(&data_dir, &arguments.recovery_key, &arguments.supplement)?;
+    if arguments.new_token
+        && let Some(path) = &arguments.request
+    {
+        return requests::request_new_keys(config, &recovery, path, arguments.recovery_out.as_deref(), output);
     }
+
+    // The key store makes its directory, often `keys/software`, but not the parents.
+    data_dir.create_directories()?;
+    // A new token cannot use the software keys of the lost one.
+    let is_token_new = data_dir.is_token_recovery_pending()?;
+    if !is_token_new {
+        recovery.restore_software_keys(&data_dir)?;
+    }
+    let keys = key_stores::open(config)?;
+    token_check::require_own_token(&data_dir, &*keys)?;
+    drop(data_dir);
 
     // Connecting also needs the welcome file, with the hub's certificate and the member list. With `--request`,
     // only write a request for a new one.
     if let Some(path) = &arguments.request {
-        return write_welcome_request(&*keys, &file, arguments, path, output);
+        return requests::request_welcome(&*keys, &recovery, path, output);
     }
 
+    // Hold the control socket, so that no daemon starts during the recovery.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
+    let control_socket = runtime.block_on(async { socket::bind_socket(&config.api.socket) })?;
 
     // Look for the journal of operators' actions now, before the recovery starts the hub and writes files.
     let lost_journal = describe_lost_journal(&config.hub.fence_dir());
-    let mut report = runtime.block_on(recover_from_peers(config, keys, &file, arguments))?;
+    restore_files(config, &*keys, &recovery, arguments)?;
+    let mut report = runtime.block_on(recover_from_peers(config, keys, &recovery))?;
     report.warnings.extend(lost_journal);
+    drop(control_socket);
     runtime.shutdown_timeout(THREADS_DEADLINE);
 
     output.print(&report, format_report);
@@ -88,112 +111,51 @@ pub(crate) fn recover_hub_or_request_welcome(
     Ok(if is_complete { ExitCode::Ok } else { ExitCode::Pending })
 }
 
-/// Reads the recovery file with its supplements, and restores the software keys in them to the data directory.
-fn load_and_restore_recovery_keys(
-    data_dir: &DataDir,
-    arguments: &RecoverArguments,
-) -> Result<recovery::RecoveryFile, NodeError> {
-    let mut file = recovery::read(&arguments.recovery_key).map_err(EnrolError::from)?;
-    let mut snapshots = Vec::from_iter(file.software_keys.take());
-    for path in &arguments.supplement {
-        let bytes = files::read_file_or_stdin(path, STATEMENT_BYTES_MAX)?;
-        let supplement = RecoverySupplement::from_bytes(&bytes).map_err(EnrolError::from)?;
-        file.encryption_keys.extend(supplement.decrypt_keys(&file.pair).map_err(EnrolError::from)?);
-        snapshots.extend(supplement.software_keys);
-    }
-
-    // The key store makes its directory, often `keys/software`, but not the parents.
-    data_dir.create_directories()?;
-
-    // Use only the newest snapshot: it is complete, and older ones would restore keys that were destroyed since.
-    if let Some(newest) = snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
-        data_dir.software_keys().restore(newest)?;
-    }
-    Ok(file)
-}
-
-/// Asks the officers for a welcome bundle with a new certificate.
-fn write_welcome_request(
-    keys: &dyn KeyStore,
-    file: &recovery::RecoveryFile,
-    arguments: &RecoverArguments,
-    path: &Path,
-    output: Output,
-) -> NodeCommandResult {
-    let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
-    let log = manifest.value();
-    let request = build_certificate_request(keys, log.consortium, log.hub, system_clock()())?;
-    files::write(path, &request.to_bytes())?;
-
-    let report =
-        WelcomeRequestReport { request: path.display().to_string(), digest: HEXLOWER.encode(&request.digest()) };
-    output.print(&report, |report| {
-        format!(
-            "{} written, digest {}.\nNext: the officers run `cresset-pki issue --request FILE --welcome WELCOME`; then `cresset recover` with \
-             --welcome.\n",
-            report.request, report.digest
-        )
-    });
-    Ok(ExitCode::Ok)
-}
-
-#[derive(Serialize)]
-struct WelcomeRequestReport {
-    request: String,
-    digest: String,
-}
-
 /// Restores missing files from the recovery and welcome files. Only a valid welcome file overwrites existing ones.
 fn restore_files(
-    data_dir: &DataDir,
+    config: &Config,
     keys: &dyn KeyStore,
-    file: &recovery::RecoveryFile,
+    recovery: &RecoveryKeys,
     arguments: &RecoverArguments,
 ) -> Result<(), NodeError> {
-    let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
-    data_dir.set_consortium(&manifest.value().consortium)?;
+    let backend = storage::open_for_writing(&config.hub)?;
+    let data_dir = DataDir::from_backend(&backend, &config.hub);
+    data_dir.set_consortium(&recovery.manifest.value().consortium)?;
     if matches!(data_dir.load_manifest(), Err(DataDirError::Missing { .. })) {
-        data_dir.set_manifest(manifest)?;
+        data_dir.set_manifest(&recovery.manifest)?;
     }
 
     // This marker shows that an empty database was lost, and is not new. Write it first: a daemon that found the other files
     // without it would start the log from scratch.
     data_dir.mark_log_generation_signed(&data_dir.load_manifest()?.value().origin)?;
+    recovery.restore_encryption_keys(&data_dir, keys)?;
 
-    restore_encryption_keys(data_dir, keys, file)?;
-    install_welcome_bundle(data_dir, keys, arguments)
-}
-
-/// Stores those encryption keys of the recovery file that the data directory lacks.
-fn restore_encryption_keys(
-    data_dir: &DataDir,
-    keys: &dyn KeyStore,
-    file: &recovery::RecoveryFile,
-) -> Result<(), NodeError> {
-    let stored_keys = data_dir.unwrap_encryption_keys(keys, &wrapping_key_name()?)?;
-    for (period, pair) in &file.encryption_keys {
-        if stored_keys.iter().all(|(stored_period, _)| stored_period != period) {
-            data_dir.add_encryption_key(keys, &wrapping_key_name()?, *period, pair)?;
-        }
+    let is_token_new = data_dir.is_token_recovery_pending()?;
+    let welcome = match (&arguments.welcome, &arguments.desk) {
+        (Some(path), _) if is_token_new => Some(read_welcome_file(path)?),
+        (Some(path), _) => Some(files::read_file_or_stdin(path, PACKET_BYTES_MAX)?),
+        (None, Some(address)) => Some(download_welcome_bundle(config, &data_dir, keys, address)?),
+        (None, None) => None,
+    };
+    if !is_token_new {
+        return install_welcome_bundle(&data_dir, keys, welcome.as_deref());
     }
-    Ok(())
+
+    let welcome = welcome.ok_or(NewTokenError::WelcomeMissing)?;
+    verify_and_store_welcome(&data_dir, keys, &welcome, system_clock()(), WelcomePurpose::Recovery)?;
+    let store = storage::open_store(&config.hub, &backend)?;
+    Ok(new_token::finish_move(&data_dir, &store, keys)?)
 }
 
-/// Installs the roster and certificate of `--welcome`. It is optional if the disk still has a certificate.
-fn install_welcome_bundle(
-    data_dir: &DataDir,
-    keys: &dyn KeyStore,
-    arguments: &RecoverArguments,
-) -> Result<(), NodeError> {
+/// Installs the roster and certificate of a welcome bundle. It is optional if the disk still has a certificate.
+fn install_welcome_bundle(data_dir: &DataDir, keys: &dyn KeyStore, welcome: Option<&[u8]>) -> Result<(), NodeError> {
     let needs_welcome = matches!(data_dir.load_certificates(), Err(DataDirError::Missing { .. }));
-    let Some(welcome) = &arguments.welcome else {
+    let Some(welcome) = welcome else {
         return if needs_welcome { Err(NodeError::WelcomeMissing) } else { Ok(()) };
     };
 
     // Roster and certificate of a backup may be older than the keys on the token.
-    let welcome = files::read_file_or_stdin(welcome, PACKET_BYTES_MAX)?;
-    match finish::verify_and_store_welcome(data_dir, keys, &welcome, system_clock()(), finish::WelcomePurpose::Recovery)
-    {
+    match verify_and_store_welcome(data_dir, keys, welcome, system_clock()(), WelcomePurpose::Recovery) {
         Err(error) if needs_welcome => return Err(error.into()),
         Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
         Ok(_) => {}
@@ -201,36 +163,25 @@ fn install_welcome_bundle(
     Ok(())
 }
 
-/// Rebuilds a hub that lost its disk: restores its files from the recovery `file`, then runs it just long enough to
-/// fetch its own log back from the other hubs, which all keep a copy. Returns what was recovered. A hub may have
-/// had several logs in succession, so this starts again if it turns out to be fetching an outdated one.
+/// Runs the hub just long enough to fetch its own log back from the other hubs, which all keep a copy. Returns what was
+/// recovered. A hub may have had several logs in succession, so this starts again if it turns out to be fetching an outdated one.
 async fn recover_from_peers(
     config: &Config,
     keys: Arc<dyn KeyStore>,
-    file: &recovery::RecoveryFile,
-    arguments: &RecoverArguments,
+    recovery: &RecoveryKeys,
 ) -> Result<HubRecoveryReport, NodeError> {
-    // Hold the control socket, so that no daemon starts during the recovery.
-    let _socket = socket::bind_socket(&config.api.socket)?;
-    restore_files(
-        &DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub),
-        &*keys,
-        file,
-        arguments,
-    )?;
-
     loop {
         let backend = storage::open_for_writing(&config.hub)?;
         // The recovery files may hold newer keys than the copy that the database keeps for standby processes,
         // so discard that copy.
         StandbyKeySync::restore_and_delete_snapshot(&backend, &config.hub)?;
 
-        eprintln!("asking other hubs which log this hub writes now");
+        eprintln!("asking other hubs which log this hub writes now; if none answers, -v shows why");
         discover_and_record_current_log(&config.hub, &backend, keys.clone()).await.map_err(StartError::Hub)?;
 
         let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {
-            recovered = recover::recover_hub(&node.services.lifecycle, &file.pair, |progress| eprintln!("{progress}")) => Some(recovered),
+            recovered = recover::recover_hub(&node.services.lifecycle, &recovery.pairs, |progress| eprintln!("{progress}")) => Some(recovered),
             // A newer member list names a later log: the hub that we asked first was out of date.
             () = current_log::wait_until_superseded(&node.services.lifecycle) => None,
         };
@@ -261,5 +212,8 @@ fn format_report(report: &HubRecoveryReport) -> String {
     let RecoveredEnvelopeCounts { back, missing } = report.envelopes;
     table.add_row(["published views", &format!("{back} recovered, {missing} that no connected hub keeps")]);
     report.warnings.iter().for_each(|warning| table.add_row(["warning", warning]));
-    format!("{}\nNext: `cresset run`. Objects of other hubs are fetched again automatically.\n", table.render())
+    format!(
+        "{}\nNext: `systemctl start cresset` or `cresset run`, and then `cresset backup`.\nObjects of other hubs are fetched again automatically.\n",
+        table.render()
+    )
 }

@@ -40,6 +40,7 @@ pub mod current_log;
 pub mod enrol;
 pub mod leaving;
 mod losses;
+pub mod new_token;
 pub mod own_envelopes;
 pub mod pull;
 pub(crate) mod rebuild;

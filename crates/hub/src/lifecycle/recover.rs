@@ -21,6 +21,8 @@ use cresset_protocol::log::slot::SlotShare;
 use cresset_provenance::StoreError;
 use serde::Serialize;
 
+use super::enrol::recovery::fingerprint;
+use super::renewal::recovery_key;
 use super::{LifecycleService, losses, own_envelopes, rebuild};
 use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
@@ -62,10 +64,10 @@ pub struct HubRecoveryReport {
 /// messages.
 ///
 /// This is the recovery of a hub that has lost its data. Envelopes are the encrypted objects that it published.
-/// Openings are the secrets that reveal its private log entries, and `recovery_key` decrypts their backups.
+/// Openings are the secrets that reveal its private log entries, and `recovery_keys` decrypt their backups.
 pub async fn recover_hub(
     lifecycle: &Arc<LifecycleService>,
-    recovery_key: &EncryptionKeyPair,
+    recovery_keys: &[EncryptionKeyPair],
     report_progress: impl Fn(&str),
 ) -> Result<HubRecoveryReport, StoreError> {
     wait_for_log(lifecycle, &report_progress).await;
@@ -74,16 +76,32 @@ pub async fn recover_hub(
     let envelopes = wait_for_envelopes(lifecycle).await?;
 
     report_progress("looking for backups of private openings");
-    let openings = recover_openings(lifecycle, recovery_key).await?;
+    let openings = recover_openings(lifecycle, recovery_keys).await?;
 
     report_progress("rebuilding the records of what was published");
     cresset_tasks::block_in_place(|| rebuild::rebuild_catalog_from_own_logs(lifecycle))?;
 
     // What could not be recovered does not fail the recovery, but the operator has to know of it.
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
-    let warnings = describe_losses(lifecycle)?;
+    let mut warnings = describe_losses(lifecycle)?;
+    warnings.extend(cresset_tasks::block_in_place(|| accept_listed_recovery_key(lifecycle, recovery_keys)));
 
     Ok(HubRecoveryReport { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
+}
+
+/// Takes the roster's recovery key as this hub's own if it is among `given`. Returns a warning otherwise.
+fn accept_listed_recovery_key(lifecycle: &LifecycleService, given: &[EncryptionKeyPair]) -> Option<String> {
+    let snapshot = lifecycle.membership.snapshot();
+    let listed = &snapshot.roster.hub(&lifecycle.me)?.recovery_key;
+    if given.iter().all(|pair| pair.public() != listed) {
+        return Some(format!(
+            "the roster lists the recovery key {}; repeat this command with one more --recovery-key for its file",
+            fingerprint(listed)
+        ));
+    }
+
+    let error = recovery_key::accept_proven_key(lifecycle, listed).err()?;
+    Some(format!("cannot record the recovery key, so repeat this command: {error}"))
 }
 
 /// Returns a warning for each kind of data that the recovery could not bring back.
@@ -176,7 +194,7 @@ struct BackupCandidate {
 /// Asks every connected hub for this log's backups, and stores the commitment openings that verify.
 async fn recover_openings(
     lifecycle: &Arc<LifecycleService>,
-    recovery_key: &EncryptionKeyPair,
+    recovery_keys: &[EncryptionKeyPair],
 ) -> Result<RecoveredOpenings, StoreError> {
     let mut report = RecoveredOpenings::default();
 
@@ -184,7 +202,7 @@ async fn recover_openings(
     let mut remaining = list_backup_candidates(lifecycle)?;
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         remaining =
-            restore_backups_from_hub(lifecycle, peer.hub, &remaining, recovery_key, &mut report.backups).await?;
+            restore_backups_from_hub(lifecycle, peer.hub, &remaining, recovery_keys, &mut report.backups).await?;
     }
 
     // The local journal may have openings that no backup has yet.
@@ -203,7 +221,7 @@ async fn restore_backups_from_hub(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     candidates: &[BackupCandidate],
-    recovery_key: &EncryptionKeyPair,
+    recovery_keys: &[EncryptionKeyPair],
     restored: &mut u64,
 ) -> Result<Vec<BackupCandidate>, StoreError> {
     let mut not_restored = Vec::new();
@@ -214,7 +232,7 @@ async fn restore_backups_from_hub(
         });
 
         for (candidate, is_available) in batch.iter().zip(availability) {
-            if is_available && restore_backup(lifecycle, hub, candidate, recovery_key).await? {
+            if is_available && restore_backup(lifecycle, hub, candidate, recovery_keys).await? {
                 *restored += 1;
             } else {
                 not_restored.push(*candidate);
@@ -253,7 +271,7 @@ async fn restore_backup(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     candidate: &BackupCandidate,
-    recovery_key: &EncryptionKeyPair,
+    recovery_keys: &[EncryptionKeyPair],
 ) -> Result<bool, StoreError> {
     let Some(envelope) = fetch_backup(lifecycle, hub, candidate).await else { return Ok(false) };
 
@@ -263,15 +281,18 @@ async fn restore_backup(
         return Ok(false);
     };
 
-    // Decrypt it with the offline recovery key. `Search` tries each recipient entry in the header.
-    let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, recovery_key);
-    match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
-        Ok((opening, payload)) => verify_and_store_backup(lifecycle, candidate, opening, &payload),
-        Err(error) => {
-            tracing::warn!(index = %candidate.index, %error, "cannot decrypt a backup with this recovery key");
-            Ok(false)
+    // `Search` tries each recipient entry in the header.
+    for key in recovery_keys {
+        let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, key);
+        match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
+            Ok((opening, payload)) => return verify_and_store_backup(lifecycle, candidate, opening, &payload),
+            // That is usual after a change of the recovery key. The report lists the openings that stay missing.
+            Err(error) => {
+                tracing::debug!(index = %candidate.index, %error, "cannot decrypt a backup with this recovery key")
+            }
         }
     }
+    Ok(false)
 }
 
 /// Stores the valid openings of a decrypted backup. Returns `false` if `payload` cannot be parsed.

@@ -19,12 +19,35 @@ pub fn key_names_for_period(origin: &Origin, period: usize) -> Result<LogKeyName
     Ok(LogKeyNames { p384: name(&standard.log_p384)?, ml_dsa_65: name(&standard.log_ml_dsa)? })
 }
 
+/// Names of the first keys on a token that replaces a lost one. They have no number, because a restored hub cannot know
+/// how many periods the roster lists by now.
+pub(crate) fn recovery_key_names() -> Result<LogKeyNames, KeyStoreError> {
+    Ok(LogKeyNames { p384: KeyName::new("log-p384-recovered")?, ml_dsa_65: KeyName::new("log-ml-dsa-recovered")? })
+}
+
+/// The names that `listed`, the keys of a log's n-th period, have if they are in this key store.
+pub fn find_key_names(
+    keys: &dyn KeyStore,
+    origin: &Origin,
+    period: usize,
+    listed: &LogKeys,
+) -> Result<LogKeyNames, KeyStoreError> {
+    // A recovery never begins a log.
+    if period > 0 {
+        let names = recovery_key_names()?;
+        if load_public_keys(keys, &names)?.as_ref() == Some(listed) {
+            return Ok(names);
+        }
+    }
+    key_names_for_period(origin, period)
+}
+
 /// The periods whose keys are in the key store. A listed period without keys has ended or is not this hub's.
 pub fn find_signing_periods(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, KeyStoreError> {
     let mut held = Vec::new();
     let Ok(origin) = Origin::parse(&log.origin) else { return Ok(held) };
     for (number, period) in log.keys.iter().enumerate() {
-        let names = key_names_for_period(&origin, number)?;
+        let names = find_key_names(keys, &origin, number, &period.keys)?;
         if load_public_keys(keys, &names)?.is_some_and(|public| public == period.keys) {
             held.push(SigningPeriod { period: period.clone(), names });
         }

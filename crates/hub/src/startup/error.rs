@@ -47,4 +47,9 @@ pub enum StartError {
     /// The roster does not name this log's keys.
     #[error("the roster names no keys for this hub's log now\nhint: import the roster that enrols it")]
     LogNotListed,
+    /// The keys on a new token have no certificate yet.
+    #[error(
+        "the recovery on a new token is not finished\nhint: when the officers have signed, run `cresset recover` with --welcome or --desk"
+    )]
+    TokenRecoveryPending,
 }

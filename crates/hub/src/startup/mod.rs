@@ -29,6 +29,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::catalog::unreadable;
 use crate::config::HubConfig;
 use crate::ingest;
+use crate::lifecycle::renewal::recovery_key;
 use crate::lifecycle::{current_log, succession};
 use crate::policy;
 use crate::publish::hold::queue;
@@ -63,6 +64,9 @@ impl HubServices {
         self_test()?;
         let keys = dependencies.keys.clone();
         let data_dir = DataDir::from_backend(&dependencies.backend, config);
+        if data_dir.is_token_recovery_pending()? {
+            return Err(StartError::TokenRecoveryPending);
+        }
         let shared_keys = StandbyKeySync::restore(&dependencies.backend, config)?;
         if config.former_keys.is_some() {
             // The hub is moving to another HSM token. Encrypt (wrap) its stored secrets under the new one. Signing
@@ -121,6 +125,9 @@ impl HubServices {
         replay::detect_restores_and_stop_holds(&mut tasks, &services, config)?;
         server.attach_replicator(services.sync.clone());
         writer::start_or_request_recovery(&services.lifecycle, &manifest)?;
+
+        // Even a backup in the first moment has the escrow.
+        recovery_key::update_escrow(&services.lifecycle);
 
         // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;

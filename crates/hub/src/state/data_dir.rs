@@ -55,6 +55,8 @@ pub struct DataDir {
     pub(super) keys: StateDirectory,
     software_keys: SoftwareKeys,
     fence_dir: PathBuf,
+    /// `[storage] escrow`.
+    pub(super) configured_escrow: Option<bool>,
 }
 
 /// A hub's certificates.
@@ -79,6 +81,7 @@ impl DataDir {
             keys: backend.keys_directory(config),
             software_keys: SoftwareKeys::new(config),
             fence_dir: config.fence_dir(),
+            configured_escrow: config.storage.escrow,
         }
     }
 
@@ -90,6 +93,11 @@ impl DataDir {
     /// The directory of the anti-rollback fence and the journal on this machine.
     pub fn fence_dir(&self) -> &Path {
         &self.fence_dir
+    }
+
+    /// The folder of the wrapped secrets and their escrow.
+    pub const fn keys_folder(&self) -> &StateDirectory {
+        &self.keys
     }
 
     pub(crate) const fn roster_folder(&self) -> &StateDirectory {
@@ -220,7 +228,7 @@ impl DataDir {
         self.roster.write("revocations.cbor", bytes)
     }
 
-    /// The public recovery key of the last enrolment request. `None` before the first, and for requests older than 0.4.0.
+    /// The public recovery key of the last enrolment request, or its replacement. `None` before the first, and for requests older than 0.4.0.
     pub fn load_requested_recovery_key(&self) -> Result<Option<EncryptionPublicKey>, DataDirError> {
         self.keys.read_and_decode(RECOVERY_KEY, STATEMENT_BYTES_MAX)
     }

@@ -128,6 +128,18 @@ impl SoftwareKeys {
         Ok(written)
     }
 
+    /// Renames every key file, so that a new token can use their names.
+    pub(crate) fn set_aside_all(&self, now: UnixSeconds) -> Result<(), DataDirError> {
+        for (_, directory) in self.folders() {
+            for path in list_key_files(directory)?.into_values() {
+                fs::rename(&path, path.with_extension(format!("replaced-{}", now.0)))
+                    .map_err(make_io_error_mapper(&path))?;
+                File::open(directory).and_then(|folder| folder.sync_all()).map_err(make_io_error_mapper(directory))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the configuration has a directory for every key of a snapshot.
     pub fn has_directories_for(&self, snapshot: &KeySnapshot) -> bool {
         self.folders().map(|(folder, _)| snapshot.key_files_in_folder(folder).count()).sum::<usize>()

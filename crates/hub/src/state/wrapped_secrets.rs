@@ -9,11 +9,12 @@ use cresset_protocol::ids::KeyPeriod;
 use cresset_protocol::limits::GROUPS_MAX;
 use cresset_protocol::membership::group::PLAINTEXT_BYTES;
 use cresset_protocol::membership::roster::GroupDocument;
-use cresset_token::{KeyName, KeyStore};
+use cresset_token::{KeyName, KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
 
 use crate::state::data_dir::{DataDir, wrapping_key_name};
 use crate::state::error::DataDirError;
+use crate::state::folder::StateDirectory;
 
 /// Room for the maximum number of group documents, plus encryption overhead.
 const GROUPS_BYTES_MAX: usize = GROUPS_MAX * PLAINTEXT_BYTES + (4 << 10);
@@ -21,7 +22,78 @@ const WRAPPED_BYTES_MAX: usize = 4 << 10;
 const PSEUDONYMS: &str = "pseudonyms.wrapped";
 const GROUPS: &str = "groups.wrapped";
 
+/// A secret as the token has wrapped it.
+pub(super) struct WrappedSecret {
+    /// What the secret is for; the token authenticates this with it.
+    pub(super) context: Vec<u8>,
+    pub(super) wrapped: Vec<u8>,
+}
+
+impl WrappedSecret {
+    /// Whether `keys` can unwrap it. A token that fails gives an error, not `false`.
+    pub(super) fn is_wrapped_by(&self, keys: &dyn KeyStore) -> Result<bool, KeyStoreError> {
+        match keys.unwrap(&wrapping_key_name()?, &self.context, &self.wrapped) {
+            Ok(_) => Ok(true),
+            // Another kind of token does not even know the format.
+            Err(
+                KeyStoreError::NotFound { .. } | KeyStoreError::NotAuthentic { .. } | KeyStoreError::BadLength { .. },
+            ) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Lists every secret that the token wraps: those in `folder`, and the store's key-encryption key.
+pub(super) fn list_wrapped_secrets(
+    folder: &StateDirectory,
+    wrapped_kek: Option<&[u8]>,
+) -> Result<Vec<WrappedSecret>, DataDirError> {
+    let mut secrets = Vec::new();
+    if let Some(wrapped) = wrapped_kek {
+        secrets.push(WrappedSecret { context: domain::AT_REST.as_bytes().to_vec(), wrapped: wrapped.to_vec() });
+    }
+    if let Some(wrapped) = folder.read_optional(PSEUDONYMS, WRAPPED_BYTES_MAX)? {
+        secrets.push(WrappedSecret { context: pseudonym_key_wrap_context(), wrapped });
+    }
+    if let Some(stored) = folder.read_and_decode::<StoredGroupDocuments>(GROUPS, GROUPS_BYTES_MAX)? {
+        secrets.push(WrappedSecret { context: group_documents_wrap_context(), wrapped: stored.key });
+    }
+    for (period, name) in list_encryption_key_files(folder)? {
+        let wrapped = folder.read(&name, WRAPPED_BYTES_MAX)?;
+        secrets.push(WrappedSecret { context: encryption_key_wrap_context(period), wrapped });
+    }
+    Ok(secrets)
+}
+
+/// The period and file name of each encryption key, oldest first.
+pub(super) fn list_encryption_key_files(folder: &StateDirectory) -> Result<Vec<(KeyPeriod, String)>, DataDirError> {
+    let mut files = Vec::new();
+    for name in folder.list_file_names()? {
+        // The files are named like `encryption-7.wrapped`, for period 7. Skip all others.
+        let Some(number) = name.strip_prefix("encryption-").and_then(|rest| rest.strip_suffix(".wrapped")) else {
+            continue;
+        };
+        let period =
+            number.parse().map_err(|_| DataDirError::Damaged { path: folder.path(&name), what: "a key period" })?;
+        files.push((KeyPeriod(period), name));
+    }
+
+    files.sort();
+    Ok(files)
+}
+
 impl DataDir {
+    /// Whether the data directory has wrapped secrets, and `keys` can unwrap none of them.
+    pub fn belongs_to_other_token(&self, keys: &dyn KeyStore) -> Result<bool, DataDirError> {
+        let secrets = list_wrapped_secrets(&self.keys, None)?;
+        for secret in &secrets {
+            if secret.is_wrapped_by(keys)? {
+                return Ok(false);
+            }
+        }
+        Ok(!secrets.is_empty())
+    }
+
     /// Wraps an encryption key under the HSM token's wrapping key and keeps it.
     pub fn add_encryption_key(
         &self,
@@ -42,15 +114,7 @@ impl DataDir {
         wrapping: &KeyName,
     ) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, DataDirError> {
         let mut out = Vec::new();
-        for name in self.keys.list_file_names()? {
-            // The files are named like `encryption-7.wrapped`, for period 7. Skip all others.
-            let Some(number) = name.strip_prefix("encryption-").and_then(|rest| rest.strip_suffix(".wrapped")) else {
-                continue;
-            };
-            let period = number.parse().map(KeyPeriod);
-            let period =
-                period.map_err(|_| DataDirError::Damaged { path: self.keys.path(&name), what: "a key period" })?;
-
+        for (period, name) in list_encryption_key_files(&self.keys)? {
             // The period is part of the decryption context, so a file renamed to another period does not decrypt.
             let secret = keys.unwrap(
                 wrapping,
@@ -59,8 +123,6 @@ impl DataDir {
             )?;
             out.push((period, EncryptionKeyPair::from_secret_bytes(&secret)?));
         }
-
-        out.sort_by_key(|(period, _)| *period);
         Ok(out)
     }
 
@@ -73,10 +135,11 @@ impl DataDir {
         if let Some(key) = self.load_pseudonym_key(keys)? {
             self.store_pseudonym_key(keys, &key)?;
         }
-        match self.load_group_documents(keys)?.as_slice() {
-            [] => Ok(()),
-            documents => self.set_group_documents(keys, documents),
+        // Even an empty list has a wrapped key.
+        if self.keys.has_file(GROUPS)? {
+            self.set_group_documents(keys, &self.load_group_documents(keys)?)?;
         }
+        Ok(())
     }
 
     /// Destroys the key of a period. Copies in backups stay until those are deleted.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, load_authentication_keys, load_tls_keys};
-use cresset_hub::log::log_keys::{find_signing_periods, key_names_for_period};
+use cresset_hub::log::log_keys::{find_key_names, find_signing_periods, key_names_for_period};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_protocol::log::manifest::LogManifest;
@@ -178,10 +178,14 @@ fn check_log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreErr
     let roster = home.load_roster_chain(now, &Verifier).ok().map(|chain| chain.effective());
     let listed = roster.as_ref().zip(manifest.as_ref()).and_then(|(roster, manifest)| {
         let (_, log) = roster.log(&LogManifest::log_id(manifest))?;
-        log.keys.iter().position(|period| period.covers(now))
+        log.keys.iter().enumerate().find(|(_, period)| period.covers(now))
     });
     let Some(manifest) = manifest else { return Ok(()) };
-    let names = key_names_for_period(&manifest.value().origin, listed.unwrap_or(0))?;
+    let origin = &manifest.value().origin;
+    let names = match listed {
+        Some((number, period)) => find_key_names(keys, origin, number, &period.keys)?,
+        None => key_names_for_period(origin, 0)?,
+    };
     keys.p384(&names.p384)?;
     keys.ml_dsa_65(&names.ml_dsa_65).map(drop)
 }

@@ -71,7 +71,7 @@ pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments
     Ok(output.print_success(&report, |report| format_report(report, STOPPED))?)
 }
 
-fn read_welcome_file(path: &Path) -> Result<Vec<u8>, CommandError> {
+pub(crate) fn read_welcome_file(path: &Path) -> Result<Vec<u8>, CommandError> {
     let bytes = files::read_file_or_stdin(path, PACKET_BYTES_MAX)?;
     let wanted = FileKind::Welcome;
     let fits = Packet::has_header(&bytes) || wanted.matches_content(&bytes);
@@ -81,7 +81,7 @@ fn read_welcome_file(path: &Path) -> Result<Vec<u8>, CommandError> {
     }
 }
 
-fn download_welcome_bundle(
+pub(crate) fn download_welcome_bundle(
     config: &Config,
     home: &DataDir,
     keys: &dyn KeyStore,

@@ -30,7 +30,11 @@ pub(super) fn find_or_create_recovery_key(
     now: UnixSeconds,
 ) -> Result<(EncryptionPublicKey, bool), NodeError> {
     if let Some(key) = find_roster_recovery_key(home, now)? {
-        return if replace { Err(NodeError::RecoveryKeyKept("the roster lists it already")) } else { Ok((key, false)) };
+        return if replace {
+            Err(NodeError::RecoveryKeyKept("the roster lists it already; use `cresset renew --keys recovery`"))
+        } else {
+            Ok((key, false))
+        };
     }
     if replace && path.exists() {
         return Err(NodeError::RecoveryKeyKept("--recovery-key-out names an existing file; choose a new path"));

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use cresset_hub::catalog::unreadable;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::state::escrow::EscrowSeal;
+use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::copy_to_backups;
 use cresset_protocol::diagnostic::Diagnostic;
@@ -75,6 +77,7 @@ pub fn back_up(
     // Also save what was erased and what operators decided, which a restore must not undo.
     let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory);
     shortcomings.extend(describe_unreadable_content(store, &manifest));
+    shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(&name)));
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let attachment_copy = attachment_copy?;
@@ -140,6 +143,21 @@ fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &P
         warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
     }
     warnings
+}
+
+/// Warns if the escrow in the folder `backup` is not as the operator has chosen.
+fn describe_escrow_problem(data_dir: &DataDir, backup: &Path) -> Option<String> {
+    let wrapped_kek = std::fs::read(backup.join("erase/kek")).ok();
+    let seal = EscrowSeal::load_complete(&StateDirectory::from(&backup.join("keys")), wrapped_kek.as_deref());
+    match (data_dir.load_escrow_choice().ok()?, seal) {
+        (Some(true), Err(error)) => Some(format!(
+            "this backup cannot replace a lost token: {error}. Keep the earlier backups, and run `cresset doctor`"
+        )),
+        (Some(false), Ok(_)) => {
+            Some("the recovery file still opens this backup; escrow ends when the hub next starts".to_owned())
+        }
+        _ => None,
+    }
 }
 
 /// Warns of what lies beside the backup `name`: one that seems newer, and old data keys.

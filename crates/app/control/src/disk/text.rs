@@ -103,7 +103,7 @@ fn render_pruning(pruned: &PrunedBackups) -> String {
 }
 
 /// Renders the result of a restore, with the next steps.
-pub fn render_restore(answer: &BackupResponse, fenced: bool) -> String {
+pub fn render_restore(answer: &BackupResponse, fenced: bool, next_step: &str) -> String {
     let fence = if fenced {
         "The anti-rollback fence on this machine is newer than the backup, so the node knows that it was restored"
     } else {
@@ -112,9 +112,8 @@ pub fn render_restore(answer: &BackupResponse, fenced: bool) -> String {
     let rolled_back = answer.rolled_back.iter().map(|note| format!("  - {note}\n")).collect::<Vec<_>>().concat();
     format!(
         "Restored {} files with {} signed leaves of this hub's log from {}/{}\n{fence}: it signs nothing until a majority \
-         of the hubs has reported the newest head of its log, and fetches from them what the backup lacks. Start it with \
-         `systemctl start cresset` while peers can be reached, and watch `cresset status`. See docs/guides/recovery.md for \
-         details.\nThese are as old as the backup:\n{rolled_back}{}",
+         of the hubs has reported the newest head of its log, and fetches from them what the backup lacks.\n\
+         These are as old as the backup:\n{rolled_back}{}Next: {next_step}\n",
         answer.files,
         answer.signed_size,
         escape_untrusted(&answer.directory),

@@ -10,6 +10,7 @@ use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use serde::de::IgnoredAny;
 
+use super::recovery_file::NewRecoveryFile;
 use super::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
 
 #[derive(Debug, Subcommand)]
@@ -24,7 +25,7 @@ pub enum CrlCommand {
 #[derive(Debug, Args)]
 pub struct RenewArguments {
     /// Keep all keys and request only a new certificate.
-    #[arg(long, conflicts_with_all = ["at_once", "keys"], requires = "out")]
+    #[arg(long, conflicts_with_all = ["at_once", "keys", "recovery_key_out"], requires = "out")]
     pub(crate) certificate_only: bool,
     /// Which keys to change.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [KeyKind::Log, KeyKind::Encryption])]
@@ -35,19 +36,31 @@ pub struct RenewArguments {
     /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery_out: Option<PathBuf>,
+    /// Replace the recovery key, and write the new recovery file here. Keep that file offline.
+    #[arg(long, value_name = "FILE", required_if_eq("keys", "recovery"))]
+    pub(crate) recovery_key_out: Option<PathBuf>,
     /// Write the request to a file. Without this, the hubs carry it to the officers.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
 
 pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, output: Output) -> CommandResult {
-    let keys = if arguments.certificate_only { Vec::new() } else { arguments.keys.clone() };
-    if keys.contains(&KeyKind::Encryption) && arguments.recovery_out.is_none() {
+    let mut keys = if arguments.certificate_only { Vec::new() } else { arguments.keys.clone() };
+    let recovery_file = arguments.recovery_key_out.as_deref().map(NewRecoveryFile::read_or_create).transpose()?;
+    if recovery_file.is_some() {
+        keys.extend([KeyKind::Recovery, KeyKind::Encryption]);
+    } else if keys.contains(&KeyKind::Encryption) && arguments.recovery_out.is_none() {
         return Err(CommandError::RecoveryOutMissing);
     }
-    let renewal = KeyRenewalRequest { keys, at_once: arguments.at_once };
+
+    let recovery_key = recovery_file.as_ref().map(NewRecoveryFile::to_public_hex);
+    let renewal = KeyRenewalRequest { keys, at_once: arguments.at_once, recovery_key };
     let answer: KeyRenewalResponse = client.post("/v1/renewal", &renewal)?;
+
     // Write the recovery data first, so that no request exists for keys that cannot be recovered.
+    if let Some(file) = &recovery_file {
+        file.append_keys(&answer)?;
+    }
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
         files::write_decoded_hex(path, supplement)?;
     }
@@ -111,6 +124,14 @@ fn add_key_rows(table: &mut Table, answer: &KeyRenewalResponse, request: &KeyRen
 
 /// Says where the encrypted copy of the new keys (the supplement) was written, or warns that it was not.
 fn add_recovery_row(table: &mut Table, answer: &KeyRenewalResponse, arguments: &RenewArguments) {
+    if let Some(path) = &arguments.recovery_key_out {
+        table.add_row(["recovery key", &format!("{}: take it offline now, in two places", path.display())]);
+        table.add_row([
+            "",
+            "Make a backup once `cresset enrol check-recovery-key` accepts it. Earlier backups need the earlier file.",
+        ]);
+        return;
+    }
     if answer.supplement.is_none() {
         return;
     }

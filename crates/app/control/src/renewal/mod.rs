@@ -1,6 +1,7 @@
 //! New keys, certificates and revocation lists.
 
 pub mod commands;
+mod recovery_file;
 pub mod types;
 
 use std::sync::Arc;
@@ -13,11 +14,13 @@ use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_body_within_limit, re
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::enrol::finish::{self, WelcomeReport};
+use cresset_hub::lifecycle::renewal::RenewalError;
 use cresset_hub::lifecycle::renewal::request::{RenewalOptions, prepare_renewal};
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::revocation;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
+use cresset_protocol::signing::EncryptionPublicKey;
 use data_encoding::HEXLOWER;
 
 use self::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
@@ -65,10 +68,38 @@ async fn handle_prepare_renewal(
         tls: wants(KeyKind::Tls),
         authentication: wants(KeyKind::Authentication),
         at_once: request.at_once,
+        recovery_key: parse_recovery_key(&request)?,
     };
 
-    let prepared = run_blocking(move || prepare_renewal(&lifecycle, &options).map_err(ServiceError::internal)).await?;
-    Ok(Json(KeyRenewalResponse {
+    Ok(Json(run_blocking(move || build_renewal_response(&lifecycle, &options)).await?))
+}
+
+fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPublicKey>, ServiceError> {
+    if request.keys.contains(&KeyKind::Recovery) != request.recovery_key.is_some() {
+        return Err(ServiceError::usage_error("`recovery` in `keys` and `recovery_key` need each other"));
+    }
+    let Some(hex) = &request.recovery_key else { return Ok(None) };
+
+    let invalid_key_error =
+        || ServiceError::usage_error("`recovery_key` is not a public encryption key in hexadecimal");
+    let bytes = HEXLOWER.decode(hex.as_bytes()).map_err(|_| invalid_key_error())?;
+    EncryptionPublicKey::try_from(bytes.as_slice()).map(Some).map_err(|_| invalid_key_error())
+}
+
+fn build_renewal_response(
+    lifecycle: &LifecycleService,
+    options: &RenewalOptions,
+) -> Result<KeyRenewalResponse, ServiceError> {
+    let prepared = prepare_renewal(lifecycle, options).map_err(|error| match error {
+        RenewalError::RecoveryKeyUsed => ServiceError::usage_error(error),
+        error => ServiceError::internal(error),
+    })?;
+    let manifest = match options.recovery_key {
+        Some(_) => Some(HEXLOWER.encode(lifecycle.log.data_dir.load_manifest()?.bytes())),
+        None => None,
+    };
+
+    Ok(KeyRenewalResponse {
         log_keys: prepared.log_keys,
         tls_key: prepared.tls_key,
         authentication_key: prepared.authentication_key,
@@ -76,5 +107,6 @@ async fn handle_prepare_renewal(
         digest: HEXLOWER.encode(&prepared.digest),
         request: HEXLOWER.encode(&prepared.request),
         supplement: prepared.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
-    }))
+        manifest,
+    })
 }

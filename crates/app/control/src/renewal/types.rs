@@ -14,6 +14,8 @@ pub enum KeyKind {
     Tls,
     /// The key that authenticates this hub to its peers.
     Authentication,
+    /// The offline recovery key, and with it the encryption keys.
+    Recovery,
 }
 
 /// `POST /v1/renewal` makes the request for new keys and a new certificate.
@@ -24,11 +26,14 @@ pub struct KeyRenewalRequest {
     pub keys: Vec<KeyKind>,
     /// Use the new encryption key as soon as the roster lists it.
     pub at_once: bool,
+    /// With `recovery` in `keys`: the public half of the new recovery key, in hexadecimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_key: Option<String>,
 }
 
 impl Default for KeyRenewalRequest {
     fn default() -> Self {
-        Self { keys: vec![KeyKind::Log, KeyKind::Encryption], at_once: false }
+        Self { keys: vec![KeyKind::Log, KeyKind::Encryption], at_once: false, recovery_key: None }
     }
 }
 
@@ -50,6 +55,9 @@ pub struct KeyRenewalResponse {
     /// The recovery supplement in hexadecimal: the new encryption keys encrypted to the recovery key, and the wrapped software
     /// keys.
     pub supplement: Option<String>,
+    /// With a new recovery key: the log's manifest in hexadecimal, for the new recovery file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<String>,
 }
 
 /// The response of `POST /v1/crl`, which imports the issuing CA's revocation list.

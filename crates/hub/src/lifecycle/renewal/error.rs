@@ -20,6 +20,12 @@ pub enum RenewalError {
     /// The key store lacks a key that is in use.
     #[error("the key store lacks {0}")]
     KeyMissing(&'static str),
+    /// The requested recovery key is not new.
+    #[error("a roster has listed this recovery key before; choose a new path for --recovery-key-out")]
+    RecoveryKeyUsed,
+    /// The escrow has no key to be sealed to.
+    #[error("the roster lists a recovery key that this hub did not ask for")]
+    ForeignRecoveryKey,
     /// Peers would reject the certificate.
     #[error("peers would reject the certificate: {0}")]
     Refused(#[from] rustls::Error),

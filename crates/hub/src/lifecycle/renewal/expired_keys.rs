@@ -69,7 +69,8 @@ impl ExpiredKeyCleaner {
             for (number, period) in log.keys.iter().enumerate() {
                 let is_over = period.until.is_some_and(|until| until <= time);
                 if is_over && !self.log_keys.contains(&(log.id, number)) {
-                    log_keys::destroy(&*lifecycle.keys, &log_keys::key_names_for_period(&origin, number)?)?;
+                    let names = log_keys::find_key_names(&*lifecycle.keys, &origin, number, &period.keys)?;
+                    log_keys::destroy(&*lifecycle.keys, &names)?;
                     tracing::info!(log = %log.origin, period = number, "old log keys are destroyed");
                     self.log_keys.insert((log.id, number));
                 }

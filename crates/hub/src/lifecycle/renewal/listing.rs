@@ -8,8 +8,8 @@ use cresset_protocol::membership::roster::{HubEntry, PqCustody};
 use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_token::{KeyStore, KeyStoreError};
 
-use super::RenewalError;
 use super::connection_keys::{load_authentication_keys, load_tls_keys};
+use super::{RenewalError, recovery_key};
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
@@ -70,7 +70,7 @@ impl HeldKeyMaterial<'_> {
     }
 }
 
-/// [`HeldKeyMaterial::find_mismatches`] for a running node, which also checks the recovery key that it was enrolled with.
+/// [`HeldKeyMaterial::find_mismatches`] for a running node, which also checks the recovery key.
 pub(super) fn find_roster_key_mismatches(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
@@ -88,9 +88,7 @@ pub(super) fn find_roster_key_mismatches(
         mismatches.push(LOG);
     }
 
-    // The recovery key is offline, so it can only be compared with the one in the hub's first roster entry.
-    let enrolled = lifecycle.membership.find_earliest_hub_entry(&lifecycle.me);
-    if enrolled.is_some_and(|first| first.recovery_key != entry.recovery_key) {
+    if !recovery_key::is_own_key(lifecycle, &entry.recovery_key)? {
         mismatches.push("recovery key");
     }
     Ok(mismatches)

@@ -12,6 +12,7 @@ mod error;
 mod expired_keys;
 pub(crate) mod issuing_service;
 pub mod listing;
+pub(crate) mod recovery_key;
 mod replaced_keys;
 pub mod request;
 mod state;
@@ -44,6 +45,7 @@ pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>) {
         cresset_tasks::block_in_place(|| {
             apply_roster_keys_if_changed(&lifecycle, &snapshot, &mut applied_roster);
             log_and_retire_keys(&lifecycle, &snapshot, &mut cleaner);
+            recovery_key::update_escrow(&lifecycle);
         });
 
         tokio::select! {

@@ -7,17 +7,17 @@ use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, SECONDS_PER_DAY, Uni
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry};
-use cresset_protocol::signing::{MlDsa65PublicKey, P384PublicKey};
+use cresset_protocol::signing::{EncryptionPublicKey, MlDsa65PublicKey, P384PublicKey};
 use cresset_provenance::log_writer::LogKeyNames;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
-use super::RenewalError;
 use super::connection_keys::{
     ConnectionKeys, NamedPublicKey, ensure_next_authentication_key, ensure_next_tls_key, load_authentication_keys,
     load_tls_keys,
 };
 use super::listing::meets_listed_key_protection;
 use super::supplement::RecoverySupplement;
+use super::{RenewalError, recovery_key};
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::state::data_dir::wrapping_key_name;
@@ -39,6 +39,8 @@ pub struct RenewalOptions {
     pub authentication: bool,
     /// Start the next encryption key as soon as it is listed, not when the current one expires.
     pub at_once: bool,
+    /// Asks for this recovery key. The encryption keys then change at once, because the former recovery file has them.
+    pub recovery_key: Option<EncryptionPublicKey>,
 }
 
 /// A renewal request for the officers, with its accompanying data.
@@ -107,7 +109,7 @@ fn build_request_for_held_keys(
     let next_tls = all_tls.get(1);
     let next_authentication = all_authentication.get(1);
     let signers = RenewalSigningKeys { tls, authentication, log: None, next_tls, next_authentication };
-    build_signed_request(keys, consortium, hub, now, Vec::new(), &signers)
+    build_signed_request(keys, consortium, hub, now, Vec::new(), None, &signers)
 }
 
 /// [`build_certificate_request`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
@@ -125,6 +127,7 @@ pub(super) fn build_certificate_request_for_keys(
         lifecycle.me,
         lifecycle.log.now(),
         Vec::new(),
+        None,
         &signers,
     )?)
 }
@@ -138,6 +141,16 @@ pub fn prepare_renewal(
     lifecycle: &LifecycleService,
     options: &RenewalOptions,
 ) -> Result<PreparedRenewal, RenewalError> {
+    let prepared = generate_keys_and_build_request(lifecycle, options);
+    // The next backup must have the new encryption keys, even those of a request that failed later.
+    recovery_key::update_escrow(lifecycle);
+    prepared
+}
+
+fn generate_keys_and_build_request(
+    lifecycle: &LifecycleService,
+    options: &RenewalOptions,
+) -> Result<PreparedRenewal, RenewalError> {
     let _guard = lifecycle.renewal.key_generation.lock();
     let snapshot = lifecycle.membership.snapshot();
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
@@ -147,11 +160,15 @@ pub fn prepare_renewal(
         return Err(RenewalError::WeakerCustody);
     }
 
+    let next_recovery_key = options.recovery_key.as_ref();
+    if let Some(key) = next_recovery_key {
+        recovery_key::record_requested_key(lifecycle, key)?;
+    }
+
     // Generate each kind of key that is asked for, or reuse one that still waits to be listed.
     let current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
     let log = if options.log { ensure_next_log_keys(lifecycle, hub)? } else { None };
-    let encryption =
-        if options.encryption { ensure_future_encryption_keys(lifecycle, hub, options.at_once)? } else { Vec::new() };
+    let encryption = ensure_future_encryption_keys(lifecycle, hub, options)?;
     // A key that waits for its certificate stays listed, whatever else is asked for.
     let next_tls = if options.tls { Some(ensure_next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
     let next_authentication =
@@ -170,11 +187,18 @@ pub fn prepare_renewal(
     };
     let entries = encryption.into_iter().map(|(key, _)| key).collect();
     let now = lifecycle.log.now();
-    let request =
-        build_signed_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
+    let request = build_signed_request(
+        &*lifecycle.keys,
+        lifecycle.log.consortium,
+        lifecycle.me,
+        now,
+        entries,
+        next_recovery_key,
+        &signers,
+    )?;
 
     // The hub's offline recovery file lacks the new secret keys, so encrypt them into a supplement for it.
-    let supplement = encrypt_recovery_supplement(lifecycle, hub, &pairs)?;
+    let supplement = encrypt_recovery_supplement(lifecycle, next_recovery_key.unwrap_or(&hub.recovery_key), &pairs)?;
 
     Ok(PreparedRenewal {
         digest: request.digest(),
@@ -190,7 +214,7 @@ pub fn prepare_renewal(
 /// Packs the new keys that would be lost with the disk into a supplement to the recovery file, if there are any.
 fn encrypt_recovery_supplement(
     lifecycle: &LifecycleService,
-    hub: &HubEntry,
+    recipient: &EncryptionPublicKey,
     pairs: &[(KeyPeriod, Arc<EncryptionKeyPair>)],
 ) -> Result<Option<Vec<u8>>, RenewalError> {
     let software_keys = lifecycle.log.data_dir.software_keys().take_snapshot(lifecycle.log.now())?;
@@ -199,7 +223,7 @@ fn encrypt_recovery_supplement(
     }
 
     let keys = pairs.iter().map(|(period, pair)| (*period, &**pair));
-    let sealed = RecoverySupplement::seal(lifecycle.log.consortium, lifecycle.me, &hub.recovery_key, keys)?;
+    let sealed = RecoverySupplement::seal(lifecycle.log.consortium, lifecycle.me, recipient, keys)?;
     Ok(Some(RecoverySupplement { software_keys, ..sealed }.to_bytes()))
 }
 
@@ -210,6 +234,7 @@ fn build_signed_request(
     hub: HubId,
     created: UnixSeconds,
     encryption_keys: Vec<EncryptionKeyEntry>,
+    next_recovery_key: Option<&EncryptionPublicKey>,
     signers: &RenewalSigningKeys<'_>,
 ) -> Result<RenewalRequest, KeyStoreError> {
     let RenewalSigningKeys { tls, log, next_tls, next_authentication, .. } = *signers;
@@ -224,8 +249,9 @@ fn build_signed_request(
         next_authentication_key: next_authentication.map(|(_, key)| key.clone()),
     };
 
-    let possession = sign_with_each_key(keys, signers, &body.signing_bytes())?;
-    Ok(body.with_possession(possession))
+    let body = body.to_bytes_with_recovery_key(next_recovery_key);
+    let possession = sign_with_each_key(keys, signers, &RenewalRequest::signing_bytes(&body))?;
+    Ok(RenewalRequest { body, possession })
 }
 
 /// Signs `message` with the current keys, and with each new key.
@@ -271,17 +297,26 @@ fn ensure_next_log_keys(
     Ok(Some((NextLogKeys { log: log.id, keys }, names)))
 }
 
-/// Keys for the periods that the roster lacks until a year from now.
+/// Keys for the periods that the roster lacks until a year from now, if `options` asks for them.
 fn ensure_future_encryption_keys(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
-    at_once: bool,
+    options: &RenewalOptions,
 ) -> Result<Vec<(EncryptionKeyEntry, Arc<EncryptionKeyPair>)>, RenewalError> {
     let Some(last) = hub.encryption_keys.last() else { return Ok(Vec::new()) };
-    let held = lifecycle.membership.encryption_keys();
+    let now = lifecycle.log.now();
+    let periods = match options.recovery_key {
+        // The caller gets these keys before the officers decide, so no other request may share them.
+        Some(_) => {
+            plan_future_key_periods(lifecycle.log.data_dir.choose_unused_key_period(now)?, last.active_from, now, true)
+        }
+        None if options.encryption => plan_future_key_periods(last.period, last.active_from, now, options.at_once),
+        None => return Ok(Vec::new()),
+    };
 
+    let held = lifecycle.membership.encryption_keys();
     let mut keys = Vec::new();
-    for (period, active_from) in plan_future_key_periods(last.period, last.active_from, lifecycle.log.now(), at_once) {
+    for (period, active_from) in periods {
         let pair = match held.get(&period) {
             Some(pair) => pair.clone(),
             None => {

@@ -1,0 +1,53 @@
+//! The new recovery file of `cresset renew --keys recovery`. The command writes it, so the hub never sees its private key.
+
+use std::io;
+use std::path::Path;
+
+use cresset_api::CommandError;
+use cresset_crypto::EncryptionKeyPair;
+use cresset_hub::lifecycle::enrol::recovery::{self, RecoveryError};
+use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
+use cresset_protocol::log::manifest::LogManifest;
+use data_encoding::HEXLOWER;
+
+use super::types::KeyRenewalResponse;
+
+pub(super) struct NewRecoveryFile<'a> {
+    path: &'a Path,
+    pair: EncryptionKeyPair,
+}
+
+impl<'a> NewRecoveryFile<'a> {
+    /// Creates the file, or reads the one of an earlier attempt.
+    pub(super) fn read_or_create(path: &'a Path) -> Result<Self, CommandError> {
+        let pair = recovery::read_or_create(path).map_err(|error| recovery_file_error(path, error))?;
+        Ok(Self { path, pair })
+    }
+
+    pub(super) fn to_public_hex(&self) -> String {
+        HEXLOWER.encode(self.pair.public().as_bytes())
+    }
+
+    /// Adds the hub's identity and new keys, so that the file needs no supplement.
+    pub(super) fn append_keys(&self, answer: &KeyRenewalResponse) -> Result<(), CommandError> {
+        let manifest =
+            LogManifest::decode(&decode_hex(answer.manifest.as_deref())?).map_err(|_| CommandError::BadAnswer)?;
+        let supplement = RecoverySupplement::from_bytes(&decode_hex(answer.supplement.as_deref())?)
+            .map_err(|_| CommandError::BadAnswer)?;
+        let keys = supplement.decrypt_keys(&self.pair).map_err(|_| CommandError::BadAnswer)?;
+
+        recovery::append_missing_parts(self.path, &keys, &manifest, supplement.software_keys.as_ref())
+            .map_err(|error| recovery_file_error(self.path, error))
+    }
+}
+
+fn decode_hex(field: Option<&str>) -> Result<Vec<u8>, CommandError> {
+    field.and_then(|hex| HEXLOWER.decode(hex.as_bytes()).ok()).ok_or(CommandError::BadAnswer)
+}
+
+fn recovery_file_error(path: &Path, error: RecoveryError) -> CommandError {
+    match error {
+        RecoveryError::Io { source, .. } => CommandError::file_error(path, source),
+        error => CommandError::file_error(path, io::Error::other(error)),
+    }
+}
