@@ -10,6 +10,7 @@ use cresset_control::socket::SocketError;
 use cresset_gateway::accounts::AccountError;
 use cresset_gateway::listener::ListenerError;
 use cresset_gateway::oidc::OidcError;
+use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::enrol::EnrolError;
 use cresset_hub::lifecycle::enrol::recovery::RecoveryError;
 use cresset_hub::lifecycle::new_token::NewTokenError;
@@ -58,6 +59,9 @@ pub(crate) enum NodeError {
     Restore(#[from] RestoreError),
     #[error("the hub is running; stop it before a repair")]
     DaemonRuns,
+    /// The export of a stopped hub failed.
+    #[error(transparent)]
+    Export(ServiceError),
     #[error("cannot check the store: {0}")]
     Inspection(String),
     #[error(transparent)]
@@ -265,6 +269,7 @@ impl NodeError {
             }
 
             // Repair and recovery.
+            Self::Export(error) => error.hint.as_deref()?,
             Self::Escrow(error) => error.hint()?,
             Self::NewToken(error) => error.hint()?,
             Self::Start(StartError::Hub(HubStartError::DataDir(DataDirError::KeyStore(

@@ -5,6 +5,7 @@ mod config;
 mod doctor;
 mod enrol;
 mod error;
+mod export;
 mod fsck;
 mod help;
 mod https_deadlines;
@@ -24,15 +25,16 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::{ExitCode, Output};
+use cresset_control::export::commands::ExportArguments;
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
 use cresset_control::roster::commands::RosterCommand;
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_control::{
-    accounts, benign, console, contacts, contributions, export, history, impact, leaving, legal_holds, list, log,
-    marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
-    subject, withdrawals,
+    accounts, benign, console, contacts, contributions, history, impact, leaving, legal_holds, list, log, marking,
+    objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status, subject,
+    withdrawals,
 };
 
 use self::config::ConfigCommand;
@@ -255,7 +257,7 @@ pub(crate) enum Command {
     /// Bring a hub back after the loss of its disk or its token.
     Recover(recover::RecoverArguments),
     /// Export the logs as a signed bundle for an auditor.
-    Export(export::commands::ExportArguments),
+    Export(ExportArguments),
     /// Make an incremental backup. The hub may keep running.
     Backup(backup::BackupArguments),
     /// Restore a backup into an empty data directory.
@@ -438,7 +440,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
             renewal::commands::request_key_renewal(&new_control_client(config)?, arguments, output)
         }
         Command::Export(arguments) => {
-            export::commands::export_audit_bundle(&new_control_client(config)?, arguments, output)
+            return export::run_export(&Config::load(config)?, arguments, output);
         }
     };
 

@@ -283,7 +283,7 @@ async fn restore_backup(
 
     // `Search` tries each recipient entry in the header.
     for key in recovery_keys {
-        let opened = open_direct(&header, &candidate.leaf, Cursor::new(body), StanzaChoice::Search, key);
+        let opened = open_direct(&header, &candidate.leaf, Cursor::new(body.clone()), StanzaChoice::Search, key);
         match opened.and_then(|opened| Ok((opened.opening, opened.payload.into_vec()?))) {
             Ok((opening, payload)) => return verify_and_store_backup(lifecycle, candidate, opening, &payload),
             // That is usual after a change of the recovery key. The report lists the openings that stay missing.

@@ -17,6 +17,12 @@ use crate::membership::MembershipSnapshot;
 #[derive(Clone, Copy)]
 pub struct ReadOnlyLogs<'a>(pub(super) &'a Store);
 
+impl<'a> From<&'a Store> for ReadOnlyLogs<'a> {
+    fn from(store: &'a Store) -> Self {
+        Self(store)
+    }
+}
+
 impl<'a> ReadOnlyLogs<'a> {
     /// The number of leaves.
     pub fn log_size(self, log: &LogId) -> Result<TreeSize, StoreError> {

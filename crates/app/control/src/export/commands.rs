@@ -66,7 +66,7 @@ pub fn export_audit_bundle(client: &ControlClient, arguments: &ExportArguments, 
 }
 
 /// Translates the command's arguments into a request. A path that ends in `.tar` asks for an archive.
-fn build_request(arguments: &ExportArguments, wait_s: Option<u64>) -> Result<ExportRequest, CommandError> {
+pub fn build_request(arguments: &ExportArguments, wait_s: Option<u64>) -> Result<ExportRequest, CommandError> {
     let directory = &arguments.directory;
     let titles = if arguments.red_titles { TitleSelection::WithRed } else { TitleSelection::WithoutRed };
     Ok(ExportRequest {

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::LogConfirmations;
+use cresset_hub::log::read_only::ReadOnlyLogs;
+use cresset_hub::membership::Membership;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
@@ -92,7 +94,8 @@ const LEAVES_MAX: u64 = 1_024;
 
 /// The confirmations of one log at one moment.
 pub struct ConfirmationSnapshot<'l> {
-    local: &'l LocalLog,
+    logs: ReadOnlyLogs<'l>,
+    membership: &'l Membership,
     log: LogId,
     confirmations: LogConfirmations,
 }
@@ -100,8 +103,16 @@ pub struct ConfirmationSnapshot<'l> {
 impl<'l> ConfirmationSnapshot<'l> {
     /// Reads the confirmations that this hub currently knows.
     pub fn load(local: &'l LocalLog, log: &LogId) -> Result<Self, StoreError> {
-        let confirmations = local.logs().confirmations(&local.membership.snapshot(), log)?;
-        Ok(Self { local, log: *log, confirmations })
+        Self::from_logs(local.logs(), &local.membership, log)
+    }
+
+    pub(super) fn from_logs(
+        logs: ReadOnlyLogs<'l>,
+        membership: &'l Membership,
+        log: &LogId,
+    ) -> Result<Self, StoreError> {
+        let confirmations = logs.confirmations(&membership.snapshot(), log)?;
+        Ok(Self { logs, membership, log: *log, confirmations })
     }
 
     /// Computes how many of the log's first `size` leaves (entries) other hubs have confirmed, and which is the
@@ -133,7 +144,7 @@ impl<'l> ConfirmationSnapshot<'l> {
         // Include the last confirmed leaf, whose time is needed if no leaf follows it.
         let start = confirmed_size.saturating_sub(1);
         let end = size.min(confirmed_size + LEAVES_MAX);
-        let entries = self.local.logs().entries(&self.log, start..end)?;
+        let entries = self.logs.entries(&self.log, start..end)?;
         let last_time = entries.last().map(|entry| entry.leaf.time);
 
         // HEADS leaves only record the heads of other logs, and need no confirmation themselves.
@@ -169,13 +180,13 @@ impl<'l> ConfirmationSnapshot<'l> {
         if leaf.kind != LeafKind::Private {
             return Ok(false);
         }
-        let opening = self.local.logs().opening(&self.log, LeafIndex(index))?;
+        let opening = self.logs.opening(&self.log, LeafIndex(index))?;
         Ok(opening.is_none_or(|opening| RecordKind::of_share(&opening.share) == Some(RecordKind::Slot)))
     }
 
     /// The other Member States that have not confirmed a leaf.
     fn list_unconfirming_states(&self, index: LeafIndex) -> Vec<String> {
-        let snapshot = self.local.membership.snapshot();
+        let snapshot = self.membership.snapshot();
         let mut states: BTreeSet<_> = snapshot.active_hubs().iter().map(|hub| hub.country).collect();
         let owner = snapshot.roster.hub_by_log(&self.log).map(|hub| hub.country);
         for country in self.confirmations.countries_confirming_leaf(index).chain(owner) {

@@ -117,7 +117,7 @@ impl ScheduledExport {
         let previous = self.load_position().unwrap_or_default();
         let mut sizes = previous.parse_exported_log_sizes();
 
-        let mut scope = self.service.build_scope(lifecycle.log.id, /* with_backups */ false)?;
+        let mut scope = self.service.to_exporter().build_scope(lifecycle.log.id, /* with_backups */ false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
         let mut partner_files = partners::collect_roster_files(lifecycle, &self.service.catalog)?;
         let membership_files = file_digest(&codec::encode(&(&scope.suspensions, &partner_files)));

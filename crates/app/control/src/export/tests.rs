@@ -1,11 +1,13 @@
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 
 use cresset_gateway::connector::StepProgress;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_protocol::ids::LeafIndex;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_provenance::logs::peers::HeadObservation;
 use serde_json::{Value, json};
 
+use super::types::{TitleSelection, WAIT_S_MAX};
 use super::*;
 use crate::fixture::TestNode;
 

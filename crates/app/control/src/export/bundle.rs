@@ -1,0 +1,376 @@
+//! Writes the audit bundle of a running or a stopped hub.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cresset_api::http::require_absolute_path;
+use cresset_hub::access::{AccessService, DefaultPap};
+use cresset_hub::catalog::Catalog;
+use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::{LifecycleService, audit_bundle};
+use cresset_hub::membership::Membership;
+use cresset_hub::policy::PolicyService;
+use cresset_hub::state::data_dir::DataDir;
+use cresset_network::transport::Clock;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::log::private::ReleaseShare;
+use cresset_protocol::membership::associate::AssociateDataKind;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_provenance::Store;
+use cresset_provenance::export::{
+    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle,
+};
+
+use super::confirmation::{ConfirmationSnapshot, LogConfirmation};
+use super::hub_filter::HubRecordFilter;
+use super::readme::BundleReadme;
+use super::titles::TitlesFile;
+use super::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
+use super::{partners, readme, timestamps, titles};
+
+const STOPPED: &str =
+    "the hub is not running, so the bundle is not signed, and lacks the latest receipts, titles and partners' rosters";
+
+/// What an export reads. None of it needs the token, except `running`.
+pub(super) struct BundleExporter<'a> {
+    pub(super) store: &'a Store,
+    pub(super) membership: &'a Membership,
+    pub(super) data_dir: &'a DataDir,
+    pub(super) me: HubId,
+    /// The hub's current log.
+    pub(super) log: LogId,
+    pub(super) origin: &'a Origin,
+    pub(super) clock: &'a Clock,
+    pub(super) running: Option<RunningHub<'a>>,
+}
+
+/// The services that sign and decrypt.
+pub(super) struct RunningHub<'a> {
+    pub(super) lifecycle: &'a LifecycleService,
+    pub(super) policy: &'a Arc<PolicyService>,
+    pub(super) catalog: &'a Arc<Catalog>,
+}
+
+pub(super) struct ValidatedExport {
+    pub(super) path: PathBuf,
+    pub(super) period: Period,
+    hubs: Vec<HubEntry>,
+    pub(super) own_log: LogId,
+}
+
+impl ValidatedExport {
+    /// Whether no period or hub limits the private records that are exported.
+    fn is_unfiltered(&self) -> bool {
+        self.period.is_unbounded() && self.hubs.is_empty()
+    }
+}
+
+/// Writes an audit bundle from the files of a stopped hub, whose token may be lost.
+pub fn export_from_stopped_hub(
+    store: &Store,
+    data_dir: &DataDir,
+    clock: &Clock,
+    request: ExportRequest,
+) -> Result<ExportResponse, ServiceError> {
+    let manifest = data_dir.load_manifest()?;
+    let me = manifest.value().hub;
+    let root = data_dir.load_certificates()?.root;
+    let membership = Membership::open(me, data_dir.clone(), root, Vec::new(), Vec::new(), clock())
+        .map_err(ServiceError::internal)?;
+
+    let log = LogManifest::log_id(&manifest);
+    let origin = &manifest.value().origin;
+    let exporter = BundleExporter { store, membership: &membership, data_dir, me, log, origin, clock, running: None };
+    let export = exporter.validate_request(&request)?;
+    exporter.write_bundle(ExportRequest { titles: None, ..request }, export)
+}
+
+impl BundleExporter<'_> {
+    pub(super) fn validate_request(&self, request: &ExportRequest) -> Result<ValidatedExport, ServiceError> {
+        let path = require_absolute_path(&request.directory)?;
+        resolve_destination(&path, request.archive)?;
+        if request.wait_s.is_some_and(|seconds| seconds > WAIT_S_MAX) {
+            let error = ServiceError::usage_error(format!("an export waits for at most {WAIT_S_MAX} seconds"));
+            return Err(error.with_hint("hubs that are connected confirm within two minutes"));
+        }
+        let period = Period { since: request.since.map(UnixSeconds), until: request.until.map(UnixSeconds) };
+        if period.since.zip(period.until).is_some_and(|(since, until)| since > until) {
+            return Err(
+                ServiceError::usage_error("the period ends before it begins").with_hint("swap --since and --until")
+            );
+        }
+        let hubs = self.resolve_hub_filter(&request.hubs)?;
+        let own = request.generation.map_or(Ok(self.log), |generation| self.find_own_log_of_generation(generation))?;
+        Ok(ValidatedExport { path, period, hubs, own_log: own })
+    }
+
+    /// Writes an audit bundle, the files from which an auditor checks offline what this hub shared. It holds the
+    /// hubs' logs and the selected private records of this hub's decisions, all listed in a manifest, and then a
+    /// few unlisted files. Returns counts and warnings for the operator. Blocks the thread.
+    pub(super) fn write_bundle(
+        &self,
+        request: ExportRequest,
+        export: ValidatedExport,
+    ) -> Result<ExportResponse, ServiceError> {
+        let destination = resolve_destination(&export.path, request.archive)?;
+
+        // Log outstanding receipts first, so that the bundle can include them.
+        let mut warnings = self.log_receipts_and_collect_warnings(&request, &export);
+
+        let scope = self.build_scope(export.own_log, export.hubs.is_empty())?;
+        // Other hubs confirm our log by entries in theirs. Load those before the logs are copied, so that the bundle
+        // contains every confirmation counted here.
+        let confirmations = ConfirmationSnapshot::from_logs(self.store.into(), self.membership, &export.own_log)?;
+        let (mut bundle, released) = self.start_bundle_with_records(destination, &scope, &request, &export)?;
+        timestamps::add_to_bundle(self.store, &mut bundle)?;
+
+        // Work out how much of this hub's exported log the other hubs have confirmed.
+        let confirmation = match bundle.logs().iter().find(|listed| listed.own) {
+            Some(own_log) => Some(confirmations.compute_confirmation(own_log.size.0, export.period.until)?),
+            None => None,
+        };
+
+        // Add the files that the manifest does not list: titles, signature and README.
+        let title_count = match self.running.as_ref().zip(request.titles) {
+            Some((running, selection)) => Some(running.add_titles(&mut bundle, &released, selection, &mut warnings)?),
+            None => None,
+        };
+        let signed = match &self.running {
+            Some(running) => running.add_partner_rosters_and_signature(
+                &mut bundle,
+                &request,
+                &export,
+                scope.created,
+                &mut warnings,
+            )?,
+            None => false,
+        };
+
+        if request.archive {
+            self.add_readme(&mut bundle, &request, &export, scope.created, signed, confirmation.as_ref())?;
+        }
+
+        let manifest = bundle.finish()?;
+        let files = manifest.files.len() as u64;
+        let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
+        let directory = request.directory;
+        Ok(ExportResponse { directory, files, leaves, signed, warnings, confirmation, titles: title_count })
+    }
+
+    /// Adds the README that tells an auditor what an archive holds and how to verify it.
+    fn add_readme(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        request: &ExportRequest,
+        export: &ValidatedExport,
+        created: UnixSeconds,
+        is_signed: bool,
+        confirmation: Option<&LogConfirmation>,
+    ) -> Result<(), ServiceError> {
+        let readme = BundleReadme {
+            file_name: &export.path.file_name().unwrap_or_default().to_string_lossy(),
+            exporter: self.origin.domain(),
+            created,
+            period: export.period,
+            hubs: &export.hubs,
+            is_signed,
+            confirmation,
+            titles: request.titles,
+        };
+        bundle.add_unlisted(readme::PATH, readme.render().as_bytes())?;
+        Ok(())
+    }
+
+    /// Logs the receipts that are waiting, so that the bundle has them, and returns the export's first warnings.
+    fn log_receipts_and_collect_warnings(&self, request: &ExportRequest, export: &ValidatedExport) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !request.archive && has_compressed_extension(&export.path) {
+            warnings.push("this is a directory; for an archive, choose a name that ends in .tar".to_owned());
+        }
+
+        let Some(running) = &self.running else {
+            warnings.push(STOPPED.to_owned());
+            return warnings;
+        };
+        if let Err(error) = audit_bundle::log_waiting_statements(running.lifecycle) {
+            warnings.push(format!("the latest receipts are not in the bundle: {error}"));
+        }
+        warnings
+    }
+
+    /// Begins an audit bundle (an export for an auditor) with the logs and this hub's private records of its
+    /// decisions, limited to the period and the hubs in `export`. If the request asks for titles, also returns the
+    /// ids of the objects that those records show as released, so that their titles can be added later.
+    fn start_bundle_with_records(
+        &self,
+        destination: BundleDestination<'_>,
+        scope: &BundleScope,
+        request: &ExportRequest,
+        export: &ValidatedExport,
+    ) -> Result<(UnfinishedBundle, BTreeSet<ObjectUuid>), ServiceError> {
+        let mut hub_filter = HubRecordFilter::new(self.store, export.own_log, &export.hubs);
+        let mut released = BTreeSet::new();
+
+        // The store calls the filter for each record in the period. Noting releases there saves a second pass.
+        let selection = RecordSelection {
+            period: export.period,
+            filter: &mut |index, leaf, opening| {
+                // `leaf` is the public log entry, and `opening` the private record behind it. Naming no hubs
+                // selects every record.
+                let is_included = export.hubs.is_empty() || hub_filter.match_and_track_record(index, leaf, opening)?;
+
+                // Only the record of a release decodes here; other kinds are passed over.
+                if is_included
+                    && request.titles.is_some()
+                    && let Ok(release) = ReleaseShare::decode(&opening.share)
+                {
+                    released.insert(release.uuid);
+                }
+                Ok(is_included)
+            },
+        };
+
+        let bundle = self.store.write_bundle(destination, scope, selection)?;
+        Ok((bundle, released))
+    }
+
+    /// Selects the audit bundle's content. Backups kept for other hubs are encrypted, so they cannot be filtered by hub.
+    pub(super) fn build_scope(&self, own: LogId, with_backups: bool) -> Result<BundleScope, ServiceError> {
+        let membership = self.membership;
+        let has_auditor =
+            membership.snapshot().associates.iter().any(|member| member.role.may_read(AssociateDataKind::Openings));
+        let rosters = membership.all_rosters();
+        Ok(BundleScope {
+            consortium: membership.snapshot().consortium(),
+            own,
+            logs: LogSelection::All,
+            openings: OpeningSelection::Private,
+            backups: if has_auditor && with_backups { BackupSelection::Kept } else { BackupSelection::LeftOut },
+            rosters: rosters.iter().map(|(version, signed)| (*version, codec::encode(signed))).collect(),
+            suspensions: self.data_dir.load_past_suspensions().map_err(ServiceError::internal)?,
+            created: (self.clock)(),
+        })
+    }
+
+    /// Resolves the `--hub` filter. Naming this hub itself gives an empty list (no filter), because every record concerns it.
+    fn resolve_hub_filter(&self, names: &[String]) -> Result<Vec<HubEntry>, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let hubs: Result<Vec<_>, _> = names.iter().map(|name| snapshot.roster.find(name).cloned()).collect();
+        let mut hubs =
+            hubs.map_err(|error| ServiceError::usage_error(error).with_hint("`cresset peers` lists the hubs"))?;
+        hubs.sort_by_key(|hub| hub.id);
+        hubs.dedup_by_key(|hub| hub.id);
+        Ok(if hubs.iter().any(|hub| hub.id == self.me) { Vec::new() } else { hubs })
+    }
+
+    fn find_own_log_of_generation(&self, generation: u32) -> Result<LogId, ServiceError> {
+        let logs = self.store.logs.logs()?.into_iter();
+        let manifests = logs.filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));
+        let mut own = manifests.filter(|(_, manifest)| manifest.hub == self.me);
+        own.find(|(_, manifest)| manifest.origin.generation() == generation).map(|(id, _)| id).ok_or_else(|| {
+            ServiceError::usage_error(format!("this hub holds no generation {generation} of its log"))
+                .with_hint(format!("its current log is {}", self.origin))
+        })
+    }
+}
+
+impl RunningHub<'_> {
+    /// Adds the titles of the released objects to the bundle, and returns their number.
+    fn add_titles(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        released: &BTreeSet<ObjectUuid>,
+        selection: TitleSelection,
+        warnings: &mut Vec<String>,
+    ) -> Result<u64, ServiceError> {
+        let file = self.read_titles(released, selection)?;
+        bundle.add_unlisted(titles::PATH, file.text.as_bytes())?;
+        if file.is_full {
+            warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
+        }
+        Ok(file.count)
+    }
+
+    /// Adds partners' rosters and this hub's signature, if the bundle's layout allows. Returns whether it is signed.
+    fn add_partner_rosters_and_signature(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        request: &ExportRequest,
+        export: &ValidatedExport,
+        created: UnixSeconds,
+        warnings: &mut Vec<String>,
+    ) -> Result<bool, ServiceError> {
+        let partner_files = partners::collect_roster_files(self.lifecycle, self.catalog)?;
+
+        // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
+        if !request.archive && export.is_unfiltered() {
+            if !partner_files.is_empty() {
+                warnings.push(partners::LEFT_OUT.to_owned());
+            }
+            return Ok(false);
+        }
+
+        for (path, chain) in &partner_files {
+            bundle.add_unlisted(path, chain)?;
+        }
+        self.try_sign_bundle(bundle, export, created, warnings)
+    }
+
+    /// Signs an export for an auditor, to prove which hub made it. Returns whether it is signed. If signing fails,
+    /// only adds to `warnings`: an audit matters most when the signing device is lost or the hub has left, and the
+    /// logs inside are signed anyway.
+    fn try_sign_bundle(
+        &self,
+        bundle: &mut UnfinishedBundle,
+        export: &ValidatedExport,
+        created: UnixSeconds,
+        warnings: &mut Vec<String>,
+    ) -> Result<bool, ServiceError> {
+        // Sign the digest of the bundle's file list (manifest), and the filters that chose its records.
+        let statement = ExportStatement {
+            manifest: bundle.digest(),
+            log: self.lifecycle.log.id,
+            period: export.period,
+            hubs: export.hubs.iter().map(|hub| hub.id).collect(),
+        };
+
+        match audit_bundle::sign_audit_bundle(self.lifecycle, &statement, created) {
+            Ok(signature) => {
+                // The signature covers the file list, so it cannot be on that list itself.
+                bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
+                Ok(true)
+            }
+            Err(error) => {
+                warnings.push(format!("the bundle is not signed: {error}"));
+                Ok(false)
+            }
+        }
+    }
+
+    /// Reads the objects' titles through a temporary cache, so that no title stays in memory after its object is erased.
+    fn read_titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: TitleSelection) -> Result<TitlesFile, ServiceError> {
+        let LifecycleService { log, publisher, .. } = self.lifecycle;
+        let sources = publisher.detectors().sources.clone();
+        let access =
+            AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
+        Ok(TitlesFile::collect_readable_titles(&access, objects, wanted)?)
+    }
+}
+
+fn resolve_destination(path: &Path, is_archive: bool) -> Result<BundleDestination<'_>, ServiceError> {
+    if is_archive && path.symlink_metadata().is_ok() {
+        return Err(
+            ServiceError::usage_error(format!("`{}` exists already", path.display())).with_hint("choose another name")
+        );
+    }
+    Ok(if is_archive { BundleDestination::Archive(path) } else { BundleDestination::Directory(path) })
+}
+
+fn has_compressed_extension(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "gz" || extension == "tgz" || extension == "zip")
+}
