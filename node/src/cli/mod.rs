@@ -1,6 +1,7 @@
 //! The `cresset` command line: arguments and dispatch.
 
 mod backup;
+mod backup_check;
 mod config;
 mod doctor;
 mod enrol;
@@ -258,7 +259,7 @@ pub(crate) enum Command {
     Recover(recover::RecoverArguments),
     /// Export the logs as a signed bundle for an auditor.
     Export(ExportArguments),
-    /// Make an incremental backup. The hub may keep running.
+    /// Make an incremental backup, or verify earlier ones. The hub may keep running.
     Backup(backup::BackupArguments),
     /// Restore a backup into an empty data directory.
     Restore(backup::RestoreArguments),
@@ -287,6 +288,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Signer => return signer::run_signer_process(),
         Command::Recover(arguments) => {
             return recover::recover_hub_or_request_welcome(&load_config_for_writing(config)?, arguments, output);
+        }
+        Command::Backup(arguments) if arguments.verify => {
+            return backup_check::verify_backups(config, arguments, output);
         }
         Command::Backup(arguments) => return backup::run_backup(&Config::load(config)?, arguments, output),
         Command::Restore(arguments) => {

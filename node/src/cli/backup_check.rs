@@ -1,0 +1,166 @@
+//! `cresset backup --verify`. It changes nothing in the backup directory, and needs no hub, so it can check an
+//! off-site copy.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cresset_api::files::to_absolute_path;
+use cresset_api::output::{format_byte_size, join_abridged, pluralise_count};
+use cresset_api::{CommandError, ExitCode, Output, Table};
+use cresset_hub::lifecycle::enrol::recovery;
+use cresset_hub::state::data_dir::wrapping_key_name;
+use cresset_hub::state::escrow::EscrowedKeys;
+use cresset_hub::state::folder::StateDirectory;
+use cresset_hub::state::journal;
+use cresset_hub::suppression::verify_copy_in_backups;
+use cresset_hub::text::escape_untrusted;
+use cresset_provenance::backup::{BackupCheck, restore, verify_all_backups};
+use cresset_provenance::{Store, StoreOptions};
+use cresset_token::KeyStore;
+use serde::Serialize;
+
+use super::backup::BackupArguments;
+use crate::cli::error::{NodeCommandResult, NodeError};
+use crate::config::Config;
+use crate::key_stores;
+
+/// How many faults of one backup the text names. JSON has all.
+const FAULTS_SHOWN_MAX: usize = 3;
+
+#[derive(Serialize)]
+struct VerificationReport {
+    directory: String,
+    /// Whether every check has passed.
+    whole: bool,
+    backups: Vec<CheckedBackup>,
+    /// Faults of the attachments, the journal and the list of erased values, which all backups share.
+    shared_faults: Vec<String>,
+    /// `None` if no key was given, or no backup is whole.
+    opened: Option<OpenedBackup>,
+}
+
+#[derive(Serialize)]
+struct CheckedBackup {
+    name: String,
+    files: u64,
+    bytes: u64,
+    faults: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct OpenedBackup {
+    name: String,
+    objects: u64,
+    unreadable: u64,
+}
+
+/// Checks all backups of a directory, and succeeds only if all are whole. Only `--token` reads the configuration.
+pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
+    let directory = to_absolute_path(&arguments.directory)?;
+    let checks = verify_all_backups(&directory)?;
+    let shared_faults = list_shared_faults(&directory)?;
+
+    let opened = match checks.iter().rfind(|check| check.faults.is_empty()) {
+        Some(newest) => open_objects_if_asked(config_file, arguments, newest)?,
+        None => None,
+    };
+
+    let whole = checks.iter().all(|check| check.faults.is_empty())
+        && shared_faults.is_empty()
+        && opened.as_ref().is_none_or(|opened| opened.unreadable == 0);
+    let backups = checks
+        .into_iter()
+        .map(|BackupCheck { name, files, bytes, faults, .. }| CheckedBackup { name, files, bytes, faults })
+        .collect();
+    let report =
+        VerificationReport { directory: directory.display().to_string(), whole, backups, shared_faults, opened };
+
+    output.print(&report, render_report);
+    Ok(if whole { ExitCode::Ok } else { ExitCode::Integrity })
+}
+
+fn list_shared_faults(directory: &Path) -> Result<Vec<String>, NodeError> {
+    let mut faults = cresset_attachments::backup::find_damaged_copies(directory)?;
+    faults.extend(journal::verify_backup(directory).err().map(|error| error.to_string()));
+    faults.extend(verify_copy_in_backups(directory).err().map(|error| error.to_string()));
+    Ok(faults)
+}
+
+/// If the arguments name a key, restores the backup into a temporary directory and decrypts everything in it.
+fn open_objects_if_asked(
+    config_file: &Path,
+    arguments: &BackupArguments,
+    backup: &BackupCheck,
+) -> Result<Option<OpenedBackup>, NodeError> {
+    let Some(manifest) = &backup.manifest else { return Ok(None) };
+    let Some(keys) = open_keys(config_file, arguments, &backup.name)? else { return Ok(None) };
+
+    let scratch = create_scratch_directory()?;
+    restore(&arguments.directory, Some(&backup.name), scratch.path(), &manifest.identity.consortium)?;
+    let store = Store::open(&scratch.path().join("db"), &StoreOptions::default())?;
+    store.attach_data_keys(store.open_data_keys(&scratch.path().join("erase"), &*keys, &wrapping_key_name()?)?);
+
+    store.read_every_row()?;
+    let counts = store.decrypt_every_object()?;
+    Ok(Some(OpenedBackup { name: backup.name.clone(), objects: counts.opened, unreadable: counts.unreadable }))
+}
+
+/// Opens the token, or the keys that the named backup holds in escrow. `None` if the arguments ask for neither.
+fn open_keys(
+    config_file: &Path,
+    arguments: &BackupArguments,
+    backup: &str,
+) -> Result<Option<Arc<dyn KeyStore>>, NodeError> {
+    if arguments.token {
+        let config = Config::load(config_file)?;
+        super::refuse_running_as_root(&config)?;
+        return Ok(Some(key_stores::open(&config)?));
+    }
+    let Some(file) = &arguments.recovery_key else { return Ok(None) };
+
+    let recovery_file = recovery::read(file).map_err(NodeError::UnreadableRecoveryFile)?;
+    let folder = StateDirectory::from(&arguments.directory.join(backup).join("keys"));
+    Ok(Some(Arc::new(EscrowedKeys::open(&folder, &recovery_file.pair)?)))
+}
+
+/// Creates a private directory that is deleted when it is dropped. It is not in /tmp, which is often in memory.
+fn create_scratch_directory() -> Result<tempfile::TempDir, NodeError> {
+    let parent = std::env::var_os("TMPDIR").map_or_else(|| PathBuf::from("/var/tmp"), PathBuf::from);
+    let created = tempfile::Builder::new()
+        .prefix("cresset-verify-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(&parent);
+    Ok(created.map_err(|source| CommandError::file_error(&parent, source))?)
+}
+
+fn render_report(report: &VerificationReport) -> String {
+    let mut table = Table::new(0);
+    for backup in &report.backups {
+        if backup.faults.is_empty() {
+            table.add_row(["ok", &backup.name, &format!("{} files, {}", backup.files, format_byte_size(backup.bytes))]);
+        } else {
+            table.add_row(["FAIL", &backup.name, &join_abridged(&backup.faults, FAULTS_SHOWN_MAX)]);
+        }
+    }
+    for fault in &report.shared_faults {
+        table.add_row(["FAIL", "all backups", fault]);
+    }
+
+    format!("{}\n{}\n{}\n", table.render(), describe_opening(report.opened.as_ref()), describe_verdict(report))
+}
+
+fn describe_opening(opened: Option<&OpenedBackup>) -> String {
+    let Some(OpenedBackup { name, objects, unreadable }) = opened else {
+        return "No object was decrypted: that needs a whole backup, and --token or --recovery-key.".to_owned();
+    };
+    format!("Objects in {}: {objects} decrypted, {unreadable} unreadable.", escape_untrusted(name))
+}
+
+fn describe_verdict(report: &VerificationReport) -> String {
+    if report.whole {
+        return format!("Checked {}, and found no damage.", pluralise_count(report.backups.len(), "backup"));
+    }
+    "Not all backups are whole. Make a new backup or copy, and verify again; see docs/guides/recovery.md.".to_owned()
+}
