@@ -174,3 +174,15 @@ tests:
       - expr: count(count_over_time(ALERTS[3h]))
         eval_time: 52h
         exp_samples: []
+  - name: a backup from the future and unreadable metrics raise alerts
+    interval: 1m
+    input_series:
+      - {series: 'cresset_last_backup_timestamp_seconds', values: 9000000+0x90}
+      - {series: 'cresset_backup_overdue', values: 1+0x90}
+      - {series: 'cresset_unreadable_metrics', values: 2+0x90}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="CressetBackupOld"}', value: 1}
+          - {labels: '{alertname="CressetMetricsUnreadable"}', value: 1}

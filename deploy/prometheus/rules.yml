@@ -114,12 +114,20 @@ groups:
           summary: "Somebody must act: {{ $labels.kind }} {{ $labels.subject }}."
           description: "`cresset status` has the date, and says who must do what."
       - alert: CressetBackupOld
-        expr: time() - cresset_last_backup_timestamp_seconds > 2 * 86400 unless (cresset_database_epoch > 0 and cresset_last_backup_timestamp_seconds == 0)
+        # The hub's own verdict covers a backup from the future, and the comparison a hub whose clock is behind.
+        expr: cresset_backup_overdue == 1 or time() - cresset_last_backup_timestamp_seconds > 2 * 86400 unless (cresset_database_epoch > 0 and cresset_last_backup_timestamp_seconds == 0)
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "No backup in the last two days."
-          description: "Run `cresset backup DIRECTORY` daily."
+          summary: "No good backup in the last two days."
+          description: "Enable cresset-backup.timer, or read `journalctl -u cresset-backup`."
+      - alert: CressetMetricsUnreadable
+        expr: cresset_unreadable_metrics > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some metrics cannot be read, so their alerts stay silent."
+          description: "Run `cresset status` and `cresset log fsck`."
       - alert: CressetErasureIncomplete
         expr: cresset_erasure_incomplete == 1
         for: 2h

@@ -50,7 +50,9 @@ volumes:
 backup:
   # 0 turns the backups off.
   everyHours: 24
-  # Below /var/backups/cresset. A backup directory only grows, so name a new one before you delete the old one.
+  # Older backups are deleted after a good one. 0 keeps all.
+  keepDays: 0
+  # Below /var/backups/cresset.
   directory: hub
 
 # `from` lists who may connect, as peers of a NetworkPolicy; an empty list admits nobody.

@@ -128,7 +128,7 @@ spec:
         - name: backup
           {{- include "cresset.container" . | nindent 10 }}
           workingDir: /
-          command: [bash, /etc/cresset/back-up, /var/backups/cresset/{{ .Values.backup.directory }}, "{{ int .Values.backup.everyHours }}"]
+          command: [bash, /etc/cresset/back-up, /var/backups/cresset/{{ .Values.backup.directory }}, "{{ int .Values.backup.everyHours }}"{{ with .Values.backup.keepDays }}, "--keep={{ int . }}d"{{ end }}]
           # The hub does the work.
           resources:
             requests: {cpu: 10m, memory: 32Mi}

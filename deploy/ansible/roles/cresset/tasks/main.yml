@@ -48,6 +48,10 @@
   ansible.builtin.import_tasks: service.yml
   when: cresset_roster.stat.exists or (cresset_finish is changed and not ansible_check_mode)
 
+- name: Schedule backups
+  ansible.builtin.import_tasks: backup.yml
+  when: cresset_has_package
+
 - name: Look for the recovery file
   ansible.builtin.stat:
     path: /var/spool/cresset/recovery.key
