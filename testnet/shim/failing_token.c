@@ -5,12 +5,17 @@
  *   hang      calls do not return until the file is gone or says something else
  *   fail      calls answer CKR_DEVICE_ERROR
  *   away      there is no token: no slots, and calls answer CKR_DEVICE_REMOVED
+ *   locked    a NetHSM after a restart: its slot lacks CKF_TOKEN_PRESENT, and a login gets CKR_USER_TYPE_INVALID
+ *   new-pin   a NetHSM with another password: the login is lost, and a new one gets the same code
+ *   crowded   a YubiHSM without a free session: the login is lost, and a new one gets CKR_SESSION_COUNT
+ *   no-search C_FindObjectsInit fails
  *   flip      one bit of each signature is wrong
  *   sessions  once: every session is closed
  *   logout    once: the token is logged out
  *   crash     once: the process gets SIGSEGV
  *   crash-pin once: the same, as soon as the module has the PIN
  *
+ * Each login that gets CKR_USER_TYPE_INVALID adds a byte to the file `failed-logins`.
  * What happens once takes the file away first, so that it happens in one process only. Build: cc -shared -fPIC -o failing_token.so ... */
 
 #define _GNU_SOURCE
@@ -24,18 +29,23 @@ typedef unsigned long rv, ulong_t;
 
 #define DEVICE_ERROR 0x30UL
 #define DEVICE_REMOVED 0x32UL
+#define SESSION_COUNT 0xb1UL
+#define USER_NOT_LOGGED_IN 0x101UL
+#define USER_TYPE_INVALID 0x103UL
+#define TOKEN_PRESENT 1UL
 #define SLOTS_MAX 16
 
 /* CK_FUNCTION_LIST of PKCS#11 2.40: a version, then the functions in the order of the standard. */
 enum {
     GET_SLOT_LIST = 4, GET_TOKEN_INFO = 6, OPEN_SESSION = 12, CLOSE_ALL_SESSIONS = 14, GET_SESSION_INFO = 15, LOGIN = 18,
     LOGOUT = 19, GET_ATTRIBUTE_VALUE = 24, FIND_OBJECTS_INIT = 26, ENCRYPT_INIT = 29, DECRYPT_INIT = 33, SIGN_INIT = 42,
-    SIGN = 43, GENERATE_KEY = 58, GENERATE_KEY_PAIR = 59, FUNCTIONS = 68
+    GET_SLOT_INFO = 5, SIGN = 43, GENERATE_KEY = 58, GENERATE_KEY_PAIR = 59, FUNCTIONS = 68
 };
 struct list { unsigned char version[2]; void *functions[FUNCTIONS]; };
+struct slot_info { char names[96]; ulong_t flags; };
 
 static struct list real, ours;
-static char fault_file[4096];
+static char fault_file[4096], failed_logins_file[4096];
 
 /* Every function is called with up to ten whole numbers or pointers; more than it takes do no harm in the C calling convention. */
 typedef rv (*function)(ulong_t, ulong_t, ulong_t, ulong_t, ulong_t, ulong_t, ulong_t, ulong_t);
@@ -48,6 +58,13 @@ static void fault(char word[16])
     if (!file) return;
     if (fscanf(file, "%15s", word) != 1) word[0] = 0;
     fclose(file);
+}
+
+static int lasts(const char *what)
+{
+    char word[16];
+    fault(word);
+    return !strcmp(word, what);
 }
 
 static int once(const char *word, const char *what)
@@ -80,6 +97,8 @@ static rv stumble(ulong_t session)
     }
     if (!strcmp(word, "fail")) return DEVICE_ERROR;
     if (!strcmp(word, "away")) return DEVICE_REMOVED;
+    if (session && !strcmp(word, "locked")) return DEVICE_ERROR;
+    if (session && (!strcmp(word, "new-pin") || !strcmp(word, "crowded"))) return USER_NOT_LOGGED_IN;
     if (once(word, "sessions")) close_all_sessions();
     if (session && once(word, "logout")) CALL(LOGOUT, session, 0, 0, 0, 0, 0, 0, 0);
     if (once(word, "crash")) crash();
@@ -97,12 +116,34 @@ FORWARD(get_token_info, GET_TOKEN_INFO, 0)
 FORWARD(open_session, OPEN_SESSION, 0)
 FORWARD(get_session_info, GET_SESSION_INFO, a)
 FORWARD(get_attribute_value, GET_ATTRIBUTE_VALUE, a)
-FORWARD(find_objects_init, FIND_OBJECTS_INIT, a)
 FORWARD(encrypt_init, ENCRYPT_INIT, a)
 FORWARD(decrypt_init, DECRYPT_INIT, a)
 FORWARD(sign_init, SIGN_INIT, a)
 FORWARD(generate_key, GENERATE_KEY, a)
 FORWARD(generate_key_pair, GENERATE_KEY_PAIR, a)
+
+static rv find_objects_init(ulong_t session, ulong_t template, ulong_t count)
+{
+    rv answer = lasts("no-search") ? DEVICE_ERROR : stumble(session);
+    return answer ? answer : CALL(FIND_OBJECTS_INIT, session, template, count, 0, 0, 0, 0, 0);
+}
+
+static rv get_slot_info(ulong_t slot, struct slot_info *info)
+{
+    rv answer = stumble(0);
+    if (!answer) answer = CALL(GET_SLOT_INFO, slot, (ulong_t)info, 0, 0, 0, 0, 0, 0);
+    if (!answer && lasts("locked")) info->flags &= ~TOKEN_PRESENT;
+    return answer;
+}
+
+static rv count_failed_login(void)
+{
+    FILE *file = fopen(failed_logins_file, "a");
+    if (!file) return DEVICE_ERROR;
+    fputc('x', file);
+    fclose(file);
+    return USER_TYPE_INVALID;
+}
 
 static rv login(ulong_t session, ulong_t user, unsigned char *pin, ulong_t len)
 {
@@ -110,6 +151,8 @@ static rv login(ulong_t session, ulong_t user, unsigned char *pin, ulong_t len)
     char word[16];
     fault(word);
     if (once(word, "crash-pin")) crash();
+    if (!strcmp(word, "crowded")) return SESSION_COUNT;
+    if (!strcmp(word, "locked") || !strcmp(word, "new-pin")) return count_failed_login();
     return answer ? answer : CALL(LOGIN, session, user, (ulong_t)pin, len, 0, 0, 0, 0);
 }
 
@@ -142,6 +185,7 @@ rv C_GetFunctionList(struct list **list)
     char *slash = strrchr(self.dli_fname, '/');
     int directory = slash ? (int)(slash - self.dli_fname) : 0;
     snprintf(fault_file, sizeof fault_file, "%.*s/fault", directory, self.dli_fname);
+    snprintf(failed_logins_file, sizeof failed_logins_file, "%.*s/failed-logins", directory, self.dli_fname);
     snprintf(path, sizeof path, "%.*s/module.so", directory, self.dli_fname);
     void *module = dlopen(path, RTLD_NOW | RTLD_LOCAL);
     if (!module) fprintf(stderr, "failing_token: %s\n", dlerror());
@@ -150,6 +194,7 @@ rv C_GetFunctionList(struct list **list)
     if (!get || get(&found)) return DEVICE_ERROR;
     real = ours = *found;
     ours.functions[GET_SLOT_LIST] = get_slot_list;
+    ours.functions[GET_SLOT_INFO] = get_slot_info;
     ours.functions[GET_TOKEN_INFO] = get_token_info;
     ours.functions[OPEN_SESSION] = open_session;
     ours.functions[GET_SESSION_INFO] = get_session_info;

@@ -7,6 +7,8 @@
  *   cloudhsm      CKA_PRIVATE=false is refused; AES-GCM wants a zeroed 12-byte IV and overwrites it
  *   luna-fips     AES-GCM encryption wants no IV, and appends a 16-byte IV to its output
  *   nethsm        there is no AES-GCM, and AES keys are reported as generic secrets
+ *   nethsm-login  a login counts only for its own session
+ *   protectserver AES-GCM is listed, but its parameters are refused
  *   ecb-only      there is neither AES-GCM nor AES-CBC
  *   card          there is no AES
  *   broken-aes    encryption fails with a device error
@@ -23,7 +25,7 @@
 typedef unsigned long ulong_t;
 
 enum { OK = 0, ATTRIBUTE_VALUE_INVALID = 0x13, DEVICE_ERROR = 0x30, MECHANISM_INVALID = 0x70, PARAM_INVALID = 0x71,
-       BUFFER_TOO_SMALL = 0x150 };
+       BUFFER_TOO_SMALL = 0x150, USER_ALREADY_LOGGED_IN = 0x100, USER_NOT_LOGGED_IN = 0x101 };
 enum { CKA_PRIVATE = 2, CKM_ML_DSA_KEY_PAIR_GEN = 0x1c, CKM_ML_DSA = 0x1d, CKM_AES_GCM = 0x1087 };
 enum { CKM_ECDSA = 0x1041, CKM_AES_KEY_GEN = 0x1080, CKM_AES_CBC = 0x1082 };
 enum { CKA_KEY_TYPE = 0x100, CKK_GENERIC_SECRET = 0x10, CKK_AES = 0x1f, CKF_CLOCK_ON_TOKEN = 0x40 };
@@ -33,6 +35,7 @@ enum { CKA_KEY_TYPE = 0x100, CKK_GENERIC_SECRET = 0x10, CKK_AES = 0x1f, CKF_CLOC
 
 /* Positions in CK_FUNCTION_LIST of PKCS#11 2.40. */
 enum { GET_MECHANISM_LIST = 7, GET_MECHANISM_INFO = 8, ENCRYPT_INIT = 29, ENCRYPT = 30, DECRYPT_INIT = 33, SIGN_INIT = 42,
+       OPEN_SESSION = 12, LOGIN = 18, FIND_OBJECTS_INIT = 26,
        GET_TOKEN_INFO = 6, GET_ATTRIBUTE_VALUE = 24, GENERATE_KEY = 58, GENERATE_KEY_PAIR = 59, FUNCTIONS = 68 };
 struct function_list { unsigned char version[2]; void *functions[FUNCTIONS]; };
 struct mechanism { ulong_t type; void *parameter; ulong_t len; };
@@ -44,6 +47,7 @@ static struct function_list inner, outer;
 static char directory[4000];
 static unsigned char appended_iv[16];
 static int appends_iv;
+static char has_logged_in[1 << 16]; /* by session handle */
 
 /* All arguments are integers or pointers of one size. */
 #define INNER(n, ...) ((ulong_t (*)(ulong_t, ...))inner.functions[n])(__VA_ARGS__)
@@ -116,8 +120,34 @@ static ulong_t generate_key(ulong_t session, struct mechanism *mechanism, struct
     return INNER(GENERATE_KEY, session, mechanism, attributes, count, key);
 }
 
+static ulong_t open_session(ulong_t slot, ulong_t flags, void *application, void *notify, ulong_t *session)
+{
+    ulong_t result = INNER(OPEN_SESSION, slot, flags, application, notify, session);
+    if (!result) has_logged_in[*session % sizeof has_logged_in] = 0;
+    return result;
+}
+
+static ulong_t login(ulong_t session, ulong_t user, unsigned char *pin, ulong_t len)
+{
+    ulong_t result = INNER(LOGIN, session, user, pin, len);
+    has_logged_in[session % sizeof has_logged_in] = result == OK || result == USER_ALREADY_LOGGED_IN;
+    return result;
+}
+
+static int lacks_login(ulong_t session)
+{
+    return !has_logged_in[session % sizeof has_logged_in] && is("nethsm-login");
+}
+
+static ulong_t find_objects_init(ulong_t session, struct attribute *attributes, ulong_t count)
+{
+    return lacks_login(session) ? USER_NOT_LOGGED_IN : INNER(FIND_OBJECTS_INIT, session, attributes, count);
+}
+
 static ulong_t start(int function, ulong_t session, struct mechanism mechanism, ulong_t key)
 {
+    if (lacks_login(session)) return USER_NOT_LOGGED_IN;
+    if (mechanism.type == CKM_AES_GCM && is("protectserver")) return PARAM_INVALID;
     mechanism.type = translate(mechanism.type, 0);
     return mechanism.type == ABSENT ? MECHANISM_INVALID : INNER(function, session, &mechanism, key);
 }
@@ -197,6 +227,9 @@ ulong_t C_GetFunctionList(struct function_list **list)
     outer.functions[GET_TOKEN_INFO] = get_token_info;
     outer.functions[GET_ATTRIBUTE_VALUE] = get_attribute_value;
     outer.functions[GENERATE_KEY] = generate_key;
+    outer.functions[OPEN_SESSION] = open_session;
+    outer.functions[LOGIN] = login;
+    outer.functions[FIND_OBJECTS_INIT] = find_objects_init;
     *list = &outer;
     return OK;
 }

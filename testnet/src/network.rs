@@ -207,7 +207,7 @@ impl<'a> Network<'a> {
         self.daemons.iter().enumerate().filter(|(_, daemon)| daemon.is_some()).map(|(n, _)| n).collect()
     }
 
-    fn spawn_hub_daemon(&mut self, n: usize) -> Result<()> {
+    pub(crate) fn spawn_hub_daemon(&mut self, n: usize) -> Result<()> {
         let hub = self.hub(n);
         let mut command = hub.configure_command(hub.programs.daemon_command("cresset", self.lifetime), &["run"]);
         if let Some(namespace) = hub.site.namespace {

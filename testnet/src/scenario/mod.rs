@@ -12,6 +12,7 @@ pub(crate) mod fork;
 mod fork_recovery;
 pub(crate) mod formats;
 pub(crate) mod handshake;
+pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod large;
 pub(crate) mod matching;

@@ -161,13 +161,13 @@ fn compile_token_fault_injector(directory: &Path) -> Result<PathBuf> {
 }
 
 /// The file through which the shim is told what to do.
-struct FailingToken {
+pub(super) struct FailingToken {
     fault_file: PathBuf,
 }
 
 impl FailingToken {
     /// Builds the shim and puts it between a hub and its token.
-    fn install(site: &HubSite, programs: &Programs) -> Result<Self> {
+    pub(super) fn install(site: &HubSite, programs: &Programs) -> Result<Self> {
         let module = programs.softtoken.as_ref().context("the hub's keys are in files")?;
         let directory = site.directory.join("failing-token");
         std::fs::create_dir(&directory)?;
@@ -181,6 +181,22 @@ impl FailingToken {
         ensure!(config.contains(&real), "the configuration of test hubs has changed");
         std::fs::write(site.config_file(), config.replace(&real, &failing))?;
         Ok(Self { fault_file: directory.join("fault") })
+    }
+
+    /// Makes the token fail in the way that the shim calls `keyword`.
+    pub(super) fn start_fault(&self, keyword: &str) -> Result<()> {
+        // Rename atomically, so that the shim never reads a partial keyword.
+        let draft = self.fault_file.with_extension("draft");
+        std::fs::write(&draft, keyword)?;
+        Ok(std::fs::rename(&draft, &self.fault_file)?)
+    }
+
+    pub(super) fn end_fault(&self) -> Result<()> {
+        Ok(std::fs::remove_file(&self.fault_file)?)
+    }
+
+    pub(super) fn has_counted_failed_login(&self) -> bool {
+        self.fault_file.with_file_name("failed-logins").exists()
     }
 
     /// Injects a failure, and returns the time from its end until the hub signs again.
@@ -199,7 +215,7 @@ impl FailingToken {
         let ended = Instant::now();
         if !fault.duration.is_zero() {
             ensure!(status.signed_size < status.size, "the fault did not reach the hub");
-            std::fs::remove_file(&self.fault_file)?;
+            self.end_fault()?;
         }
 
         network.wait_for(AUSTRIA, "Austria to sign again", PATIENCE, |hub| {
@@ -212,10 +228,7 @@ impl FailingToken {
     fn start_fault_and_wait(&self, fault: &InjectedTokenFault) -> Result<()> {
         let began = Instant::now();
 
-        // Rename atomically, so that the shim never reads a partial keyword.
-        let draft = self.fault_file.with_extension("draft");
-        std::fs::write(&draft, fault.keyword)?;
-        std::fs::rename(&draft, &self.fault_file)?;
+        self.start_fault(fault.keyword)?;
 
         // The shim deletes the file of an instantaneous fault; any other lasts until the caller deletes it.
         if fault.duration.is_zero() {

@@ -7,6 +7,7 @@ mod support;
 
 mod audience_keys;
 mod backup;
+mod backup_upkeep;
 mod data_keys;
 mod fsck;
 mod full_disk;

@@ -71,7 +71,7 @@ impl Faults {
         assert!(said.contains("invalid signature"), "{said}");
         self.end();
         store.sign_p384(&key, b"message").unwrap();
-        for lasting in ["fail", "away"] {
+        for lasting in ["fail", "away", "locked", "crowded"] {
             self.begin(lasting);
             let result = store.sign_p384(&key, b"message");
             assert!(result.as_ref().is_err_and(KeyStoreError::is_transient), "{result:?}");
@@ -80,6 +80,11 @@ impl Faults {
             sign_again(store);
             assert_eq!(store.trouble(), None);
         }
+        assert_eq!(self.count_failed_logins(), 0);
+    }
+
+    fn count_failed_logins(&self) -> usize {
+        std::fs::read(self.module.directory.join("failed-logins")).unwrap_or_default().len()
     }
 }
 
@@ -121,6 +126,62 @@ fn crashes_are_outlived(faults: &Faults) {
         sign_again(&store);
         assert!(!faults.file.exists(), "the module has crashed");
     }
+}
+
+#[test]
+fn a_key_in_memory_does_not_make_a_failed_token_healthy() {
+    let Some(module) = softhsm() else { return };
+    let faults = Faults::before(module);
+    let store = isolated(&faults.token());
+    store.generate_p384(&name("tls")).unwrap();
+    store.generate_ml_dsa_65(&name("auth")).unwrap();
+
+    for fault in ["flip", "away"] {
+        faults.begin(fault);
+        let error = store.sign_p384(&name("tls"), b"message").unwrap_err();
+        store.sign_ml_dsa_65(&name("auth"), b"message").unwrap();
+        assert!(store.trouble().is_some(), "after {error}");
+    }
+}
+
+#[test]
+fn a_changed_pin_costs_one_try_however_many_sessions_log_in() {
+    let Some(module) = softhsm() else { return };
+    let faults = Faults::before(module);
+    let store = faults.module.open(&Pkcs11Config { profile: Some("nethsm".into()), ..faults.token() });
+    store.generate_p384(&name("tls")).unwrap();
+
+    faults.begin("new-pin");
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| assert!(matches!(store.sign_p384(&name("tls"), b"m"), Err(KeyStoreError::PinRefused))));
+        }
+    });
+    assert_eq!(faults.count_failed_logins(), 1);
+}
+
+#[test]
+fn a_locked_or_crowded_token_is_not_taken_for_a_wrong_pin_at_the_start() {
+    let Some(module) = softhsm() else { return };
+    let faults = Faults::before(module);
+    let config = faults.token();
+    for fault in ["locked", "crowded"] {
+        faults.begin(fault);
+        let result = IsolatedKeyStore::open(&config, pin(USER_PIN), signer).map(drop);
+        assert!(result.as_ref().is_err_and(KeyStoreError::is_transient), "{result:?}");
+    }
+    assert_eq!(faults.count_failed_logins(), 0);
+}
+
+#[test]
+fn an_examination_fails_if_its_key_tests_cannot_run() {
+    let Some(module) = softhsm() else { return };
+    let faults = Faults::before(module);
+    faults.token();
+    faults.begin("no-search");
+    let checks = TokenDiagnostics::begin(&faults.module.path, None, None).unwrap().try_out(pin(USER_PIN));
+    let verdicts = Vec::from_iter(checks.iter().map(|check| (check.check, check.verdict)));
+    assert_eq!(verdicts, [("login", TokenCheckStatus::Ok), ("key tests", TokenCheckStatus::Fail)]);
 }
 
 #[test]

@@ -80,6 +80,36 @@ fn nethsm_wraps_without_gcm() {
 }
 
 #[test]
+fn nethsm_needs_a_login_on_each_session() {
+    let Some(module) = softhsm() else { return };
+    let (module, config) = token(module);
+    imitate(&module, "nethsm-login");
+    let checks = TokenDiagnostics::begin(&module.path, None, None).unwrap().try_out(pin(USER_PIN));
+    let last = checks.last().unwrap();
+    assert!(last.verdict == TokenCheckStatus::Fail && last.remedy.unwrap().contains("nethsm"), "{checks:?}");
+
+    let store = module.open(&with_profile(&config, "nethsm"));
+    crate::support::suite(&store);
+    crate::support::signs_concurrently(&store);
+}
+
+#[test]
+fn a_profile_avoids_a_gcm_that_works_in_no_nonce_mode() {
+    let Some(module) = softhsm() else { return };
+    let (module, config) = token(module);
+    imitate(&module, "protectserver");
+    let setting = "wrapping = \"derived\"";
+    let checks = TokenDiagnostics::begin(&module.path, None, None).unwrap().try_out(pin(USER_PIN));
+    let warnings = Vec::from_iter(checks.iter().filter(|check| check.verdict != TokenCheckStatus::Ok));
+    assert_eq!(Vec::from_iter(warnings.iter().map(|check| check.check)), ["wrapping keys", "profile"]);
+    assert!(warnings[0].remedy.unwrap().contains(setting), "{checks:?}");
+
+    let profile = module.directory.join("derived.toml");
+    std::fs::write(&profile, setting).unwrap();
+    crate::support::suite(&module.open(&with_profile(&config, profile.to_str().unwrap())));
+}
+
+#[test]
 fn ecb_derives_the_same_keys_as_cbc() {
     let Some(module) = softhsm() else { return };
     let (module, config) = token(module);
