@@ -1,6 +1,6 @@
 //! Checks a departing hub's public declaration against its logged statements about each object that it received.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::log::public::DestructionStatus;
@@ -11,8 +11,8 @@ use crate::verdict::Verdict;
 
 pub use self::{DepartureDeclaration as Departure, DisposalCounts as Account}; // former names
 
-/// Maximum number of objects tracked in each set.
-const OBJECTS_MAX: usize = 1 << 20;
+/// The number of leaves in a [`LeafBits`].
+const LEAVES_PER_WORD: u64 = u64::BITS as u64;
 
 /// The declaration that a hub logged when it left the consortium.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -39,39 +39,56 @@ pub struct DisposalCounts {
 /// Collects a log's statements about objects received from other hubs.
 #[derive(Default)]
 pub(crate) struct DisposalTracker {
-    received: BTreeSet<(LogId, LeafIndex)>,
-    destroyed: BTreeSet<(LogId, LeafIndex)>,
-    kept: BTreeSet<(LogId, LeafIndex)>,
+    /// By log and first leaf. With three bits for each leaf, even the statements of many years need no limit.
+    words: BTreeMap<(LogId, u64), LeafBits>,
+}
+
+/// What was stated about consecutive leaves, with the first in the lowest bit.
+#[derive(Default)]
+struct LeafBits {
+    received: u64,
+    destroyed: u64,
+    kept: u64,
+}
+
+impl LeafBits {
+    /// The received objects that the hub has declared neither destroyed nor kept.
+    const fn unaccounted(&self) -> u64 {
+        self.received & !self.destroyed & !self.kept
+    }
 }
 
 impl DisposalTracker {
     pub(crate) fn record_statement(&mut self, statement: &SlotStatement) {
-        let target = (statement.target().log, statement.target().index);
-        let list = match statement {
+        let target = statement.target();
+        let position = target.index.0 % LEAVES_PER_WORD;
+        let bits = self.words.entry((target.log, target.index.0 - position)).or_default();
+
+        let word = match statement {
             SlotStatement::Receive { outcome: ReceiptOutcome::Admitted | ReceiptOutcome::Held, .. } => {
-                &mut self.received
+                &mut bits.received
             }
-            SlotStatement::Erase { kept_on: None, .. } => &mut self.destroyed,
-            SlotStatement::Erase { kept_on: Some(_), .. } => &mut self.kept,
+            SlotStatement::Erase { kept_on: None, .. } => &mut bits.destroyed,
+            SlotStatement::Erase { kept_on: Some(_), .. } => &mut bits.kept,
             _ => return,
         };
-        if list.len() < OBJECTS_MAX {
-            list.insert(target);
-        }
+        *word |= 1_u64 << position;
     }
 
-    /// Returns the received objects that the hub has declared neither destroyed nor kept.
-    fn unaccounted_objects(&self) -> impl Iterator<Item = &(LogId, LeafIndex)> {
-        self.received.iter().filter(|object| !self.destroyed.contains(object) && !self.kept.contains(object))
+    fn find_first_unaccounted(&self) -> Option<(LogId, LeafIndex)> {
+        let ((log, first), bits) = self.words.iter().find(|(_, bits)| bits.unaccounted() != 0)?;
+        Some((*log, LeafIndex(first + u64::from(bits.unaccounted().trailing_zeros()))))
     }
 
     /// Counts the objects by their fate. One that was kept and later destroyed counts as destroyed.
     fn count_disposals(&self) -> DisposalCounts {
-        DisposalCounts {
-            destroyed: self.destroyed.len() as u64,
-            kept: self.kept.difference(&self.destroyed).count() as u64,
-            unaccounted: self.unaccounted_objects().count() as u64,
+        let mut counts = DisposalCounts { destroyed: 0, kept: 0, unaccounted: 0 };
+        for bits in self.words.values() {
+            counts.destroyed += u64::from(bits.destroyed.count_ones());
+            counts.kept += u64::from((bits.kept & !bits.destroyed).count_ones());
+            counts.unaccounted += u64::from(bits.unaccounted().count_ones());
         }
+        counts
     }
 
     /// Checks what a hub that leaves the consortium says about the objects that it received from others. Its
@@ -88,14 +105,13 @@ impl DisposalTracker {
         let mut faults = Vec::new();
 
         // A departing hub must say of every object that it received whether it destroyed or kept it.
-        if let Some((log, index)) = self.unaccounted_objects().next() {
+        if let Some((log, index)) = self.find_first_unaccounted() {
             let count = counts.unaccounted;
             let message = format!(
                 "the hub left without accounting for {count} objects that it received; the first is leaf {index} of log {log}"
             );
-            // The missing statements may exist if the bundle has gaps, or if the tracker was full.
-            let is_partial = has_gaps || self.received.len() == OBJECTS_MAX;
-            let verdict = if is_partial { Verdict::Incomplete } else { Verdict::Invalid };
+            // The missing statements may exist if the bundle has gaps.
+            let verdict = if has_gaps { Verdict::Incomplete } else { Verdict::Invalid };
             faults.push((verdict, message));
         }
 
@@ -132,5 +148,44 @@ impl DepartureDeclaration {
             format!("its log states {destroyed} objects destroyed, {kept} kept, {unaccounted} unaccounted for")
         });
         format!("left with leaf {}: {declares}; {account}", self.index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{NodeHash, UnixSeconds};
+    use cresset_protocol::log::public::{EraseCause, ErasedExtent};
+    use cresset_protocol::log::slot::LeafRef;
+
+    use super::*;
+
+    #[test]
+    fn an_object_after_the_first_million_must_be_accounted_for() {
+        let last = 1 << 20;
+        let at = UnixSeconds(0);
+        let mut tracker = DisposalTracker::default();
+        for index in 0..=last {
+            let target = LeafRef { log: LogId([1; 32]), index: LeafIndex(index), leaf: NodeHash([0; 32]) };
+            tracker.record_statement(&SlotStatement::Receive {
+                target,
+                outcome: ReceiptOutcome::Admitted,
+                at,
+                reason: None,
+            });
+            if index < last {
+                let kept_on = (index == 0).then(|| "a court order".to_owned());
+                tracker.record_statement(&SlotStatement::Erase {
+                    target,
+                    extent: ErasedExtent::Payload,
+                    cause: EraseCause::Retention,
+                    at,
+                    kept_on,
+                });
+            }
+        }
+
+        let (counts, faults) = tracker.check_declaration(DestructionStatus::SomeKept, false);
+        assert_eq!(counts, DisposalCounts { destroyed: last - 1, kept: 1, unaccounted: 1 });
+        assert!(matches!(&faults[..], [(Verdict::Invalid, fault)] if fault.contains("leaf 1048576 of")), "{faults:?}");
     }
 }

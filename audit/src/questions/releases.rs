@@ -115,10 +115,7 @@ pub(super) fn build_table<'h>(
 /// Generates one row for each selected delivery, as it is needed.
 fn generate_rows<'h>(selected: SelectedReleases<'h>, titles: &'h ObjectTitles) -> RowGenerator<'h> {
     Box::new(move |sink| {
-        for (log, release, copy) in selected.matching_copies() {
-            if selected.filter.unnamed && copy.is_named {
-                continue;
-            }
+        for (log, release, copy) in selected.listed_copies() {
             sink(&build_row(selected.history, titles, log, release, &copy))?;
         }
         Ok(())
@@ -138,7 +135,7 @@ pub(super) fn build_history_table<'h>(
         main_columns: HISTORY_MAIN_COLUMNS,
         rows: Box::new(move |sink| {
             let mut rows = selected
-                .matching_copies()
+                .listed_copies()
                 .filter_map(|(log, release, holding)| build_history_row(history, log, release, &holding));
             rows.try_for_each(|row| sink(&row))
         }),
@@ -165,6 +162,11 @@ impl<'h> SelectedReleases<'h> {
         all.filter(|(.., holding)| {
             passes_filter(&self.to, &holding.hub) && passes_filter(&self.filter.tlp, &holding.tlp)
         })
+    }
+
+    /// The copies that pass all filters, and so get a row.
+    fn listed_copies(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
+        self.matching_copies().filter(|(.., copy)| !(self.filter.unnamed && copy.is_named))
     }
 
     /// Says who gave how many objects to whom, with the number of deliveries for each TLP label.
