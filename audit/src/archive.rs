@@ -62,6 +62,15 @@ impl TarBundle {
 
         Ok(Self { file, members })
     }
+
+    /// Where the content of a file begins in the archive.
+    pub(crate) fn find_offset(&self, path: &str) -> Option<u64> {
+        self.find_member(path).map(|member| member.offset)
+    }
+
+    fn find_member(&self, path: &str) -> Option<&BundleArchiveEntry> {
+        self.members.get(self.members.binary_search_by(|member| member.path.as_str().cmp(path)).ok()?)
+    }
 }
 
 /// Returns the directory that holds the archive's only manifest. It is empty, or ends in a slash.
@@ -143,11 +152,7 @@ impl BundleSource for TarBundle {
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
         let io_error = |kind| SourceError::Io { path: path.to_owned(), kind };
-        let position = self.members.binary_search_by(|member| member.path.as_str().cmp(path));
-        let member = position
-            .ok()
-            .and_then(|position| self.members.get(position))
-            .ok_or_else(|| io_error(io::ErrorKind::NotFound))?;
+        let member = self.find_member(path).ok_or_else(|| io_error(io::ErrorKind::NotFound))?;
 
         let bytes = usize::try_from(member.bytes).ok().filter(|bytes| *bytes <= max);
         let mut content = vec![0; bytes.ok_or_else(|| SourceError::TooLarge { path: path.to_owned(), max })?];

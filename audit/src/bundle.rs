@@ -1,6 +1,10 @@
 //! Opens an audit bundle (a hub's export of logs and rosters) and verifies its files against the manifest.
 
+mod error;
+
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::rc::Rc;
 
 use aws_lc_rs::digest;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
@@ -11,29 +15,109 @@ use cresset_protocol::limits::{
     ROSTER_FRAME_BYTES_MAX, SHARE_BYTES_MAX,
 };
 use cresset_protocol::log::bundle::{
-    BundleError, BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH,
-    Sidecar, file_digest,
+    BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH, Sidecar,
+    file_digest,
 };
 use cresset_protocol::log::bundle_signature::{SIGNATURE_BYTES_MAX, SIGNATURE_PATH};
 use cresset_protocol::log::leaf::LEAF_BYTES;
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
-use thiserror::Error;
 
+pub use self::error::BundleReadError;
+pub(crate) use self::error::format_archive_name;
+use crate::archive::TarBundle;
 use crate::progress::{ProgressObserver, ReplayStage, StageProgress};
 use crate::source::{BundleSource, SourceError};
-use crate::verdict::Verdict;
 
 pub use self::BundleReadError as BundleFault; // former name
 
 /// A bundle whose files all match the digests in its manifest.
 pub struct Bundle<'s> {
-    source: &'s dyn BundleSource,
+    files: Files<'s>,
     manifest: BundleManifest,
     digest: [u8; 32],
     signature: Option<Vec<u8>>,
 }
 
+enum Files<'s> {
+    /// One export, whose manifest lists its files.
+    Listed(&'s dyn BundleSource),
+    /// Many exports of one hub. The manifest lists only the logs, and may mark several generations as the hub's own.
+    Joined(Box<dyn JoinedSource>),
+}
+
+/// The files of a whole bundle, as many archives provide them together.
+pub(crate) trait JoinedSource {
+    /// The archives, oldest first.
+    fn parts(&self) -> &[BundlePart];
+    fn totals(&self) -> FileTotals;
+    /// The paths of rosters, policies, checkpoints and evidence. Other files are too many, and are only read by name.
+    fn listed_paths(&self) -> &BTreeSet<String>;
+    fn has_audit_parts(&self, log: &LogId) -> bool;
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError>;
+    fn read_unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError>;
+}
+
+/// One archive of a joined bundle.
+pub(crate) struct BundlePart {
+    pub(crate) path: Rc<Path>,
+    /// The digest of its manifest.
+    pub(crate) digest: [u8; 32],
+}
+
+impl BundlePart {
+    /// Opens the archive for the time of `read`, provided that it still has the same manifest. Any error names the archive.
+    pub(crate) fn reopen<T>(
+        &self,
+        read: impl FnOnce(&TarBundle, &Bundle<'_>) -> Result<T, BundleReadError>,
+    ) -> Result<T, BundleReadError> {
+        let name_archive = |fault: BundleReadError| fault.into_archive_error(&self.path);
+        let archive = TarBundle::open(&self.path).map_err(|error| name_archive(error.into()))?;
+        let bundle = Bundle::open_lazily(&archive).map_err(name_archive)?;
+        if bundle.digest != self.digest {
+            return Err(name_archive(BundleReadError::Changed));
+        }
+        read(&archive, &bundle).map_err(name_archive)
+    }
+}
+
+/// The number and size of the files that manifests list.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct FileTotals {
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+}
+
+impl FileTotals {
+    pub(crate) fn add_manifest(&mut self, manifest: &BundleManifest) {
+        self.files += manifest.files.len() as u64;
+        self.bytes = manifest.files.iter().map(|file| file.bytes).fold(self.bytes, u64::saturating_add);
+    }
+}
+
 impl<'s> Bundle<'s> {
+    /// Creates a joined bundle. Its digest covers those of its parts.
+    pub(crate) fn from_joined(manifest: BundleManifest, source: Box<dyn JoinedSource>) -> Self {
+        let digests: Vec<u8> = source.parts().iter().flat_map(|part| part.digest).collect();
+        Self { files: Files::Joined(source), manifest, digest: file_digest(&digests), signature: None }
+    }
+
+    /// The archives of a joined bundle, oldest first. Empty for any other.
+    pub(crate) fn parts(&self) -> &[BundlePart] {
+        match &self.files {
+            Files::Listed(_) => &[],
+            Files::Joined(source) => source.parts(),
+        }
+    }
+
+    pub(crate) fn count_files(&self) -> FileTotals {
+        if let Files::Joined(source) = &self.files {
+            return source.totals();
+        }
+        let mut totals = FileTotals::default();
+        totals.add_manifest(&self.manifest);
+        totals
+    }
+
     /// Opens a bundle, and verifies its manifest, its list of files and the digest of every file.
     ///
     /// # Errors
@@ -63,7 +147,7 @@ impl<'s> Bundle<'s> {
             Some(path) => Some(source.read(path, SIGNATURE_BYTES_MAX)?),
             None => None,
         };
-        Ok((Self { source, manifest, digest, signature }, found))
+        Ok((Self { files: Files::Listed(source), manifest, digest, signature }, found))
     }
 
     /// Opens a bundle, the set of files that a hub exports for its auditor. The bundle's manifest lists each file
@@ -106,14 +190,17 @@ impl<'s> Bundle<'s> {
         self.manifest.file(path).is_none() && (is_of_a_log || self.size_limit(path).is_some())
     }
 
-    /// Returns the exporting hub's log, if the bundle proves it. The manifest's `own` flag is only a claim. The proof is the
+    /// Returns the exporting hub's logs, if the bundle proves them. The manifest's `own` flag is only a claim. The proof is the
     /// auditor-only part of a record, which only the log's hub knows and which the replay verifies against its leaf.
-    pub(crate) fn find_proven_own_log(&self) -> Option<&BundledLog> {
-        self.manifest.logs.iter().find(|listed| listed.own && self.has_audit_parts(&listed.log))
+    pub(crate) fn list_proven_own_logs(&self) -> Vec<&BundledLog> {
+        self.manifest.logs.iter().filter(|listed| listed.own && self.has_audit_parts(&listed.log)).collect()
     }
 
     pub(crate) fn has_audit_parts(&self, log: &LogId) -> bool {
-        self.below(&format!("logs/{log}/audit/")).next().is_some()
+        match &self.files {
+            Files::Listed(_) => self.below(&format!("logs/{log}/audit/")).next().is_some(),
+            Files::Joined(source) => source.has_audit_parts(log),
+        }
     }
 
     /// The manifest.
@@ -137,7 +224,12 @@ impl<'s> Bundle<'s> {
         path: &str,
         bytes_max: usize,
     ) -> Result<Option<Vec<u8>>, SourceError> {
-        match self.source.read(path, bytes_max) {
+        let source = match &self.files {
+            Files::Listed(source) => source,
+            Files::Joined(source) => return source.read_unlisted(path, bytes_max),
+        };
+
+        match source.read(path, bytes_max) {
             Err(SourceError::Io { kind: std::io::ErrorKind::NotFound, .. }) => Ok(None),
             content => content.map(Some),
         }
@@ -148,9 +240,14 @@ impl<'s> Bundle<'s> {
     /// # Errors
     /// Returns a [`BundleReadError`] if the file is unreadable or does not match the manifest.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError> {
+        let source = match &self.files {
+            Files::Listed(source) => source,
+            Files::Joined(source) => return source.read(path),
+        };
+
         let Some(file) = self.manifest.file(path) else { return Ok(None) };
         let max = self.size_limit(path).ok_or_else(|| BundleReadError::Unknown(path.to_owned()))?;
-        let content = self.source.read(path, max)?;
+        let content = source.read(path, max)?;
         if matches_digest(file, &content) { Ok(Some(content)) } else { Err(BundleReadError::Digest(path.to_owned())) }
     }
 
@@ -166,7 +263,13 @@ impl<'s> Bundle<'s> {
     pub fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
         let from = self.manifest.files.partition_point(|file| file.path.as_str() < prefix);
         let files = self.manifest.files.get(from..).unwrap_or_default();
-        files.iter().map(|file| file.path.as_str()).take_while(move |path| path.starts_with(prefix))
+        let joined = match &self.files {
+            Files::Listed(_) => Default::default(),
+            Files::Joined(source) => source.listed_paths().range(prefix.to_owned()..),
+        };
+
+        let paths = files.iter().map(|file| &file.path).chain(joined);
+        paths.map(String::as_str).take_while(move |path| path.starts_with(prefix))
     }
 
     /// Returns the size limit for `path`, or `None` if it is outside the bundle layout and so would never be verified.
@@ -212,12 +315,19 @@ fn check_no_files_missing(missing: &[String]) -> Result<(), BundleReadError> {
     }
 }
 
-/// Like [`BundledFile::matches`], but with aws-lc's faster SHA-256. Hashing every file twice is a large part of a replay.
 fn matches_digest(file: &BundledFile, content: &[u8]) -> bool {
+    file.bytes == content.len() as u64 && digest_file(content) == file.digest
+}
+
+/// Like [`file_digest`], but with aws-lc's faster SHA-256. Hashing every file twice is a large part of a replay.
+pub(crate) fn digest_file(content: &[u8]) -> [u8; 32] {
     let mut hash = digest::Context::new(&digest::SHA256);
     hash.update(domain::BUNDLE.as_bytes());
     hash.update(content);
-    file.bytes == content.len() as u64 && hash.finish().as_ref() == file.digest
+
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(hash.finish().as_ref());
+    bytes
 }
 
 /// Returns the size limit for the file at `path` in a log's directory, or `None` if a log with `size` leaves has no
@@ -287,55 +397,4 @@ fn is_conflicting_roster_name(name: &str) -> bool {
 fn is_numbered_file(name: &str, digits: usize) -> bool {
     let number = name.strip_suffix(".cbor");
     number.is_some_and(|number| number.len() == digits && number.bytes().all(|b| b.is_ascii_digit()))
-}
-
-/// An error in opening or reading a bundle.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum BundleReadError {
-    /// A file cannot be read.
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    /// The manifest, or another file of the layout, is malformed.
-    #[error(transparent)]
-    Layout(#[from] BundleError),
-    /// A file that the manifest lists is missing.
-    #[error("`{0}` is missing")]
-    Missing(String),
-    /// Several files that the manifest lists are missing.
-    #[error("`{first}` is missing, and {more} more files")]
-    SeveralMissing {
-        /// The path of the first missing file.
-        first: String,
-        /// The number of other missing files.
-        more: usize,
-    },
-    /// A file belongs to the bundle layout, but the manifest does not list it.
-    #[error("`{0}` is not listed in the manifest: it was left out, or two exports were copied into one directory")]
-    Surplus(String),
-    /// A listed path is not part of the bundle layout, or does not match the size of its log.
-    #[error("unexpected file `{0}` in the bundle")]
-    Unknown(String),
-    /// A file does not match its digest.
-    #[error("`{0}` does not match its digest in the manifest")]
-    Digest(String),
-    /// The manifest marks more than one log as the exporting hub's own.
-    #[error("two logs claim to be the exporting hub's own")]
-    TwoOwners,
-}
-
-impl BundleReadError {
-    /// Whether the error is on the auditor's side (an unreadable copy or an outdated program), not in the bundle's content.
-    pub fn is_unreadable(&self) -> bool {
-        matches!(
-            self,
-            Self::Source(SourceError::Io { .. } | SourceError::NotPlain(_)) | Self::Layout(BundleError::Layout(_))
-        )
-    }
-
-    /// Returns INCOMPLETE for missing data, and INVALID for incorrect data.
-    pub(crate) fn verdict(&self) -> Verdict {
-        let is_absent = matches!(self, Self::Missing(_) | Self::SeveralMissing { .. } | Self::Surplus(_));
-        if is_absent || self.is_unreadable() { Verdict::Incomplete } else { Verdict::Invalid }
-    }
 }

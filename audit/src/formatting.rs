@@ -76,3 +76,8 @@ pub(crate) fn format_duration(seconds: u64) -> String {
     let (length, unit) = units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, "second"));
     format_count(seconds / length, unit)
 }
+
+/// Formats the size of a clock jump. Time passes while one is measured, so a little less than 40 days reads as 40.
+pub(crate) fn format_jump(seconds: u64) -> String {
+    format_duration(seconds.saturating_add((seconds / 200).min(3_600)))
+}

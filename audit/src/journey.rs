@@ -111,8 +111,9 @@ impl ObjectJourney {
 /// Recipients' statements about objects (such as receipts), buffered until every log has been replayed.
 #[derive(Default)]
 pub(crate) struct DeferredStatements {
-    pub(crate) list: Vec<(LogId, u64, JourneyStep)>,
-    pub(crate) omitted: u64,
+    list: Vec<(LogId, u64, JourneyStep)>,
+    /// How many statements about each leaf did not fit into `list`.
+    omitted: BTreeMap<(LogId, u64), u64>,
 }
 
 const STATEMENTS_MAX: usize = 200_000;
@@ -122,7 +123,43 @@ impl DeferredStatements {
         if self.list.len() < STATEMENTS_MAX {
             self.list.push((log, index, step));
         } else {
-            self.omitted += 1;
+            *self.omitted.entry((log, index)).or_default() += 1;
         }
+    }
+
+    /// Adds the statements to their objects' journeys, and counts there those that were not kept.
+    pub(crate) fn move_into(self, journeys: &mut JourneyIndex) {
+        for (log, index, step) in self.list {
+            journeys.add_step_for_leaf(&log, index, step);
+        }
+
+        for (leaf, count) in self.omitted {
+            if let Some(key) = journeys.by_leaf.get(&leaf)
+                && let Some(journey) = journeys.by_object.get_mut(key)
+            {
+                journey.steps_omitted += count;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_journey_counts_the_statements_beyond_the_limit() {
+        let log = LogId([1; 32]);
+        let mut journeys = JourneyIndex::default();
+        journeys.add_owner_step((log, ObjectUuid([2; 16]), ObjectVersion(1)), "", 7, UnixSeconds(0), String::new());
+
+        let mut statements = DeferredStatements::default();
+        for target in std::iter::repeat_n(3, STATEMENTS_MAX - 1).chain([7, 7, 7]) {
+            statements.add(log, target, JourneyStep { by: String::new(), index: 0, time: 0, what: String::new() });
+        }
+        statements.move_into(&mut journeys);
+
+        let journey = &journeys.into_parts().0[0];
+        assert_eq!((journey.steps.len(), journey.steps_omitted), (2, 2));
     }
 }

@@ -1,11 +1,12 @@
 //! Resolves a command-line path to a bundle, or to a usage error with a hint.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cresset_audit::archive::{ArchiveError, TarBundle};
 use cresset_audit::bundle::BundleReadError;
-use cresset_audit::source::{BundleSource, DirectoryBundle, SourceError};
+use cresset_audit::source::{ArchiveDirectory, BundleSource, DirectoryBundle, SourceError};
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
@@ -58,8 +59,10 @@ impl AuditUsageError {
 
     /// Creates the error for a bundle that exists but cannot be read.
     pub(crate) fn unreadable(path: &Path, fault: &BundleReadError) -> Self {
-        let hint = match fault {
-            BundleReadError::Source(SourceError::Io { kind: ErrorKind::PermissionDenied, .. }) => PERMISSIONS,
+        let hint = match fault.root_fault() {
+            BundleReadError::Source(SourceError::Io { kind: ErrorKind::PermissionDenied, .. })
+            | BundleReadError::Archive(ArchiveError::Io(ErrorKind::PermissionDenied)) => PERMISSIONS,
+            BundleReadError::Archive(_) => "copy that archive again, or move it out of the directory",
             BundleReadError::Source(SourceError::NotPlain(_)) => {
                 "links are not followed: copy the bundle with `cp -rL`"
             }
@@ -68,6 +71,54 @@ impl AuditUsageError {
         };
         Self::new(path, format_args!("cannot be replayed: {fault}"), hint)
     }
+}
+
+/// Like [`open_bundle_source`], but also accepts a directory of archives.
+pub(crate) fn open_replay_source(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
+    let not_a_bundle = match open_bundle_source(path) {
+        Ok(source) => return Ok(source),
+        Err(error) => error,
+    };
+    let Some(directory) = ArchiveDirectory::open(path).ok().filter(|directory| !directory.archives().is_empty()) else {
+        return Err(not_a_bundle);
+    };
+
+    let mut unpacked = Vec::new();
+    find_bundles_below(path, 1, &mut unpacked);
+    for bundle in unpacked.iter().take(NAMED_MAX) {
+        eprintln!("warning: `{}` is not an archive, and is read only if you name it", strip_control_characters(bundle));
+    }
+    for gap in describe_skipped_numbers(directory.archives()) {
+        eprintln!("warning: {}", strip_control_characters(&gap));
+    }
+    Ok(Box::new(directory))
+}
+
+/// Describes the gaps in the numbers of scheduled bundles. Bundles overlap, so a gap need not change the verdict.
+fn describe_skipped_numbers(archives: &[PathBuf]) -> Vec<String> {
+    let numbers: BTreeSet<(&str, u64)> = archives.iter().filter_map(|path| parse_scheduled_name(path)).collect();
+
+    let mut gaps = Vec::new();
+    let mut expected = BTreeMap::new();
+    for (domain, number) in numbers {
+        let first = expected.insert(domain, number.saturating_add(1)).unwrap_or(0);
+        match number - first {
+            0 => {}
+            1 => gaps.push(format!("scheduled bundle {first} of {domain} is missing")),
+            _ => gaps.push(format!("scheduled bundles {first} to {} of {domain} are missing", number - 1)),
+        }
+    }
+    gaps
+}
+
+/// The hub and the number in the name of a scheduled bundle, `DOMAIN_TIME_NUMBER.tar`.
+pub(crate) fn parse_scheduled_name(path: &Path) -> Option<(&str, u64)> {
+    let (domain, rest) = path.file_name()?.to_str()?.strip_suffix(".tar")?.split_once('_')?;
+    let (time, number) = rest.split_once('_')?;
+    if time.len() < 10 || time.parse::<u64>().is_err() {
+        return None;
+    }
+    Some((domain, number.parse().ok()?))
 }
 
 /// Opens the bundle directory or tar archive at `path`. For anything else, the error says what to do instead.

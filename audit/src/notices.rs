@@ -1,4 +1,4 @@
-//! Findings that do not change the verdict: past silences, and periods without a valid roster.
+//! Findings that do not change the verdict: past silences, clock jumps, and periods without a valid roster.
 
 use std::fmt;
 
@@ -6,25 +6,29 @@ use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
 use crate::context::ReplayContext;
-use crate::formatting::{format_count, format_duration, format_rfc3339};
+use crate::formatting::{format_count, format_duration, format_jump, format_rfc3339};
 use crate::log::{LogReplay, ReplaysByLog};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Notice {
     Silence { origin: String, from: u64, until: u64 },
+    ClockJump { origin: String, from: u64, until: u64 },
     ExpiredRoster { version: u64, from: u64, until: u64, releases: u64 },
 }
 
-/// The notices that overlap the audited period: silences by log and time, then rosters by version.
-pub(crate) fn collect_silence_and_expiry_notices(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
+/// The notices that overlap the audited period: the silences and clock jumps of each log, then rosters by version.
+pub(crate) fn collect_notices(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
     let mut logs: Vec<&LogReplay> = replays.values().filter(|log| cx.scope.contains(&log.listed.log)).collect();
     logs.sort_by_key(|log| log.listed.origin.to_string());
 
     let mut notices = Vec::new();
     for log in &logs {
-        for &(from, until) in &log.records.silences {
+        for &(from, until) in &log.records.timeline.silences {
             notices.push(Notice::Silence { origin: log.listed.origin.to_string(), from, until });
+        }
+        for &(from, until) in &log.records.timeline.clock_jumps {
+            notices.push(Notice::ClockJump { origin: log.listed.origin.to_string(), from, until });
         }
     }
     notices.extend(cx.chain.iter().flat_map(|chain| find_expired_rosters(chain, &logs)));
@@ -35,7 +39,9 @@ pub(crate) fn collect_silence_and_expiry_notices(cx: &ReplayContext<'_>, replays
 
 /// Whether any of the time that `notice` is about lies in the audited period.
 fn overlaps_audited_period(cx: &ReplayContext<'_>, notice: &Notice) -> bool {
-    let (Notice::Silence { from, until, .. } | Notice::ExpiredRoster { from, until, .. }) = notice;
+    let (Notice::Silence { from, until, .. }
+    | Notice::ClockJump { from, until, .. }
+    | Notice::ExpiredRoster { from, until, .. }) = notice;
     cx.period.since.is_none_or(|start| start.0 <= *until) && cx.period.until.is_none_or(|end| *from <= end.0)
 }
 
@@ -68,6 +74,15 @@ impl fmt::Display for Notice {
                     "{origin} logged nothing from {} until {} ({length})",
                     format_rfc3339(*from),
                     format_rfc3339(*until)
+                )
+            }
+            Self::ClockJump { origin, from, until } => {
+                let length = format_jump(until - from);
+                let reached = format_rfc3339(*until);
+                write!(
+                    f,
+                    "{origin} shows a clock jump of {length}: its dates reach {reached}, and then go back to {}",
+                    format_rfc3339(*from)
                 )
             }
             Self::ExpiredRoster { version, from, until, releases } => {

@@ -32,7 +32,7 @@ use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
-use crate::{coverage, fetches, notices, receipts, transfer_checks};
+use crate::{coverage, directory, fetches, notices, operations, receipts, transfer_checks};
 
 pub use self::{
     ReplayOptions as Options, ReplayOutput as Examined, ReplayRequest as Request, RetainedData as Keep,
@@ -255,7 +255,7 @@ fn replay_consortium(
         agreements,
 
         // The logs whose private records we have, because their owner exported them.
-        opened: bundles.iter().filter_map(Bundle::find_proven_own_log).map(|listed| listed.log).collect(),
+        opened: bundles.iter().flat_map(Bundle::list_proven_own_logs).map(|listed| listed.log).collect(),
         trees: replicas.open_longest_trees(),
         public_only: request.public_only,
         period: Period { since: options.since, until: request.until },
@@ -307,9 +307,7 @@ fn replay_each_log<'a>(
     accumulator: &mut ReplayAccumulator,
 ) -> ReplaysByLog {
     let replays = replicas.replay_all(cx, accumulator);
-    for (log, index, step) in std::mem::take(&mut accumulator.statements.list) {
-        accumulator.journeys.add_step_for_leaf(&log, index, step);
-    }
+    std::mem::take(&mut accumulator.statements).move_into(&mut accumulator.journeys);
     replays
 }
 
@@ -324,7 +322,8 @@ fn summarise_consortium(cx: &ReplayContext<'_>, bundles: &[Bundle<'_>], replays:
             .collect(),
         rosters: cx.chain.as_ref().map(|chain| RosterReport::from_chain(chain, &cx.suspensions)),
         alerts: build_alert_report(cx, replays),
-        notices: notices::collect_silence_and_expiry_notices(cx, replays),
+        notices: notices::collect_notices(cx, replays),
+        operations: operations::collect_operations(cx, replays),
         titles: ObjectTitles::from_bundles(bundles),
         ..ReportParts::default()
     }
@@ -381,18 +380,22 @@ fn open_bundles<'s>(
     let mut bundles = Vec::new();
     let mut faults = BTreeSet::new();
     for (position, source) in (first..).zip(sources) {
-        match Bundle::open_with_progress(*source, options.observer) {
-            Ok(bundle) => bundles.push(bundle),
+        let opened = match source.archives() {
+            [] => Bundle::open_with_progress(*source, options.observer).map(|bundle| vec![bundle]),
+            archives => directory::join_archives(archives, options.observer),
+        };
+        match opened {
+            Ok(opened) => bundles.extend(opened),
             Err(fault) if fault.is_unreadable() => return Err(UnreadableBundle { position, fault }),
             Err(fault) => {
-                faults.insert((fault.verdict(), format_error(&fault)));
+                faults.insert((fault.verdict(), format_error(&fault), fault.remedy()));
             }
         }
     }
 
     // The errors are sorted, so that the result does not depend on the order of the arguments.
-    for (verdict, message) in faults {
-        findings.of_bundle(verdict, format!("{message}; nothing was replayed: get a fresh copy of the bundle"));
+    for (verdict, message, remedy) in faults {
+        findings.of_bundle(verdict, format!("{message}; nothing was replayed: {remedy}"));
     }
 
     remove_duplicate_bundles(&mut bundles);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::{BundleSet, PolicyBundle};
-use cresset_protocol::ids::{ConsortiumId, HubId};
+use cresset_protocol::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion};
 use cresset_protocol::log::bundle::policy_path;
 use cresset_protocol::membership::chain::RosterChain;
 
@@ -39,29 +39,33 @@ pub(crate) fn verify_and_select_longest_chain(
     consortium: &ConsortiumId,
     findings: &mut Findings,
 ) -> Option<RosterChain> {
-    let mut longest: Option<RosterChain> = None;
+    let mut longest: Option<(ChainRank, RosterChain)> = None;
+    let mut all_rosters = BTreeSet::new();
     for bundle in bundles {
         let Some(chain) = membership::verify_rosters(bundle, consortium, findings) else { continue };
-        if let Some(other) = &longest {
-            report_diverging_chains(&chain, other, findings);
-        }
+        all_rosters.extend(chain.iter().map(|roster| (roster.version(), roster.digest())));
 
-        let longer = longest.as_ref().is_none_or(|known| known.current().version() < chain.current().version());
-        if longer {
-            longest = Some(chain);
+        let digests: BTreeSet<RosterDigest> = chain.iter().map(|roster| roster.digest()).collect();
+        let rank = ChainRank { version: chain.current().version(), rosters: digests.len(), digests };
+        if longest.as_ref().is_none_or(|(known, _)| *known < rank) {
+            longest = Some((rank, chain));
         }
     }
-    longest
+
+    // Only the longest chain can tell: two shorter ones may each end with one of the twins that it resolves.
+    let (rank, chain) = longest?;
+    if let Some((version, _)) = all_rosters.iter().find(|(_, digest)| !rank.digests.contains(digest)) {
+        findings.of_bundle(Verdict::Diverged, format!("two rosters of version {version}, both signed by a quorum"));
+    }
+    Some(chain)
 }
 
-/// Reports a roster that only the shorter chain has. That chain may end before a conflict was resolved, so a subset is enough.
-fn report_diverging_chains(chain: &RosterChain, other: &RosterChain, findings: &mut Findings) {
-    let (short, long) =
-        if chain.current().version() < other.current().version() { (chain, other) } else { (other, chain) };
-    if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
-        let message = format!("two rosters of version {}, both signed by a quorum", twin.version());
-        findings.of_bundle(Verdict::Diverged, message);
-    }
+/// Orders chains by their content alone, so that it does not matter which bundle has which.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ChainRank {
+    version: RosterVersion,
+    rosters: usize,
+    digests: BTreeSet<RosterDigest>,
 }
 
 pub(crate) fn verify_bundle_signatures(

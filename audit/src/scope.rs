@@ -57,9 +57,12 @@ impl AuditScope {
         for bundle in bundles {
             // The auditor-only parts of a log's records show whose bundle this is. Include the logs that the hub
             // started later, or it could hide recent activity by exporting an old one.
-            if let Some(own) = bundle.find_proven_own_log() {
+            let own_logs = bundle.list_proven_own_logs();
+            for own in &own_logs {
                 logs.extend(list_later_generations(own, chain));
                 logs.insert(own.log, own.origin.to_string());
+            }
+            if !own_logs.is_empty() {
                 continue;
             }
 

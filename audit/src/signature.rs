@@ -7,7 +7,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubEntry;
 use serde::Serialize;
 
-use crate::bundle::Bundle;
+use crate::bundle::{Bundle, BundlePart, format_archive_name};
 use crate::formatting::{format_error, format_rfc3339};
 use crate::membership::find_log_entry;
 
@@ -36,6 +36,9 @@ impl VerifiedBundleSignature {
     /// the bundle is unsigned, or signed with keys of the hub that were not valid at export time. An error says why
     /// the signature is false.
     pub(crate) fn verify(bundle: &Bundle<'_>, chain: &RosterChain) -> Result<Option<Self>, String> {
+        if !bundle.parts().is_empty() {
+            return Self::verify_parts(bundle.parts(), chain);
+        }
         let Some(bytes) = bundle.signature() else { return Ok(None) };
         let (signature, statement) = BundleSignature::decode(bytes).map_err(|error| format_error(&error))?;
 
@@ -68,6 +71,19 @@ impl VerifiedBundleSignature {
             concerning: statement.hubs.iter().map(|id| format_hub_name(chain, id)).collect(),
             hubs: statement.hubs,
         }))
+    }
+
+    /// Verifies every archive of a joined bundle. Returns the last one's signature if all are signed.
+    fn verify_parts(parts: &[BundlePart], chain: &RosterChain) -> Result<Option<Self>, String> {
+        let mut last = None;
+        let mut are_all_signed = true;
+        for part in parts {
+            let verified =
+                part.reopen(|_, bundle| Ok(Self::verify(bundle, chain))).map_err(|fault| format_error(&fault))?;
+            last = verified.map_err(|why| format!("`{}`: {why}", format_archive_name(&part.path)))?;
+            are_all_signed &= last.is_some();
+        }
+        Ok(if are_all_signed { last } else { None })
     }
 
     /// Whether the hub signed that the bundle contains every record in `period` that concerns `hubs`.

@@ -30,6 +30,52 @@ pub trait BundleSource {
     /// # Errors
     /// [`SourceError`] if it is missing, longer, or cannot be read.
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError>;
+
+    /// The archives that a replay reads in place of this source, if it is an [`ArchiveDirectory`].
+    fn archives(&self) -> &[PathBuf] {
+        &[]
+    }
+}
+
+/// A directory of archives, such as scheduled bundles. A replay joins those of each hub into one bundle of any size.
+#[derive(Clone, Debug)]
+pub struct ArchiveDirectory {
+    directory: DirectoryBundle,
+    archives: Vec<PathBuf>,
+}
+
+impl ArchiveDirectory {
+    /// Lists the files in `path` whose names end in `.tar`, except hidden ones.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn open(path: &Path) -> std::io::Result<Self> {
+        let mut archives = Vec::new();
+        for entry in std::fs::read_dir(path)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.ends_with(".tar") && !name.starts_with('.') && entry.path().is_file() {
+                archives.push(entry.path());
+            }
+        }
+
+        archives.sort();
+        Ok(Self { directory: DirectoryBundle::new(path), archives })
+    }
+}
+
+impl BundleSource for ArchiveDirectory {
+    fn paths(&self, max: usize) -> Result<BTreeSet<String>, SourceError> {
+        self.directory.paths(max)
+    }
+
+    fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
+        self.directory.read(path, max)
+    }
+
+    fn archives(&self) -> &[PathBuf] {
+        &self.archives
+    }
 }
 
 /// A bundle on disk.

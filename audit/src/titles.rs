@@ -29,7 +29,8 @@ impl ObjectTitles {
     pub(crate) fn from_bundles(bundles: &[Bundle<'_>]) -> Self {
         let mut titles = Self::default();
         for bundle in bundles {
-            let Some(own) = bundle.find_proven_own_log() else { continue };
+            let own_logs = bundle.list_proven_own_logs();
+            let Some(own) = own_logs.into_iter().max_by_key(|own| own.origin.generation()) else { continue };
             let file =
                 bundle.read_file_outside_manifest(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
             match file.and_then(|file| parse_titles(&file.unwrap_or_default())) {

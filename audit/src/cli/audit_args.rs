@@ -21,7 +21,7 @@ use cresset_protocol::membership::spoken::read_consortium_id;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::streams::read_file_with_size_limit;
-use crate::locate::{AuditUsageError, open_bundle_source};
+use crate::locate::{AuditUsageError, open_replay_source, parse_scheduled_name};
 
 /// Maximum size of a file that contains a consortium id.
 const ID_FILE_BYTES_MAX: usize = 256;
@@ -29,7 +29,7 @@ const ID_FILE_BYTES_MAX: usize = 256;
 /// The bundles to audit, and the requirements that they must meet.
 #[derive(Args)]
 pub(super) struct AuditArgs {
-    /// Archives or directories that `cresset export` wrote.
+    /// Archives or directories that `cresset export` wrote, or directories of archives, such as scheduled bundles.
     #[arg(required = true, value_name = "BUNDLE")]
     bundles: Vec<PathBuf>,
     #[command(flatten)]
@@ -97,6 +97,9 @@ impl AuditArgs {
         if distinct_bundles > 0 && distinct_bundles < self.bundles.len() {
             eprintln!("note: the same bundle was named more than once, and counts once");
         }
+        if self.bundles.iter().any(|path| parse_scheduled_name(path).is_some()) {
+            eprintln!("note: a scheduled bundle is not complete by itself: name the directory that has all of them");
+        }
         Ok(output)
     }
 
@@ -151,7 +154,7 @@ impl AuditArgs {
 
 /// Opens each path as a bundle, and stops at the first failure.
 fn open_bundle_sources(paths: &[PathBuf]) -> Result<Vec<Box<dyn BundleSource>>, AuditUsageError> {
-    paths.iter().map(|path| open_bundle_source(path)).collect()
+    paths.iter().map(|path| open_replay_source(path)).collect()
 }
 
 fn update_progress_bar(bar: &ProgressBar, stage: ReplayStage, done: u64, total: u64) {

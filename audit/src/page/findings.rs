@@ -115,10 +115,12 @@ fn quote_findings(report: &Report, verdict: Verdict) -> Vec<String> {
     details
 }
 
-/// Builds one card for expired rosters and one for silent logs, if the report has such notices.
+/// Builds one card each for expired rosters, silent logs and clock jumps, if the report has such notices.
 fn build_notice_cards(report: &Report) -> Vec<FindingCard<'static>> {
     let mut silences =
         new_card("note", "A log was silent", "Ask the hub why. A running hub logs something every ten minutes.");
+    let mut jumps =
+        new_card("note", "A clock jumped", "Ask the hub why, and whether anything was destroyed before its time.");
     let mut rosters = new_card(
         "open",
         "The roster had expired",
@@ -128,11 +130,12 @@ fn build_notice_cards(report: &Report) -> Vec<FindingCard<'static>> {
     for notice in &report.notices {
         match notice {
             Notice::Silence { .. } => silences.details.push(notice.to_string()),
+            Notice::ClockJump { .. } => jumps.details.push(notice.to_string()),
             Notice::ExpiredRoster { .. } => rosters.details.push(notice.to_string()),
         }
     }
 
-    let mut cards = vec![rosters, silences];
+    let mut cards = vec![rosters, silences, jumps];
     cards.retain(|card| !card.details.is_empty());
     for card in cards.iter_mut().filter(|card| card.details.len() > QUOTED_MAX) {
         let more = card.details.split_off(QUOTED_MAX).len();

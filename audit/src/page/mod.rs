@@ -5,6 +5,7 @@ mod alerts;
 mod findings;
 mod items;
 mod matrix;
+mod operations;
 mod text;
 mod timeline;
 mod verdict;
@@ -22,7 +23,7 @@ use crate::replay::ReplayOutput;
 use crate::report::Report;
 use crate::verdict::Verdict;
 
-/// `verdict_html`, `findings_html` and the `render` functions give the output of other templates, which is already escaped.
+/// The `_html` fields and the `render` functions give the output of other templates, which is already escaped.
 #[derive(Template)]
 #[template(path = "page.html")]
 struct AuditPage<'a> {
@@ -33,6 +34,7 @@ struct AuditPage<'a> {
     scope: String,
     verdict_html: String,
     findings_html: String,
+    operations_html: String,
     hubs_without_records: String,
     is_scope_limited: bool,
     has_matching: bool,
@@ -54,6 +56,7 @@ pub fn render(examined: &ReplayOutput) -> String {
         scope: describe_audit_scope(report),
         verdict_html: verdict::render(report, activity),
         findings_html: findings::render(report, activity),
+        operations_html: if history.is_some() { operations::render(&report.operations) } else { String::new() },
         hubs_without_records: format_list(
             activity.map(|activity| activity.history.list_hubs_without_records()).unwrap_or_default(),
         ),

@@ -33,10 +33,11 @@ use crate::audience::{AudienceChecker, RecipientsByView};
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::departure::{DepartureDeclaration, DisposalTracker};
+use crate::events::EventRecords;
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::formatting::{format_error, sanitise_for_terminal};
 use crate::policy::PolicyTracker;
-use crate::silence::SilenceDetector;
+use crate::silence::LogTimeline;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
@@ -81,8 +82,10 @@ pub(crate) struct RecordsReplay {
     pub(crate) transfers: TransferRecords,
     /// The number of leaves that a valid checkpoint covers.
     pub(crate) signed_size: u64,
-    /// The start and end of each silence.
-    pub(crate) silences: Vec<(u64, u64)>,
+    pub(crate) timeline: LogTimeline,
+    pub(crate) events: EventRecords,
+    /// Whether the audited period has a PRIVATE leaf that is not shown, and so may be a slot with events.
+    pub(crate) has_hidden_leaves: bool,
     /// The times of the audited period's releases that were decided under an expired roster.
     pub(crate) expired_releases: BTreeMap<RosterDigest, Vec<u64>>,
 }
@@ -144,7 +147,6 @@ pub(crate) struct RecordChecker<'a, 'c> {
     owner: Option<LogOwner>,
     prologue: Option<PreviousGeneration>,
     heads: HeadsTable,
-    silence: SilenceDetector,
     releases: BTreeMap<Commitment, OpenRelease>,
     /// The RELEASE whose key grants and views are being read. A hub appends them consecutively.
     current_release: Option<Commitment>,
@@ -205,7 +207,6 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
             // The rest is running state, which fills as entries are checked.
             heads: HeadsTable::new(),
-            silence: SilenceDetector::default(),
             releases: BTreeMap::new(),
             current_release: None,
             roster_order: RosterOrder::new(cx.chain.as_ref()),
@@ -269,7 +270,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     /// Counts a leaf by its kind, and records the silence that it ends, if any.
     fn count_leaf_and_record_inactivity(&mut self, leaf: &Leaf) {
         *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
-        self.out.silences.extend(self.silence.record_leaf_and_detect_inactivity(leaf));
+        self.out.timeline.record_leaf(leaf);
     }
 
     /// Reports a leaf that breaks the fixed order in which a log starts.
@@ -349,6 +350,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             }
         }
 
+        self.out.events.discard_unsigned_slots(self.out.signed_size);
         self.count_and_report_absent_openings();
         self.check_outstanding_views();
         self.out.transfers.discard_unsigned_records(self.out.signed_size);

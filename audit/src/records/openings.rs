@@ -1,6 +1,7 @@
 //! Tracks the commitment openings (the private records behind leaves) that a bundle lacks, and which of them were erased.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// Maximum number of tracked ranges of absent commitment openings. Further leaves count as missing even if they were erased.
 const RUNS_MAX: usize = 1 << 18;
@@ -52,6 +53,12 @@ impl AbsentOpenings {
         if run.is_some_and(|(start, _)| *start <= index) {
             self.erased.insert(index);
         }
+    }
+
+    /// Whether the opening of one of these leaves is absent.
+    pub(super) fn has_any_in(&self, leaves: &Range<u64>) -> bool {
+        let run = self.runs.get(self.runs.partition_point(|(_, end)| *end <= leaves.start));
+        run.is_some_and(|(start, _)| *start < leaves.end)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -5,6 +5,7 @@ use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::{AuditPart, Opening};
 
 use super::{IndexedLeaf, RecordChecker};
@@ -13,6 +14,9 @@ use crate::formatting::format_error;
 use crate::signature::VerifiedBundleSignature;
 use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
+
+/// Maximum number of restores in one finding, newest first. The report's operations list all.
+const RESTORES_NAMED: usize = 3;
 
 impl RecordChecker<'_, '_> {
     /// Checks a private record that a hub reveals to its auditor. The log entry (leaf) holds only a commitment to
@@ -154,9 +158,11 @@ impl RecordChecker<'_, '_> {
             self.openings.record_missing(current.index);
         }
         self.assign_undisclosed_leaf_to_release(current);
+        self.out.has_hidden_leaves |=
+            current.leaf.kind == LeafKind::Private && self.cx.period.contains(current.leaf.time);
 
         // An audit part can be verified only against its opening.
-        if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(current.index))).is_some()
+        if self.has_audit && !matches!(self.bundle.read(&LogPaths(self.log).audit(LeafIndex(current.index))), Ok(None))
         {
             let message = "audit part has no commitment opening";
             self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, current.index, message);
@@ -186,9 +192,16 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    /// Reports `count` missing private records, with a hint if the hub limited its export on purpose.
+    /// Reports `count` missing private records, with the restore that lost them, and a hint if the hub limited its export on purpose.
     fn report_missing_openings(&mut self, count: u64) {
-        let message = format!("{count} private openings are neither shown nor erased: leaves {}", self.out.unopened);
+        let mut message =
+            format!("{count} private openings are neither shown nor erased: leaves {}", self.out.unopened);
+        let recovered = self.out.events.describe_recovered_leaves();
+        for (_, restore) in
+            recovered.iter().rev().filter(|(leaves, _)| self.openings.has_any_in(leaves)).take(RESTORES_NAMED)
+        {
+            message += &format!("; {restore}");
+        }
         self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
 
         let signature = self.cx.signatures.get(&self.bundle.digest());

@@ -39,6 +39,11 @@ impl RecordChecker<'_, '_> {
         for statement in &part.statements {
             self.record_and_check_statement(current, statement);
         }
+
+        let has_clock_gone_back = self.out.events.record_slot(current.index, current.leaf.time, audit);
+        if has_clock_gone_back {
+            self.out.timeline.record_clock_reading(current.leaf.time.0);
+        }
     }
 
     /// Records a statement about a leaf of another log, and checks the leaf's hash if that log is available.

@@ -21,6 +21,7 @@ use crate::finding::{Finding, Findings};
 use crate::formatting::sanitise_for_terminal;
 use crate::journey::ObjectJourney;
 use crate::notices::Notice;
+use crate::operations::HubOperations;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
 use crate::request::{ReplayOptions, ReplayRequest};
 pub use crate::scope::ScopeSource;
@@ -75,6 +76,8 @@ pub struct Report {
     pub(crate) alerts: AlertReport,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) transfers: Vec<PartnerReport>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) operations: Vec<HubOperations>,
     /// The problems that were found.
     pub findings: Vec<Finding>,
     /// The number of findings omitted because of the limit.
@@ -103,7 +106,7 @@ pub struct DecisionInputs {
 /// The summary of one bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BundleReport {
-    /// Digest of its manifest file.
+    /// Digest of its manifest file, or of those digests of all of a hub's archives in a directory.
     pub digest: String,
     /// The number of files that the manifest lists.
     pub files: u64,
@@ -146,6 +149,7 @@ pub(crate) struct ReportParts {
     pub(crate) logs: Vec<LogReport>,
     pub(crate) rosters: Option<RosterReport>,
     pub(crate) notices: Vec<Notice>,
+    pub(crate) operations: Vec<HubOperations>,
     pub(crate) alerts: AlertReport,
     pub(crate) transfers: Vec<PartnerReport>,
     pub(crate) titles: ObjectTitles,
@@ -153,12 +157,13 @@ pub(crate) struct ReportParts {
 
 impl BundleReport {
     pub(crate) fn from_bundle(bundle: &Bundle<'_>, signed: Option<&VerifiedBundleSignature>) -> Self {
-        let manifest = bundle.manifest();
+        let totals = bundle.count_files();
+        let own_logs = bundle.manifest().logs.iter().filter(|log| log.own);
         Self {
             digest: HEXLOWER.encode(&bundle.digest()),
-            files: manifest.files.len() as u64,
-            bytes: manifest.files.iter().map(|file| file.bytes).fold(0, u64::saturating_add),
-            own_log: manifest.logs.iter().find(|log| log.own).map(|log| log.log.to_string()),
+            files: totals.files,
+            bytes: totals.bytes,
+            own_log: own_logs.max_by_key(|log| log.origin.generation()).map(|log| log.log.to_string()),
             signed: signed.cloned(),
         }
     }
@@ -190,7 +195,18 @@ impl Report {
         parts: ReportParts,
         mut accumulator: ReplayAccumulator,
     ) -> Self {
-        let ReportParts { consortium, bundles, chosen_by, logs, rosters, notices, alerts, transfers, titles } = parts;
+        let ReportParts {
+            consortium,
+            bundles,
+            chosen_by,
+            logs,
+            rosters,
+            notices,
+            operations,
+            alerts,
+            transfers,
+            titles,
+        } = parts;
 
         // An audit that examined nothing must not pass.
         if logs.is_empty() && accumulator.findings.worst_of_bundles().is_none() {
@@ -230,6 +246,7 @@ impl Report {
             objects_omitted,
             alerts,
             transfers,
+            operations,
             findings,
             findings_omitted,
             notices,

@@ -35,6 +35,7 @@ impl Report {
         for log in &self.logs {
             log.write_text(out)?;
         }
+        self.write_operations(out)?;
         self.write_transfers(out)?;
         self.write_alerts(out)?;
         self.write_object_journeys(out)?;
@@ -66,6 +67,25 @@ impl Report {
                 None => "not signed".to_owned(),
             };
             writeln!(out, "bundle {}: {} files, {} bytes, {signed}", bundle.digest, bundle.files, bundle.bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Writes each hub's restores, key changes, clock jumps and administrative actions.
+    fn write_operations(&self, out: &mut String) -> std::fmt::Result {
+        for hub in &self.operations {
+            writeln!(out, "\nOperation of {} (key changes from the rosters, the rest as the hub states it)", hub.hub)?;
+            if hub.events_omitted > 0 {
+                writeln!(out, "  {} earlier events are not listed: use --until", hub.events_omitted)?;
+            }
+            for event in &hub.events {
+                writeln!(out, "  {}  {}", format_rfc3339(event.time), event.describe())?;
+            }
+
+            for (label, count) in hub.list_action_counts() {
+                writeln!(out, "  {label}: {count}")?;
+            }
+            writeln!(out, "  {}", hub.describe_coverage())?;
         }
         Ok(())
     }

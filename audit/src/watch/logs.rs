@@ -16,6 +16,7 @@ use super::state::{FindingKind, Prerequisite, SizeAt, WatchedLog};
 use super::tree::{StoredTree, frontier_nodes};
 use crate::formatting::{format_duration, format_error, format_rfc3339};
 use crate::membership::{find_log_entry, verify_fork_evidence};
+use crate::silence::STALE_SECONDS;
 use crate::tiles::ReplayedTree;
 
 /// How long after its time stamp a checkpoint may still be with the token, and so be absent from an honest export.
@@ -168,7 +169,8 @@ fn check_and_apply_public_entries(
             .check(&reader.bundle.manifest().consortium, &reader.listed.log)
             .map_err(wrap_as_invalid_intake_error)?;
         if let Some((from, until)) = log.silence.record_leaf_and_detect_inactivity(&entry.leaf) {
-            findings.push((FindingKind::PastSilence, reader.entry.origin.clone(), describe_past_silence(from, until)));
+            let message = describe_past_silence(from, until, reader.bundle.manifest().created.0);
+            findings.push((FindingKind::PastSilence, reader.entry.origin.clone(), message));
         }
         apply_public_record(reader, log, index, &entry, findings);
     }
@@ -178,9 +180,16 @@ fn check_and_apply_public_entries(
     Ok(())
 }
 
-/// Describes a period in which a log did not grow.
-fn describe_past_silence(from: u64, until: u64) -> String {
+/// Describes a period in which a log did not grow. One that ends long after the export never passed.
+fn describe_past_silence(from: u64, until: u64, exported: u64) -> String {
     let length = format_duration(until - from);
+    if until.saturating_sub(exported) > STALE_SECONDS {
+        return format!(
+            "a clock jump: its dates go from {} to {} ({length})",
+            format_rfc3339(from),
+            format_rfc3339(until)
+        );
+    }
     format!("it logged nothing from {} until {} ({length})", format_rfc3339(from), format_rfc3339(until))
 }
 
