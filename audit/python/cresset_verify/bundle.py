@@ -25,6 +25,8 @@ class Bundle:
 
     def __init__(self, source: Source) -> None:
         self._source = source
+        self.parts: list[Bundle] = [self]
+        """The exports that it consists of, oldest first."""
         data = source.read(MANIFEST, MANIFEST_BYTES_MAX)
         if data is None:
             raise Unreadable(f"not a bundle: there is no {MANIFEST}")
@@ -68,6 +70,9 @@ class Bundle:
             return 2**20
         match = IN_LOG.fullmatch(path)
         return _limit_in_log(match[2], self._sizes[match[1]]) if match and match[1] in self._sizes else None
+
+    def has(self, path: str) -> bool:
+        return path in self.files
 
     def get(self, path: str) -> bytes | None:
         """A listed file. It is digested at every read, because the medium may change."""

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from .incremental import VERDICTS, Series
+from .operations import HubOperations
 from .replay import LogSummary, Result, replay
 from .request import Request
 from .rosters import CHAIN_BYTES_MAX, Chain
@@ -56,6 +57,7 @@ def to_json(result: Result) -> dict[str, object]:
         "logs": [asdict(log) | {"verdict": log.verdict.label} for log in result.logs],
         "notices": [notice.to_json() for notice in result.notices],
         "suspensions": [suspension.to_json() for suspension in result.suspensions],
+        "operations": [hub.to_json() for hub in result.operations],
         "findings": [{"verdict": f.verdict.label, "where": f.where, "what": f.what} for f in result.findings],
     }
 
@@ -79,6 +81,14 @@ def confirmation(log: LogSummary) -> str:
     return text
 
 
+def describe_operations(hub: HubOperations) -> list[str]:
+    lines = [f"operation of {hub.hub}" + (", as far as its records are shown" if hub.partial else "")]
+    for event in hub.events:
+        details = "".join(f", {name} {value}" for name, value in event.members.items())
+        lines.append(f"  {when(event.time)}: {event.kind}{details}")
+    return lines + [f"  {name.replace('_', ' ')}: {count}" for name, count in hub.actions.items()]
+
+
 def to_text(result: Result) -> str:
     lines = [result.verdict.label]
     lines += [f"  {f.verdict.label}: {f.where}: {f.what}" for f in result.findings[:FINDINGS_SHOWN]]
@@ -92,6 +102,8 @@ def to_text(result: Result) -> str:
             lines.append(f"  {confirmation(log)}")
         if log.history:
             lines.append(f"  history for new members: {len(log.history)} releases, which --json lists")
+    for hub in result.operations:
+        lines += describe_operations(hub)
     return "\n".join([*lines, NOT_CHECKED])
 
 
@@ -115,7 +127,7 @@ def check_series(options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="cresset-verify", description="Verify Cresset audit bundles, offline.")
     add = parser.add_argument
-    add("bundles", metavar="BUNDLE", nargs="+", type=Path, help="a directory or tar file that `cresset export` wrote")
+    add("bundles", metavar="BUNDLE", nargs="+", type=Path, help="what `cresset export` wrote, or a folder of archives")
     add("--consortium", metavar="ID", type=consortium_id, help="from a source that you trust: hexadecimal, or a file")
     add("--confirmed-by", choices=["any", "majority", "full"], default="majority", help="of the other Member States")
     add("--public-only", action="store_true", help="audit only the public records")

@@ -1,4 +1,4 @@
-"""What a report states without changing the verdict: silences, expired rosters and suspensions (10.5)."""
+"""What a report states without changing the verdict: silences, clock jumps, expired rosters and suspensions (10.5)."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
@@ -32,14 +32,57 @@ def silences(leaves: Iterable[Leaf]) -> Iterator[tuple[int, int]]:
         latest = leaf.time if latest is None or leaf.kind == Kind.HEADS else max(latest, leaf.time)
 
 
+class Timeline:
+    """The clock jumps of a whole log, and the silences that no jump explains."""
+
+    def __init__(self, log: Replica) -> None:
+        self.silences: list[tuple[int, int]] = []
+        self.jumps: list[tuple[int, int]] = []
+        self._open_jump: tuple[int, int] | None = None
+
+        readings = log.records.events.slots_after_jumps_back()
+        latest = log.entries[0].leaf.time
+        for entry in log.entries:
+            time = entry.leaf.time
+            is_heads = entry.leaf.kind == Kind.HEADS
+            goes_back = (is_heads or entry.index in readings) and latest - time > STALE_SECONDS
+            if goes_back:
+                self._go_back(time, latest)
+            elif time - latest > STALE_SECONDS:
+                self._go_ahead(latest, time)
+            latest = time if is_heads or goes_back else max(latest, time)
+
+    def _go_back(self, time: int, reached: int) -> None:
+        self.jumps.append((time, reached))
+        if self.silences and self.silences[-1][0] - STALE_SECONDS <= time < self.silences[-1][1]:
+            start, end = self.silences.pop()
+            self._add_silence(start, end - (reached - time))
+        else:
+            self._open_jump = time, reached
+
+    def _go_ahead(self, start: int, end: int) -> None:
+        if self._open_jump and start < self._open_jump[1] <= end:
+            start += self._open_jump[1] - self._open_jump[0]
+        self._open_jump = None
+        self._add_silence(start, end)
+
+    def _add_silence(self, start: int, end: int) -> None:
+        if end - start > STALE_SECONDS:
+            self.silences.append((start, end))
+
+
+def of_times(log: Replica) -> Iterator[Notice]:
+    timeline = Timeline(log)
+    for start, end in timeline.silences:
+        yield Notice(start, end, f"{log.origin} logged nothing", {"kind": "silence", "origin": log.origin})
+    for start, end in timeline.jumps:
+        yield Notice(start, end, f"{log.origin} shows a clock jump", {"kind": "clock-jump", "origin": log.origin})
+
+
 def of_logs(logs: Iterable[Replica], chain: Chain, request: Request) -> list[Notice]:
     logs = sorted(logs, key=lambda log: log.origin)
     since = request.since or 0
-    notices = [
-        Notice(start, end, f"{log.origin} logged nothing", {"kind": "silence", "origin": log.origin})
-        for log in logs
-        for start, end in silences(entry.leaf for entry in log.entries)
-    ]
+    notices = [notice for log in logs for notice in of_times(log)]
     ends = [roster.body.issued for roster in chain.in_force[1:]] + [max((log.signed_time for log in logs), default=0)]
     for roster, replaced in zip(chain.in_force, ends, strict=True):
         body = roster.body

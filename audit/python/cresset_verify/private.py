@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from . import attachments, cbor, decisions, slots
 from .attachments import Given
 from .decisions import View, label_of
+from .events import LogRecovery
 from .leaf import Kind
 from .partners import Agreements
 from .replica import Entry, Replica
@@ -49,6 +50,8 @@ class PrivateRecords:
         """Whether an opening was absent so far, erased or not."""
         self.grants: dict[bytes, frozenset[bytes]] = {}
         self.announced: list[tuple[Entry, list[View]]] = []
+        self.missing: list[int] = []
+        """The leaves whose absent opening nothing excuses."""
         self.has_gap = False
         """Whether an opening is absent that no ERASE covers."""
 
@@ -66,6 +69,7 @@ class PrivateRecords:
                 self._check_audience(entry, views)
         if self.public_only:
             return
+        self._name_restores()
         for release in self.releases.values():
             with log.findings.step(log.at(release.index), log.id):
                 if release.published < release.share.views:
@@ -73,6 +77,15 @@ class PrivateRecords:
         if log.records.close and log.records.close.destruction is not None:
             with log.findings.step(log.origin, log.id):
                 slots.check_departure(log.records.statements, log.records.close.destruction == 1, not self.has_gap)
+
+    def _name_restores(self) -> None:
+        """Says which of the missing openings the hub has lost in a restore, by its own statement."""
+        events = (event for slot in self.log.records.events.slots for _, event in slot.events)
+        for event in events:
+            if isinstance(event, LogRecovery) and any(event.start <= index < event.end for index in self.missing):
+                with self.log.findings.step(self.log.origin, self.log.id):
+                    what = f"the hub states that it got leaves {event.start} to {event.end - 1} back after a restore"
+                    raise Fault(what, Verdict.INCOMPLETE)
 
     def _check_record(self, entry: Entry) -> None:
         if entry.opening is None:
@@ -106,6 +119,7 @@ class PrivateRecords:
                     self.attachments.unexplained.append((entry.index, fetch, not self.has_absent))
             case Kind.SLOT if entry.audit is not None:
                 self.log.records.statements += slots.statements(cbor.read(Slot, share), entry.audit)
+                self.log.records.events.add_slot(entry.index, leaf.time, entry.audit)
         if entry.audit is None:
             self._not_shown(entry.index, "the audit part is not shown")
 
@@ -126,6 +140,8 @@ class PrivateRecords:
         elif kind != Kind.KEYGRANT:
             self.current = None
         excused = self.public_only or not expected or (erased and is_view)
+        if not excused:
+            self.missing.append(entry.index)
         require(excused, "the opening is neither shown nor that of an erased view", Verdict.INCOMPLETE)
 
     def _check_grant(self, entry: Entry, grant: KeyGrant) -> None:

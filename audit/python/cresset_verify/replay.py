@@ -3,11 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from . import cbor, notices
+from . import cbor, directory, notices, operations
 from .bundle import Bundle
 from .crypto import label, sha256
 from .logs import Logs
 from .notices import Notice
+from .operations import HubOperations
 from .partners import Agreements
 from .private import PrivateRecords
 from .public import PublicRecords
@@ -15,7 +16,7 @@ from .replica import HistoryRelease, Replica
 from .request import Request, hubs_named
 from .rosters import Chain
 from .shapes import PolicyBundle, Suspension
-from .sources import Source, Unreadable
+from .sources import ArchiveDirectory, Source, Unreadable
 from .verdict import Fault, Finding, Findings, Verdict, require
 
 
@@ -42,6 +43,7 @@ class Result:
     logs: list[LogSummary] = field(default_factory=list)
     notices: list[Notice] = field(default_factory=list)
     suspensions: list[Notice] = field(default_factory=list)
+    operations: list[HubOperations] = field(default_factory=list)
 
     @property
     def verdict(self) -> Verdict:
@@ -73,7 +75,8 @@ def replay(sources: Sequence[Source], request: Request, partners: Sequence[Chain
             suspensions += chain.read_suspensions(bundle)
         statement = None
         with findings.step("signature.cbor"):
-            statement = chain.check_signature(bundle)
+            statements = [chain.check_signature(part) for part in bundle.parts]
+            statement = statements[-1] if all(statements) else None
         for listed in bundle.manifest.logs:
             with findings.step(listed.origin, listed.id):
                 log = Replica(bundle, listed, chain, findings)
@@ -92,11 +95,13 @@ def replay(sources: Sequence[Source], request: Request, partners: Sequence[Chain
         _judge(log, logs, log.id in scope) for log in sorted(logs.counted.values(), key=lambda log: log.origin)
     ]
     counted = [f for f in findings.items if f.only_if_in_scope is None or f.only_if_in_scope in scope]
+    audited = [log for log in logs.counted.values() if log.id in scope]
     return Result(
         sorted(dict.fromkeys(counted), key=lambda finding: -finding.verdict),
         summaries,
-        notices.of_logs((log for log in logs.counted.values() if log.id in scope), chain, request),
+        notices.of_logs(audited, chain, request),
         notices.of_suspensions(suspensions, chain),
+        operations.of_logs(audited, chain, request),
     )
 
 
@@ -104,8 +109,8 @@ def _open(sources: Sequence[Source], request: Request, findings: Findings) -> li
     bundles: dict[bytes, Bundle] = {}
     for number, source in enumerate(sources, 1):
         try:
-            bundle = Bundle(source)
-            bundles[bundle.digest] = bundle
+            opened = directory.join(source) if isinstance(source, ArchiveDirectory) else [Bundle(source)]
+            bundles |= {bundle.digest: bundle for bundle in opened}
         except Unreadable:
             raise
         except Fault as fault:
@@ -118,7 +123,7 @@ def _open(sources: Sequence[Source], request: Request, findings: Findings) -> li
 
 def _longest_chain(bundles: list[Bundle], findings: Findings) -> Chain:
     chains = [Chain.of_bundle(bundle, findings) for bundle in bundles]
-    longest = max(chains, key=lambda chain: (len(chain.versions), len(chain.digests)))
+    longest = max(chains, key=lambda chain: (len(chain.versions), len(chain.digests), sorted(chain.digests)))
     with findings.step("rosters"):
         agree = all(chain.digests <= longest.digests for chain in chains)
         require(agree, "the bundles have different rosters of one version", Verdict.DIVERGED)
@@ -152,7 +157,7 @@ def _scope(bundles: list[Bundle], logs: Logs) -> set[bytes]:
         found = logs.chain.listing(log.id)
         generations = [listed.id for listed in found[0].logs] if found else [log.id]
         scope.update(generations[generations.index(log.id) :])
-    if len(own) < len(bundles):
+    if not all(any(map(bundle.is_own, bundle.manifest.logs)) for bundle in bundles):
         scope.update(listed.id for bundle in bundles for listed in bundle.manifest.logs)
         with logs.findings.step("scope"):
             require(logs.request.public_only, "a bundle has no private records of its hub", Verdict.INCOMPLETE)

@@ -6,6 +6,7 @@ from . import cbor, note
 from .attachments import Attachments
 from .bundle import Bundle
 from .crypto import label, mac, sha256
+from .events import Events
 from .leaf import LAYOUT, Kind, Leaf, commitment, header_digest
 from .request import Selection
 from .rosters import Chain
@@ -70,6 +71,7 @@ class Records:
     close: Close | None = None
     history: list[HistoryRelease] = field(default_factory=list)
     statements: list[Statement] = field(default_factory=list)
+    events: Events = field(default_factory=Events)
     recipients: dict[int, frozenset[bytes] | None] = field(default_factory=dict)
     """The hubs that may have a view, by its leaf; None where the records do not show them."""
     attachments: Attachments = field(default_factory=Attachments)
@@ -93,7 +95,7 @@ def read_tile(bundle: Bundle, folder: str, first: int, size: int) -> list[Entry]
         require(int.from_bytes(data[start : start + 2]) == len(leaf), f"entry bundle {name} is malformed")
         entries.append(Entry(first + len(entries), Leaf.parse(leaf)))
     path = f"{folder}/beside/{name}"
-    items = cbor.parse(Sidecar, bundle.need(path)).items if first == 0 or path in bundle.files else []
+    items = cbor.parse(Sidecar, bundle.need(path)).items if first == 0 or bundle.has(path) else []
     require(cbor.ascending([*(item.position for item in items), width]), f"sidecar {name} is out of order")
     for item in items:
         entries[item.position].header = item.header
@@ -193,7 +195,7 @@ class Replica:
             require(fits, f"the checkpoint at size {size} is not over these leaves")
             if not checkpoint.late and checkpoint.period >= period:
                 signed, period = (size, checkpoint.time), checkpoint.period
-        is_last = f"{self.folder}/checkpoints/{self.size:015}" in self.bundle.files
+        is_last = self.bundle.has(f"{self.folder}/checkpoints/{self.size:015}")
         with self.findings.step(self.origin, self.id):
             same = self.bundle.need(f"{self.folder}/checkpoint") == data
             require(same and is_last, "the newest checkpoint is not the last stored one, over all leaves")

@@ -31,6 +31,10 @@ class Request:
         """Whether a time is not after the audited period."""
         return self.until is None or time <= self.until
 
+    def includes(self, time: int) -> bool:
+        """Whether a time is in the audited period."""
+        return time >= (self.since or 0) and self.covers(time)
+
     def selection(self, times: list[int], statement: ExportStatement | None, hubs: list[Hub]) -> Selection:
         """For a log whose leaves have these times."""
         start = next((index for index, time in enumerate(times) if time >= (self.since or 0)), len(times))

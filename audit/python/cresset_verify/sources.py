@@ -75,5 +75,16 @@ class Archive:
             raise Unreadable(f"cannot read {self.file}: {error.strerror}") from error
 
 
+class ArchiveDirectory(Directory):
+    """A directory of archives, such as scheduled bundles."""
+
+    def __init__(self, root: Path) -> None:
+        super().__init__(root)
+        self.archives = sorted(file for file in root.glob("[!.]*.tar") if file.is_file())
+
+
 def locate(path: Path) -> Source:
-    return Archive(path) if path.is_file() else Directory(path)
+    if path.is_file():
+        return Archive(path)
+    directory = ArchiveDirectory(path)
+    return directory if directory.archives and not os.path.lexists(path / MANIFEST) else Directory(path)

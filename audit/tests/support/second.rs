@@ -81,6 +81,7 @@ pub fn replay(request: &ReplayRequest<'_>) -> Report {
     if report.findings.is_empty() {
         let whole = serde_json::to_value(&report).unwrap();
         assert_eq!(second["notices"], whole.get("notices").cloned().unwrap_or(json!([])));
+        assert_eq!(second["operations"], whole.get("operations").cloned().unwrap_or(json!([])));
         assert_eq!(second["suspensions"], whole["rosters"]["suspensions"]);
         let ours = serde_json::to_value(&report.logs).unwrap();
         let summary = |logs: &Value, confirmed: &str| {
