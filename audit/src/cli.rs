@@ -43,6 +43,7 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
     examples: &[
         "cresset-audit replay bundle-at bundle-ee --consortium $ID --hub AT",
         "cresset-audit replay at.tar ee.tar lu.tar --consortium $ID --html report.html",
+        "cresset-audit replay inbox --consortium $ID --since 2026-03 --until 2026-03",
         "cresset-audit watch inbox --consortium $ID --state watch-state --metrics audit.prom",
         "cresset-audit releases at.tar ee.tar lu.tar --consortium $ID --tlp red --unnamed",
         "cresset-audit releases at.tar --consortium $ID --from AT --to EE --since 2026-03 --until 2026-03 --csv",
