@@ -67,7 +67,7 @@ pub(crate) fn run_audit_replay_with_options(
 
     let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is not valid JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
-    check_python_verifier_agrees(&arguments, &verdict, code)?;
+    check_python_verifier_agrees(&arguments, &report, code)?;
     Ok(AuditRunResult { verdict, code, report })
 }
 
@@ -121,15 +121,28 @@ pub(crate) fn extract_rows(answer: &str, columns: &[&str]) -> Result<Vec<String>
         .collect())
 }
 
-/// Where the tests provide the Python verifier, it must come to the same verdict.
-fn check_python_verifier_agrees(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
+/// Where the tests provide the Python verifier, it must come to the same verdict, and show the same operations.
+fn check_python_verifier_agrees(arguments: &[OsString], report: &Value, code: i32) -> Result<()> {
     let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON").filter(|path| !path.is_empty()) else {
         return Ok(());
     };
     let second = capture_output(Command::new(python).args(["-m", "cresset_verify"]).args(arguments))?;
     if second.status.code() != Some(code) {
         let printed = [second.stdout, second.stderr].concat();
-        bail!("cresset-audit says {verdict}, but the Python verifier:\n{}", String::from_utf8_lossy(&printed));
+        bail!(
+            "cresset-audit says {}, but the Python verifier:\n{}",
+            report["verdict"],
+            String::from_utf8_lossy(&printed)
+        );
+    }
+
+    // The verifiers stop at different places in an invalid log, and released ones report no operations.
+    let second: Value = serde_json::from_slice(&second.stdout).context("the Python verifier printed no JSON")?;
+    if let Some(operations) = report.get("operations")
+        && report["verdict"] != "INVALID"
+        && second["operations"] != *operations
+    {
+        bail!("cresset-audit shows {operations}, but the Python verifier {}", second["operations"]);
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! History releases are checked against the grant in the roster.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
+use cresset_audit::questions::{AuditQuery, QueryOutputFormat, ReleaseFilter};
+use cresset_audit::replay::{ReplayOptions, RetainedData, examine};
 use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
 use cresset_policy::engine::HISTORY_ENGINE_VERSION;
@@ -16,8 +18,13 @@ use crate::support::{expect, expect_clean, hub_id, replay};
 
 const NOT_COVERED: &str = "history that no grant in the roster covers";
 
-/// Hub 3 gets history, under a roster that grants it to `granted`. `forge` also gets the plan of an ordinary release.
 fn audit(granted: &[u8], forge: impl FnOnce(&mut HistoryRecord, &mut ReleasePlan, ReleasePlan)) -> Report {
+    let story = give_history(granted, forge);
+    replay(&story.consortium.request(&[&story.export(0)]))
+}
+
+/// Hub 3 gets history, under a roster that grants it to `granted`. `forge` also gets the plan of an ordinary release.
+fn give_history(granted: &[u8], forge: impl FnOnce(&mut HistoryRecord, &mut ReleasePlan, ReleasePlan)) -> AuditFixture {
     let mut story = AuditFixture::begin();
     story.publish();
     let mut extensions = RosterExtensions::default();
@@ -31,7 +38,25 @@ fn audit(granted: &[u8], forge: impl FnOnce(&mut HistoryRecord, &mut ReleasePlan
     let mut table = plan.audit.to_bytes().unwrap();
     record.add_to_table(&mut table).unwrap();
     story.publish_as(&plan, &table, plan.views.len() as u32);
-    replay(&story.consortium.request(&[&story.export(0)]))
+    story
+}
+
+#[test]
+fn unnamed_filters_the_rows_of_history() {
+    let story = give_history(&[3], |_, plan, _| {
+        plan.audit.named.insert(hub_id(3));
+    });
+    let bundle = story.export(0);
+    let options = ReplayOptions { keep: RetainedData::Releases, ..ReplayOptions::default() };
+    let examined = examine(&story.consortium.request(&[&bundle]), &options).unwrap();
+
+    for (unnamed, rows) in [(false, 1), (true, 0)] {
+        let query = AuditQuery::History(ReleaseFilter { unnamed, ..ReleaseFilter::default() });
+        let mut json = Vec::new();
+        query.answer(&examined, true).unwrap().write(QueryOutputFormat::Json, &mut json).unwrap();
+        let answer: serde_json::Value = serde_json::from_slice(&json).unwrap();
+        assert_eq!(answer["rows"].as_array().unwrap().len(), rows, "{answer}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod fetches;
 mod history;
 mod keys;
 mod omissions;
+mod operations;
 mod replay;
 mod transfers;
 mod wrong;

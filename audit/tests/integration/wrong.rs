@@ -140,6 +140,36 @@ fn twins_weigh_until_they_are_resolved() {
 }
 
 #[test]
+fn resolved_twins_pass_in_every_order_of_the_bundles() {
+    let mut story = AuditFixture::told();
+    story.consortium.change(|_| ());
+    let with_first = story.export(0);
+    let first = story.consortium.rosters.pop().unwrap();
+    story.consortium.change(|body| body.name = "twin".to_owned());
+    let with_twin = story.export(0);
+    expect(&replay(&story.consortium.request(&[&with_first, &with_twin])), Verdict::Diverged, "two rosters");
+
+    let twin = story.consortium.rosters.last().unwrap();
+    let mut predecessors = vec![roster_digest(&first.body), roster_digest(&twin.body)];
+    predecessors.sort();
+    story.consortium.rosters.push(first);
+    story.consortium.change(|body| body.predecessors = predecessors);
+    let mut bundles = [with_first, with_twin, story.export(0)];
+
+    // Bundles are taken in the order of their digests, which their dates change.
+    let digest = |bundle: &InMemoryBundle| cresset_protocol::log::bundle::file_digest(&bundle.0["manifest.cbor"]);
+    for _ in 0..3 {
+        bundles.rotate_left(1);
+        while !bundles.is_sorted_by_key(digest) {
+            for bundle in &mut bundles {
+                crate::support::with_manifest(bundle, |manifest| manifest.created.0 += 1);
+            }
+        }
+        assert_eq!(replay(&story.consortium.request(&bundles.each_ref())).findings, []);
+    }
+}
+
+#[test]
 fn suspensions_are_shown_if_an_officer_signed_them() {
     let story = AuditFixture::told();
     let body = SuspensionBody {

@@ -343,11 +343,11 @@ impl MembersScenario<'_, '_> {
         self.network.wait_until_synchronised()
     }
 
-    /// Has the auditor decrypt the first hub's backup from the second hub's bundle. Returns the resulting bundle.
+    /// Has the auditor decrypt the first hub's backup from the second hub's bundle of a period. Returns the resulting bundle.
     fn decrypt_backup_from_peer_bundle(&self) -> Result<PathBuf> {
         let peer_bundle = self.topology.root.join("kept");
         let opened_bundle = self.topology.root.join("opened");
-        self.network.hub(1).export_bundle(&peer_bundle)?;
+        run_program(self.network.hub(1).command(&["--json", "export", "--since", "1h"]).arg(&peer_bundle), &[0])?;
 
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);

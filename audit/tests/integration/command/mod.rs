@@ -4,6 +4,7 @@
 mod alerts;
 mod archives;
 mod confirmation;
+mod directories;
 mod matches;
 mod months;
 mod page;

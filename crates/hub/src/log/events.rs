@@ -117,3 +117,45 @@ impl WaitingEvents {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use cresset_protocol::ids::{HubId, LeafIndex};
+    use cresset_protocol::log::events::{PeerOrder, has_event_block, read_events};
+
+    use super::*;
+    use crate::startup::fixture::{TestHub, until_signed};
+    use crate::sync::heartbeat::HeartbeatWriter;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn events_survive_a_restart_and_fill_slots_of_one_size() {
+        let hub = TestHub::start(|_| ()).await;
+        let blocks = (0..30).map(|number| HubEvent::PeerOrder { hub: HubId([number; 16]), order: PeerOrder::Block });
+        let mut expected: BTreeSet<HubEvent> = blocks.collect();
+        for event in &expected {
+            hub.services.log.log_event(event.clone());
+        }
+        record_restore(hub.services.log.data_dir.fence_dir(), UnixSeconds(9), UnixSeconds(5)).unwrap();
+        expected.insert(HubEvent::Restore { backup: UnixSeconds(5) });
+
+        let hub = hub.restart().await;
+        let log = &hub.services.log;
+        for _ in 0..3 {
+            HeartbeatWriter::new(hub.services.sync.clone()).write_slot(log.now()).unwrap();
+        }
+        until_signed(log).await;
+
+        let parts = log.store.logs.audit_parts(&log.id, LeafIndex(0), 1_000).unwrap();
+        let slots: Vec<Vec<u8>> =
+            parts.into_iter().map(|(_, part)| part.audit).filter(|audit| has_event_block(audit)).collect();
+        let logged: BTreeSet<HubEvent> =
+            slots.iter().flat_map(|slot| read_events(slot)).map(|dated| dated.unwrap().event).collect();
+        assert!(logged.is_superset(&expected), "{logged:?}");
+        assert!(slots.len() >= 3 && slots.iter().all(|slot| slot.len() == slots[0].len()));
+
+        collect_due_events(log);
+        assert!(!WaitingEvents::load(&log.store).unwrap().are_due_before_export());
+    }
+}
