@@ -12,7 +12,8 @@ use cresset_network::{EnvelopeRange, RequestError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, TreeSize};
 use cresset_protocol::limits::{
-    DELIVERY_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX, HEADER_BYTES_MAX, SHARE_BYTES_MAX,
+    DELIVERY_BYTES_MAX, ENCRYPTION_KEY_OVERLAP_SECONDS, ENVELOPE_RANGES_PER_REQUEST_MAX, HEADER_BYTES_MAX,
+    SHARE_BYTES_MAX,
 };
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
@@ -26,8 +27,9 @@ use super::renewal::recovery_key;
 use super::{LifecycleService, losses, own_envelopes, rebuild};
 use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
-use crate::log::{erasures, opening_backup, opening_journal};
+use crate::log::{erasures, log_keys, opening_backup, opening_journal};
 use crate::policy::PolicyError;
+use crate::text::format_utc_time;
 
 const ENTRIES_PER_READ: u64 = 1_024;
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
@@ -108,6 +110,8 @@ fn accept_listed_recovery_key(lifecycle: &LifecycleService, given: &[EncryptionK
 fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreError> {
     let mut warnings = cresset_tasks::block_in_place(|| losses::collect_warnings(lifecycle.publisher.catalog()))?;
     warnings.extend(describe_lost_statements(lifecycle)?);
+    warnings.extend(describe_lost_encryption_key(lifecycle));
+    warnings.extend(cresset_tasks::block_in_place(|| describe_signing_delay(lifecycle)));
     if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy().fault() {
         warnings.push(format!(
             "the national policy {digest} is lost. Until you adopt it again, the hub releases nothing, and accounts read under the \
@@ -115,6 +119,35 @@ fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreErr
         ));
     }
     Ok(warnings)
+}
+
+/// Warns of a recently replaced encryption key that neither the backup nor a supplement had.
+fn describe_lost_encryption_key(lifecycle: &LifecycleService) -> Option<String> {
+    let snapshot = lifecycle.membership.snapshot();
+    let listed = &snapshot.roster.hub(&lifecycle.me)?.encryption_keys;
+    let held = lifecycle.membership.encryption_keys();
+    let cutoff = lifecycle.log.now().0.saturating_sub(ENCRYPTION_KEY_OVERLAP_SECONDS);
+
+    let mut successions = listed.iter().zip(listed.iter().skip(1));
+    let (lost, _) = successions.find(|(key, next)| next.active_from.0 > cutoff && !held.contains_key(&key.period))?;
+    Some(format!(
+        "the encryption key from {} is lost, so what is sent under it cannot be read; repeat this command with its --supplement",
+        format_utc_time(lost.active_from.0)
+    ))
+}
+
+/// Warns if the token's log keys begin later, because the roster had already scheduled keys of a lost token.
+fn describe_signing_delay(lifecycle: &LifecycleService) -> Option<String> {
+    let snapshot = lifecycle.membership.snapshot();
+    let (_, log) = snapshot.roster.log(&lifecycle.log.id)?;
+    let from = log_keys::find_signing_periods(&*lifecycle.keys, log).ok()?.first()?.period.from;
+    if from <= lifecycle.log.now() {
+        return None;
+    }
+    Some(format!(
+        "the log keys on this token begin at {}; publishes and withdrawals wait until then",
+        format_utc_time(from.0)
+    ))
 }
 
 /// Waits until the log is back and may be signed, and reports each change of its status.

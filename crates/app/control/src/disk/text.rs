@@ -87,7 +87,8 @@ pub fn render_backup_summary(answer: &BackupResponse) -> String {
     let pruning = answer.pruned.as_ref().map(render_pruning).unwrap_or_default();
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n{pruning}\
-         Keep the whole directory on another disk or machine. To restore it you also need the token and the configuration.\n{}",
+         Keep the whole directory on another disk or machine. To restore it you also need the configuration and the \
+         recovery file, and without escrow the token.\n{}",
         answer.signed_size,
         answer.files,
         format_byte_size(answer.bytes),
