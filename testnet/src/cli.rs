@@ -14,8 +14,8 @@ use crate::load;
 use crate::model::{self, ModelOptions};
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    attachments, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light, fork, formats, health,
-    history, large, matching, members, national, policy, policy_examples, renewal, restore, restrictions, ring,
+    attachments, dead_token, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light, fork, formats,
+    health, history, large, matching, members, national, policy, policy_examples, renewal, restore, restrictions, ring,
     standing, ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
 };
 use crate::topology::{absolute_path, default_directory};
@@ -167,7 +167,8 @@ struct ScenarioArgs {
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<String>,
     /// Directory with the programs that `upgrade` starts from; the current ones by default. Repeat it, oldest first, to run
-    /// hubs of different releases side by side. In `bridged`, the partner runs them.
+    /// hubs of different releases side by side. In `bridged`, the partner runs them. In `dead-token`, they enrol
+    /// the hubs, and one peer keeps them.
     #[arg(long, value_name = "DIRECTORY")]
     from: Vec<PathBuf>,
     /// Directory with the frozen releases whose data `upgrade` and `adoption` open; testnet/releases by default.
@@ -193,6 +194,8 @@ enum Scenario {
     Restore,
     /// A hub loses its whole disk and comes back from backup, token and recovery file, on tokens with and without ML-DSA.
     DiskLoss,
+    /// A hub loses its token and its disk, and returns on an empty token as the same member.
+    DeadToken,
     /// A hub's token hangs, fails, returns wrong signatures and crashes while the hub publishes.
     TokenFaults,
     /// Officers suspend, reinstate and remove hubs; measures how soon the other hubs react.
@@ -327,6 +330,9 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
             })
         }
         Scenario::DiskLoss => run_in_scratch_directory(dir, "disk-loss", keep, disk_loss::run_disk_loss_scenario),
+        Scenario::DeadToken => run_in_scratch_directory(dir, "dead-token", keep, |directory| {
+            dead_token::run_dead_token_scenario(directory, from.first().map(PathBuf::as_path))
+        }),
         Scenario::TokenFaults => run_in_scratch_directory(dir, "token-faults", keep, |directory| {
             token_faults::run_token_fault_scenario(directory, rounds)
         }),

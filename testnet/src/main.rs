@@ -39,6 +39,7 @@ mod scenario;
 mod skip;
 mod story;
 mod token;
+mod token_loss;
 mod topology;
 mod torture;
 mod up;

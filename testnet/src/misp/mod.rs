@@ -122,6 +122,11 @@ impl MockMispServer {
         self.lock_store().save_own_event(event).context("invalid event")
     }
 
+    /// An analyst deletes an event.
+    pub(crate) fn delete(&self, uuid: &str) -> Result<()> {
+        self.lock_store().delete_event(uuid).map(drop).context("no such event")
+    }
+
     /// A sensor of the organisation sees an attribute of an event.
     pub(crate) fn add_sighting(&self, event: &str, sighting: Value) -> Result<()> {
         ensure!(self.lock_store().add_own_sighting(event, sighting), "no sighting was added to {event}");

@@ -60,6 +60,10 @@ impl MockMispStore {
         self.store_under_own_organisation(event).ok_or("It has no UUID.")
     }
 
+    pub(super) fn delete_event(&mut self, uuid: &str) -> Option<Value> {
+        self.events.remove(uuid)
+    }
+
     /// Deletes an event that came from a server.
     pub(super) fn delete_foreign_event(&mut self, uuid: &str) -> bool {
         let is_foreign = self.events.get(uuid).is_some_and(|event| event["locked"] == json!(true));
