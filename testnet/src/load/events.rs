@@ -125,13 +125,23 @@ pub(super) async fn publish_in_batches(
     numbers: Range<usize>,
     make: impl Fn(usize) -> String,
 ) -> Result<()> {
+    post_in_batches(site, "/v1/publish", numbers, make).await
+}
+
+/// [`publish_in_batches`] with a request target that can have options.
+pub(super) async fn post_in_batches(
+    site: &HubSite,
+    target: &str,
+    numbers: Range<usize>,
+    make: impl Fn(usize) -> String,
+) -> Result<()> {
     let numbers = &numbers;
     let make = &make;
     let connection = |lane: usize| async move {
         let mut client = ControlConnection::connect(site).await?;
         for first in numbers.clone().step_by(EVENTS_PER_DOCUMENT).skip(lane).step_by(DOCUMENTS_IN_FLIGHT) {
             let events: Vec<String> = (first..numbers.end.min(first + EVENTS_PER_DOCUMENT)).map(make).collect();
-            let response: Response = client.post("/v1/publish", format!("[{}]", events.join(",")).into()).await?;
+            let response: Response = client.post(target, format!("[{}]", events.join(",")).into()).await?;
             let released = response.objects.iter().filter(|object| object.release.is_some()).count();
             let reason = response.objects.into_iter().find_map(|object| object.refused).unwrap_or_default();
             ensure!(released == events.len(), "{released} of {} events were published: {reason}", events.len());

@@ -9,6 +9,7 @@ mod bridge;
 mod catalogue;
 mod console;
 mod constituents;
+mod emergencies;
 mod events;
 mod history;
 mod hostile;
@@ -25,6 +26,7 @@ mod options;
 mod postgres;
 mod reads;
 mod results;
+mod stage;
 mod table;
 mod throughput;
 mod transfer;
@@ -71,6 +73,7 @@ const STANDALONE: &[(BenchmarkKind, MeasurePart)] = &[
     (BenchmarkKind::Matching, run_private_matching_benchmark),
     (BenchmarkKind::Postgres, measure_postgres),
     (BenchmarkKind::Console, measure_console),
+    (BenchmarkKind::Emergencies, run_emergencies_benchmark),
     (BenchmarkKind::Year, run_simulated_year_benchmark),
 ];
 
@@ -180,6 +183,7 @@ fn create_empty_benchmark_results(limits: limits::SignatureRates) -> BenchmarkRe
         console: None,
         blocklist: None,
         constituents: None,
+        emergencies: vec![],
         year: vec![],
         limits,
     }
@@ -302,6 +306,11 @@ fn measure_console(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -
     let topology = Topology::create(&directory.join("console"), 2, OFFICERS)?;
     figures.console = Some(console::benchmark_console_pages(story, runtime, programs, &topology, options)?);
     Ok(())
+}
+
+fn run_emergencies_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
+    let BenchContext { story, runtime, programs, directory, options } = *context;
+    emergencies::run_stages(story, runtime, programs, &directory.join("emergencies"), options, &mut figures.emergencies)
 }
 
 fn run_simulated_year_benchmark(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {

@@ -61,6 +61,12 @@ pub(crate) struct Options {
     /// Accounts of the part `constituents`, which matches twice as many IntelMQ events.
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) constituents: u16,
+    /// TLP:AMBER events of the part `emergencies`.
+    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(100..))]
+    pub(super) amber: u32,
+    /// Programs without the activity record, whose searches and polls the part `emergencies` measures too.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(super) earlier_programs: Option<PathBuf>,
     /// Stages of the part `year`, separated by commas; all by default.
     #[arg(long, value_delimiter = ',')]
     pub(super) stages: Vec<YearStage>,
@@ -141,6 +147,8 @@ pub(super) enum BenchmarkKind {
     Blocklist,
     /// Constituents are imported from CSV, and IntelMQ events are matched against their networks.
     Constituents,
+    /// The activity record, a quarantine and a recovery on a new token, at `--amber` events.
+    Emergencies,
     /// A hub's year in `--stages`: feeds, edits, pollers and restarts. Runs at a tenth of the sizes first.
     Year,
 }

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::{
     alerts, attachments, blocklist, bridge, console, constituents, history, intelmq, lake, large, latency, limits,
-    matching, national, postgres, reads, throughput, transfer, withdrawal, words, year,
+    matching, national, postgres, reads, stage, throughput, transfer, withdrawal, words,
 };
 
 /// What a run measured. Parts that did not run are null or empty.
@@ -29,6 +29,7 @@ pub(crate) struct BenchmarkResults {
     pub(super) console: Option<console::ConsoleBenchResults>,
     pub(super) blocklist: Option<blocklist::BlockListBenchResults>,
     pub(super) constituents: Option<constituents::ConstituentBenchResults>,
-    pub(super) year: Vec<year::YearBenchResults>,
+    pub(super) emergencies: Vec<stage::StageResults>,
+    pub(super) year: Vec<stage::StageResults>,
     pub(super) limits: limits::SignatureRates,
 }

@@ -17,10 +17,10 @@ use super::matching::{self, MatchingBenchResults};
 use super::national::MispBenchResults;
 use super::postgres::BackendComparison;
 use super::reads::SearchBenchResults;
+use super::stage::{Figure, StageResults};
 use super::throughput::Throughput;
 use super::transfer::DeliveryBenchResults;
 use super::withdrawal::{self, WithdrawalBenchResults};
-use super::year::YearBenchResults;
 
 type Row = Vec<String>;
 
@@ -47,7 +47,7 @@ pub(super) fn build_rows(figures: &BenchmarkResults) -> Vec<Row> {
     rows.extend(build_publish_and_export_rows(figures));
     rows.extend(build_multi_hub_benchmark_rows(figures));
     rows.extend(figures.postgres.iter().flat_map(build_backend_comparison_rows));
-    rows.extend(figures.year.iter().flat_map(build_year_benchmark_rows));
+    rows.extend(figures.emergencies.iter().chain(&figures.year).flat_map(build_stage_rows));
     rows
 }
 
@@ -116,16 +116,18 @@ fn format_amount(figure: f64, unit: &str) -> String {
     format!("{figure:.decimals$}{unit}")
 }
 
-fn build_year_benchmark_rows(measured: &YearBenchResults) -> Vec<Row> {
+fn build_stage_rows(measured: &StageResults) -> Vec<Row> {
     let mut rows = vec![heading_row(measured.stage.clone())];
-    for figure in &measured.figures {
-        let name = format!("  {}", figure.name);
-        rows.push(match figure.reference {
-            Some((reference, description)) => comparison_row(&name, figure.value, figure.unit, reference, description),
-            None => build_row_without_baseline(&name, figure.value, figure.unit, ""),
-        });
-    }
+    rows.extend(measured.figures.iter().map(build_figure_row));
     rows
+}
+
+pub(super) fn build_figure_row(figure: &Figure) -> Row {
+    let name = format!("  {}", figure.name);
+    match figure.reference {
+        Some((reference, description)) => comparison_row(&name, figure.value, figure.unit, reference, description),
+        None => build_row_without_baseline(&name, figure.value, figure.unit, ""),
+    }
 }
 
 fn build_withdrawal_latency_rows(measured: &WithdrawalBenchResults) -> [Row; 2] {

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::Result;
 
 use super::pair::{HubPair, RECIPIENT};
-use super::results::Figure;
 use crate::load::hubs::PUBLISHER;
+use crate::load::stage::Figure;
 use crate::load::{catalogue, console};
 use crate::story::StepReporter;
 

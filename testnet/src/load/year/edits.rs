@@ -4,9 +4,9 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use super::pair::{HubPair, RECIPIENT, ROUNDS, measure_median_ms};
-use super::results::{Figure, median, time_ms};
 use crate::load::events;
 use crate::load::hubs::PUBLISHER;
+use crate::load::stage::{Figure, median, time_ms};
 
 const SMALL_ATTRIBUTES: usize = 50;
 /// Event numbers, above those of the pool.

@@ -6,11 +6,11 @@ use std::ops::Range;
 use anyhow::{Result, ensure};
 
 use super::pair::{BLOCK_LIST, DEADLINE, HubPair, RECIPIENT, ROLES};
-use super::results::{Figure, median, time_ms};
 use crate::disk;
 use crate::eventually::poll_until_some;
 use crate::load::events;
 use crate::load::hubs::PUBLISHER;
+use crate::load::stage::{Figure, median, time_ms};
 
 const FIRST_EDITIONS: usize = 10;
 /// The later editions are reported in this many periods, to show whether disk and memory level off.

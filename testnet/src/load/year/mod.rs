@@ -8,7 +8,6 @@ mod feed;
 mod pair;
 mod pollers;
 mod pool;
-mod results;
 mod situation;
 mod telemetry;
 
@@ -18,9 +17,9 @@ use anyhow::Result;
 use tokio::runtime::Runtime;
 
 use self::pair::HubPair;
-pub(super) use self::results::YearBenchResults;
 use super::hubs::OFFICERS;
 use super::options::{Options, YearStage};
+use super::stage::StageResults;
 use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
@@ -43,7 +42,7 @@ pub(super) fn run_selected_stages(
     programs: &Programs,
     directory: &Path,
     options: &Options,
-    results: &mut Vec<YearBenchResults>,
+    results: &mut Vec<StageResults>,
 ) -> Result<()> {
     // A resumed run reuses the hubs of an earlier one, at full size.
     if let Some(earlier_run) = &options.resume {
@@ -78,7 +77,7 @@ fn run_stages_then_stop(
     stages: &[YearStage],
     options: &Options,
     divisor: usize,
-    results: &mut Vec<YearBenchResults>,
+    results: &mut Vec<StageResults>,
 ) -> Result<()> {
     for &stage in stages {
         if is_stage_selected(options, stage) {
@@ -109,7 +108,7 @@ fn run_stage(
     stage: YearStage,
     options: &Options,
     divisor: usize,
-) -> Result<YearBenchResults> {
+) -> Result<StageResults> {
     let events = options.events / divisor;
     let values = options.feed / divisor;
 
@@ -139,5 +138,5 @@ fn run_stage(
         YearStage::Pollers => pollers::benchmark_block_list_polling(pair, constituents),
         YearStage::Console => console::benchmark_console_on_pool(pair, events, &options.catalogue),
     })?;
-    Ok(YearBenchResults { stage: title, figures })
+    Ok(StageResults { stage: title, figures })
 }

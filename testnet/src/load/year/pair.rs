@@ -7,10 +7,10 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::results::{median, time_ms};
 use crate::eventually::poll_until_some;
 use crate::load::events;
 use crate::load::hubs::PUBLISHER;
+use crate::load::stage::{median, time_ms};
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::process::{Programs, run_expecting_exit_codes};

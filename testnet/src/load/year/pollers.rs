@@ -4,9 +4,9 @@ use anyhow::{Result, anyhow, ensure};
 use tokio::runtime::Runtime;
 
 use super::pair::{BLOCK_LIST, DEADLINE, HubPair, PAUSE, RECIPIENT, ROUNDS, measure_median_ms};
-use super::results::{Figure, median, time_ms};
 use crate::eventually::poll_until_some;
 use crate::load::hubs::PUBLISHER;
+use crate::load::stage::{Figure, median, time_ms};
 use crate::load::{constituents, events};
 use crate::misp::client::Client;
 

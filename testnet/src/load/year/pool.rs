@@ -6,10 +6,10 @@ use anyhow::Result;
 use serde_json::json;
 
 use super::pair::{HubPair, PAUSE, RECIPIENT, ROLES};
-use super::results::Figure;
 use super::telemetry;
 use crate::load::events;
 use crate::load::hubs::PUBLISHER;
+use crate::load::stage::Figure;
 
 /// There is one report for this many automated events, which have two attributes.
 const EVENTS_PER_REPORT: usize = 500;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::pair::{DEADLINE, HubPair, RECIPIENT};
-use super::results::{Figure, time_ms};
 use crate::accounts;
 use crate::browser::{Browser, build_get_request};
 use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::load::console::COUNTED;
 use crate::load::hubs::PUBLISHER;
+use crate::load::stage::{Figure, time_ms};
 
 /// Targets for the situation page.
 const PAGE_S_MAX: f64 = 10.0;

@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use sha2::{Digest, Sha256};
 
 use super::pair::{HubPair, ROLES};
-use super::results::Figure;
 use crate::load::hubs::PUBLISHER;
 use crate::load::intelmq;
+use crate::load::stage::Figure;
 
 /// The hub publishes a batch of this many events at once, without waiting for more.
 pub(super) const BATCH_EVENTS: usize = 10_000;

@@ -1,4 +1,4 @@
-//! The figures of the year's benchmark.
+//! The figures of a benchmark that runs in stages.
 
 use std::time::Instant;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 /// The results of one stage at one size.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct YearBenchResults {
+pub(crate) struct StageResults {
     pub(crate) stage: String,
     pub(crate) figures: Vec<Figure>,
 }
