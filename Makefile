@@ -79,7 +79,7 @@ test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, tor
 
 .PHONY: test-model
 test-model: programs ## whole hubs beside the reference model: all triples and 20,000 random steps (hours); SEED=N varies them
-	$(CRESSET_BIN)/cresset-testnet model --triples 100 --random 20000 --seed $(or $(SEED),1)
+	$(CRESSET_BIN)/cresset-testnet model --replay testnet/model/*.steps testnet/model/in-turn/*.steps --triples 100 --random 20000 --seed $(or $(SEED),1)
 
 test-long: build softtoken ## every scenario, other people's programs, more seeds and torture (over an hour)
 	@./.ci/setup $(call packages_of,long-scenarios console torture)

@@ -1,7 +1,8 @@
 /*
  * A test clock for LD_PRELOAD that can skip time on every clock, so that timers fire without a wait.
  *
- * SHIFTED_CLOCK  file with a `struct offsets`, in native byte order
+ * SHIFTED_CLOCK        file with a `struct offsets`, in native byte order
+ * SHIFTED_CLOCK_ERROR  optional file with 8 more bytes: the seconds by which this machine's wall clock is ahead of the others
  *
  * After the test has raised `skipped_ns`, it sends SIGURG to the process. That wakes the threads whose timeout has now passed.
  */
@@ -46,6 +47,7 @@ struct waiter {
 
 static const struct offsets unshifted;
 static const volatile struct offsets *offsets = &unshifted;
+static const volatile int64_t *error_s = &unshifted.wall_s;
 static struct waiter waiters[WAITERS_MAX];
 
 static int64_t to_ns(const struct timespec *time) {
@@ -61,7 +63,7 @@ static int64_t offset_of(clockid_t clock) {
     switch (clock) {
     case CLOCK_REALTIME:
     case CLOCK_REALTIME_COARSE:
-        return offsets->wall_s * SECOND + offsets->skipped_ns;
+        return (offsets->wall_s + *error_s) * SECOND + offsets->skipped_ns;
     case CLOCK_MONOTONIC:
     case CLOCK_MONOTONIC_COARSE:
     case CLOCK_BOOTTIME:
@@ -193,14 +195,23 @@ int pthread_cond_clockwait(pthread_cond_t *restrict condition, pthread_mutex_t *
     return real(condition, mutex, clock, &real_deadline);
 }
 
-__attribute__((constructor)) static void begin(void) {
-    const char *path = getenv("SHIFTED_CLOCK");
+/* Maps the file that an environment variable names. Returns NULL if there is none. */
+static void *map_file(const char *variable, size_t length) {
+    const char *path = getenv(variable);
     int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    if (file < 0) return;
-    void *page = mmap(NULL, sizeof *offsets, PROT_READ, MAP_SHARED, file, 0);
+    if (file < 0) return NULL;
+    void *page = mmap(NULL, length, PROT_READ, MAP_SHARED, file, 0);
     close(file);
-    if (page == MAP_FAILED) return;
-    offsets = page;
+    return page == MAP_FAILED ? NULL : page;
+}
+
+__attribute__((constructor)) static void begin(void) {
+    void *shared = map_file("SHIFTED_CLOCK", sizeof *offsets);
+    if (!shared) return;
+    offsets = shared;
+
+    void *own = map_file("SHIFTED_CLOCK_ERROR", sizeof *error_s);
+    if (own) error_s = own;
 
     /* The handler reads the clock, and must not be the first to do so: dlsym is not safe in a handler. */
     now(CLOCK_MONOTONIC);

@@ -19,6 +19,7 @@ mod eventually;
 mod figures;
 mod fixture;
 mod founding;
+mod full_disk;
 mod full_size;
 mod hub;
 mod load;

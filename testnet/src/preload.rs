@@ -35,6 +35,8 @@ pub(crate) fn build_library(directory: &Path, name: &str, source: &str) -> Resul
 pub(crate) struct ShiftedClock {
     library: PathBuf,
     file: PathBuf,
+    /// Holds the seconds by which one machine differs from the others.
+    error_file: Option<PathBuf>,
     /// Whether one-off commands use this clock too.
     pub(crate) is_for_all_programs: bool,
 }
@@ -54,7 +56,7 @@ impl ShiftedClock {
     fn create_with_library(directory: &Path, library: PathBuf) -> Result<Self> {
         let file = directory.join("clock");
         File::create_new(&file)?.set_len(CLOCK_FILE_BYTES)?;
-        Ok(Self { library, file, is_for_all_programs: false })
+        Ok(Self { library, file, error_file: None, is_for_all_programs: false })
     }
 
     /// A clock for all programs, set to the first minute of a ten-minute slot. Scenarios that roll disks back must not cross a slot
@@ -75,6 +77,20 @@ impl ShiftedClock {
     /// Applies the clock to commands too, so that keys and certificates carry the shifted time.
     pub(crate) fn enable_for_all_programs(self) -> Self {
         Self { is_for_all_programs: true, ..self }
+    }
+
+    /// The same skippable clock for the machine in `directory`, where it can [go wrong](Self::set_error_days).
+    pub(crate) fn create_for_machine(&self, directory: &Path) -> Result<Self> {
+        let error_file = directory.join("clock-error");
+        std::fs::write(&error_file, 0_i64.to_ne_bytes())?;
+        Ok(Self { error_file: Some(error_file), ..self.clone() })
+    }
+
+    /// Sets this machine's wall clock `days` ahead of the other machines.
+    pub(crate) fn set_error_days(&self, days: i64) -> Result<()> {
+        let path = self.error_file.as_ref().context("all machines share this clock")?;
+        let file = File::options().write(true).open(path)?;
+        Ok(file.write_all_at(&(days * DAY_SECONDS).to_ne_bytes(), 0)?)
     }
 
     /// Sets the clock `days` ahead of real time.
@@ -113,7 +129,11 @@ impl ShiftedClock {
     }
 
     /// The environment variables that make a process use this clock.
-    pub(crate) fn environment(&self) -> [(&'static str, OsString); 2] {
-        [("LD_PRELOAD", self.library.clone().into()), ("SHIFTED_CLOCK", self.file.clone().into())]
+    pub(crate) fn environment(&self) -> [(&'static str, OsString); 3] {
+        [
+            ("LD_PRELOAD", self.library.clone().into()),
+            ("SHIFTED_CLOCK", self.file.clone().into()),
+            ("SHIFTED_CLOCK_ERROR", self.error_file.clone().unwrap_or_default().into()),
+        ]
     }
 }

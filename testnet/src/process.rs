@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::eventually::poll_until_some;
+use crate::full_disk::FillableDisk;
 use crate::preload::ShiftedClock;
 
 /// How long a program may run that is not a daemon.
@@ -40,6 +41,8 @@ pub(crate) struct Programs {
     pub(crate) softtoken: Option<PathBuf>,
     /// A fake clock for the daemons.
     pub(crate) clock: Option<ShiftedClock>,
+    /// A disk for the daemons that the test can fill.
+    pub(crate) disk: Option<FillableDisk>,
     /// Whether a daemon writes its allocator's totals to its log when it ends.
     pub(crate) reports_allocations: bool,
 }
@@ -86,7 +89,7 @@ impl Programs {
                 );
             }
         }
-        Ok(Self { directory, softtoken: None, clock: None, reports_allocations: false })
+        Ok(Self { directory, softtoken: None, clock: None, disk: None, reports_allocations: false })
     }
 
     pub(crate) fn command(&self, program: &str) -> Command {
@@ -104,6 +107,9 @@ impl Programs {
         command.envs(parse_service_environment());
         command.envs(self.reports_allocations.then_some(("MALLOC_CONF", "stats_print:true,stats_print_opts:gdablxeh")));
         command.envs(self.clock.iter().flat_map(ShiftedClock::environment));
+        if let Some(disk) = &self.disk {
+            disk.attach_to(&mut command);
+        }
         command
     }
 }

@@ -42,15 +42,18 @@ fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str]
     use Disturbance::*;
     match disturbance {
         StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => &["run"],
-        RestoreOrigin | RestoreRecipient | RestoreOriginEarly => &["backup", "restore", "recover"],
+        RestoreOrigin | RestoreRecipient | RestoreOriginEarly | DeadTokenOrigin | DeadTokenRecipient => {
+            &["backup", "restore", "recover"]
+        }
         Review | Refusal => &["policy adopt", "policy rollback", "review release"],
         Rejection => &["review drop"],
         EmergencyStop => &["release stop", "release start"],
         BlockOrigin | BlockRecipient => &["peer block", "peer unblock"],
+        QuarantineOrigin | BreachOrigin | BreachRecipient => &["peer quarantine"],
         SuspendOrigin | SuspendRecipient => &["roster import"],
         RotateOrigin | RotateRecipient => &["renew"],
         LateMember => &["init", "enrol request", "enrol finish", "account add"],
-        DaysPass => &[],
+        DaysPass | ClockJumpOrigin | ClockJumpRecipient | FullDiskOrigin | FullDiskRecipient => &[],
     }
 }
 

@@ -3,16 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use cresset_protocol::sync::heartbeat::SLOT_S;
+use jiff::Timestamp;
 use serde_json::json;
 
 use super::hubs::{Hubs, array_items};
 use super::reference::DAYS_S;
-use super::step::{Disturbance, Member};
+use super::step::{Disturbance, Member, to_word};
 use crate::founding::{self, TestPkiAdmin};
+use crate::full_disk::FillableDisk;
 use crate::hub::PENDING;
+use crate::officers::Officers;
 use crate::process::run_expecting_exit_codes;
+use crate::token_loss;
 
 const ONLY_GREEN: &str = r#"@id("only-green") @words("only TLP:GREEN is taken")
 forbid (principal, action == Action::"admit", resource) when { resource.tlp != "GREEN" && resource.tlp != "CLEAR" };"#;
@@ -20,6 +24,12 @@ forbid (principal, action == Action::"admit", resource) when { resource.tlp != "
 const SLOT_END: Duration = Duration::from_secs(30);
 /// Longer than a hub collects sightings before it publishes them.
 const SIGHTINGS_DELAY: Duration = Duration::from_secs(15);
+/// Past every retention period and embargo of the model, but within the hubs' certificates.
+const JUMP_DAYS: i64 = 40;
+/// How long a wrong clock lasts after the last action, so that periodic work meets it.
+const JUMP_TIME: Duration = Duration::from_secs(70);
+/// How long a hub may take to notice that its disk is full.
+const DISK_CHECK_TIME: Duration = Duration::from_secs(10);
 
 /// Begins a disturbance, an outage or an operator's action, in the test that compares real hubs with a model of
 /// what they should serve. The test goes on publishing while it lasts. The origin is Austria (AT), and the
@@ -33,12 +43,14 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         // Outages.
         StopOrigin | StopRecipient => hubs.network.stop_hub(member as usize),
         CrashOrigin | CrashRecipient => hubs.network.kill_hub(member as usize),
-        RestoreOrigin | RestoreRecipient | RestoreOriginEarly => {
+        RestoreOrigin | RestoreRecipient | RestoreOriginEarly | DeadTokenOrigin | DeadTokenRecipient => {
             // Hubs back up private log records at their peers once in each ten-minute slot. Begin a new slot, so that
             // chance does not decide which records are covered.
             advance_clock_to_slot_end(hubs)?;
             hub.backup(&hub.site.directory.join("backup"))
         }
+        ClockJumpOrigin | ClockJumpRecipient => set_clock_error(hubs, member, JUMP_DAYS),
+        FullDiskOrigin | FullDiskRecipient => fill_disk(hubs, member),
 
         // An operator stops the flow of objects. With `@review`, the policy holds objects for a person to decide,
         // instead of refusing them.
@@ -47,6 +59,10 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         Refusal => adopt_policy(hubs, ONLY_GREEN),
         BlockOrigin => hubs.run_command(Member::Lu, "peer block AT --reason exercise").map(drop),
         BlockRecipient => hubs.run_command(Member::At, "peer block LU --reason exercise").map(drop),
+        QuarantineOrigin => quarantine(hubs, member, hubs.clock.shifted.now()?),
+
+        // Nobody notices a breach when it begins.
+        BreachOrigin | BreachRecipient => Ok(()),
 
         // Membership, keys or time change.
         SuspendOrigin | SuspendRecipient => {
@@ -70,17 +86,22 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
 
     match disturbance {
         StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.start_stopped_hub(member as usize)?,
-        RestoreOrigin | RestoreRecipient => {
+        RestoreOrigin | RestoreRecipient | DeadTokenOrigin | DeadTokenRecipient => {
             // A hub publishes sightings by itself, some seconds later. They must not fall into the next slot.
             hubs.clock.wait_until_idle(SIGHTINGS_DELAY)?;
 
             // Let the ten-minute slot end first, at which the hub backs up its private log records at its peers.
             advance_clock_to_slot_end(hubs)?;
-            destroy_and_restore_hub(hubs, member)?;
+            destroy_and_restore_hub(hubs, disturbance)?;
         }
 
         // Here the disk is lost before that backup.
-        RestoreOriginEarly => destroy_and_restore_hub(hubs, member)?,
+        RestoreOriginEarly => destroy_and_restore_hub(hubs, disturbance)?,
+        ClockJumpOrigin | ClockJumpRecipient => {
+            hubs.clock.wait_until_idle(JUMP_TIME)?;
+            set_clock_error(hubs, member, 0)?;
+        }
+        FullDiskOrigin | FullDiskRecipient => find_disk(hubs, member)?.make_room()?,
         EmergencyStop => drop(hubs.run_command(member, "release start --reason exercise")?),
 
         // Lift the restrictive policy, then accept or drop the objects that it held for review.
@@ -89,6 +110,7 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
 
         BlockOrigin => drop(hubs.run_command(Member::Lu, "peer unblock AT --reason exercise")?),
         BlockRecipient => drop(hubs.run_command(Member::At, "peer unblock LU --reason exercise")?),
+        QuarantineOrigin | BreachOrigin | BreachRecipient => run_quarantine_command(hubs, member, "--lift")?,
         SuspendOrigin | SuspendRecipient => reinstate_member(hubs, member)?,
 
         // These were complete when they began.
@@ -103,6 +125,40 @@ pub(super) fn advance_clock_to_slot_end(hubs: &Hubs<'_>) -> Result<()> {
     let slot = SLOT_S.cast_signed();
     hubs.clock.advance_wall_clock(slot - hubs.clock.shifted.now()? % slot)?;
     hubs.clock.wait_until_idle(SLOT_END)
+}
+
+/// Sets aside what `suspect` has sent since a POSIX time.
+pub(super) fn quarantine(hubs: &Hubs<'_>, suspect: Member, since: i64) -> Result<()> {
+    run_quarantine_command(hubs, suspect, &format!("--since {}", Timestamp::from_second(since)?))
+}
+
+/// LU quarantines AT, and AT quarantines LU.
+fn run_quarantine_command(hubs: &Hubs<'_>, suspect: Member, options: &str) -> Result<()> {
+    let member = if suspect == Member::At { Member::Lu } else { Member::At };
+    hubs.run_command(member, &format!("peer quarantine {} {options} --reason exercise", to_word(&suspect))).map(drop)
+}
+
+fn set_clock_error(hubs: &Hubs<'_>, member: Member, days: i64) -> Result<()> {
+    hubs.hub(member).programs.clock.as_ref().context("the hub has the real clock")?.set_error_days(days)
+}
+
+fn find_disk<'a>(hubs: &Hubs<'a>, member: Member) -> Result<&'a FillableDisk> {
+    hubs.hub(member).programs.disk.as_ref().context("the hub has a real disk")
+}
+
+/// Fills a hub's disk, and checks that the hub refuses new content for that reason.
+fn fill_disk(hubs: &Hubs<'_>, member: Member) -> Result<()> {
+    find_disk(hubs, member)?.fill()?;
+    hubs.clock.wait_until_idle(DISK_CHECK_TIME)?;
+
+    // PostgreSQL keeps the content on another disk.
+    if !hubs.hub(member).site.postgres.is_empty() {
+        return Ok(());
+    }
+    let outcome = hubs.publish(member, "label=green", "no-room.example\n".to_owned());
+    let refusal = outcome.err().context("the hub publishes on a full disk")?;
+    ensure!(refusal.to_string().starts_with("disk-full:"), "the refusal does not name the full disk: {refusal:#}");
+    Ok(())
 }
 
 fn adopt_policy(hubs: &Hubs<'_>, rules: &str) -> Result<()> {
@@ -170,33 +226,54 @@ fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     hubs.start_hub_with_accounts(member)
 }
 
-/// Destroys a hub's data, and brings it back by the steps of "The disk is lost" in the recovery guide.
-fn destroy_and_restore_hub(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
+/// Destroys a hub's data, and brings it back by the steps of "The disk is lost" in the recovery guide, or by those
+/// for a lost token.
+fn destroy_and_restore_hub(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
+    let member = disturbance.affected_member();
     let hub = hubs.hub(member);
     hubs.network.kill_hub(member as usize)?;
     std::fs::remove_dir_all(hub.site.data_directory())?;
     // On PostgreSQL, another schema is an empty database.
     let config = std::fs::read_to_string(hub.site.config_file())?;
     std::fs::write(hub.site.config_file(), config.replace("schema = \"", "schema = \"r"))?;
+    if disturbance.is_dead_token() {
+        token_loss::replace_token(hub)?;
+    }
 
     let mut restore = hub.command(&["restore", "--consortium", hubs.officers.consortium]);
     run_expecting_exit_codes(restore.arg(hub.site.directory.join("backup")), &[0])?;
-    recover_from_peers(hubs, member)?;
+    if disturbance.is_dead_token() {
+        recover_on_new_token(hubs, member)?;
+    } else {
+        recover_from_peers(hubs, member)?;
+    }
     hubs.network.start_stopped_hub(member as usize)
+}
+
+/// Each change of keys has left a supplement to the recovery key.
+fn list_supplements(hubs: &Hubs<'_>, member: Member) -> Vec<PathBuf> {
+    let paths = (0..=hubs.officers.version).map(|version| build_supplement_path(hubs, member, version));
+    paths.filter(|path| path.exists()).collect()
+}
+
+fn recover_on_new_token(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
+    let Officers { topology, consortium, .. } = hubs.officers;
+    let supplements = list_supplements(hubs, member);
+    let recovery =
+        token_loss::recover_on_new_token(&hubs.network, topology, consortium, member as usize, &supplements)?;
+
+    hubs.officers.version += 1;
+    Ok(std::fs::rename(recovery.supplement, build_supplement_path(hubs, member, hubs.officers.version))?)
 }
 
 /// Runs `cresset recover` at a restored hub, and keeps its output in a log file.
 fn recover_from_peers(hubs: &Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
 
-    // Each key rotation has left a supplement to the recovery key.
     let mut recover = hub.command(&["recover", "--recovery-key"]);
     recover.arg(hub.site.directory.join("recovery.key"));
-    for version in 0..=hubs.officers.version {
-        let supplement = build_supplement_path(hubs, member, version);
-        if supplement.exists() {
-            recover.arg("--supplement").arg(supplement);
-        }
+    for supplement in list_supplements(hubs, member) {
+        recover.arg("--supplement").arg(supplement);
     }
     let output = run_expecting_exit_codes(&mut recover, &[0, PENDING])?;
     std::fs::write(hub.site.directory.join("recover.log"), [output.stderr, output.stdout].concat())?;

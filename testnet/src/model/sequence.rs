@@ -17,6 +17,7 @@ use super::reference::{Model, Operation};
 use super::step::{Action, Channel, Disturbance, Member, Object, Step, to_word};
 use crate::browser::Browser;
 use crate::founding;
+use crate::full_disk::FillableDisk;
 use crate::network::Network;
 use crate::officers::Officers;
 use crate::process::{DaemonLifetime, Programs};
@@ -46,20 +47,21 @@ pub(super) struct Platform {
 pub(super) type Finding = (Fault, usize);
 
 /// Runs possible steps in a new directory. An error is a fault that does not belong to a single object.
-/// Runs possible steps in a new directory. An error is a fault of no single object.
 pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Result<Vec<Finding>> {
     let topology = create_topology(directory, platform)?;
     std::fs::write(directory.join("steps"), String::from_iter(steps.iter().map(|step| format!("{step}\n"))))?;
 
     let clock = TestClock::start(directory)?;
     let programs = programs_with_clock(&platform.programs, &clock);
-    let recipient = programs_with_clock(&platform.recipient, &clock);
+    let origin = prepare_machine(&platform.programs, &clock, &topology, Member::At, steps)?;
+    let recipient = prepare_machine(&platform.recipient, &clock, &topology, Member::Lu, steps)?;
 
     // Portugal is not a founder: a step may admit it later.
     let founders = Topology { hubs: topology.hubs[..Member::Pt as usize].to_vec(), ..topology.clone() };
     let consortium = founding::found_consortium(&StepReporter::silent(), &programs, &founders, None)?.consortium;
 
     let mut network = Network::new_stopped(&programs, &topology, DaemonLifetime::Story);
+    network.set_programs(Member::At as usize, &origin);
     network.set_programs(Member::Lu as usize, &recipient);
     let officers = Officers { programs: &programs, topology: &topology, consortium: &consortium, version: 1 };
     let mut hubs = Hubs::new(network, officers, &clock)?;
@@ -85,6 +87,26 @@ fn programs_with_clock(programs: &Programs, clock: &TestClock) -> Programs {
     let mut programs = programs.clone();
     programs.clock = Some(clock.shifted.clone());
     programs
+}
+
+/// Returns the programs of one hub, with a wall clock of its own, and a disk of its own if a step fills it.
+fn prepare_machine(
+    programs: &Programs,
+    clock: &TestClock,
+    topology: &Topology,
+    member: Member,
+    steps: &[Step],
+) -> Result<Programs> {
+    let site = &topology.hubs[member as usize];
+    let mut programs = programs.clone();
+    programs.clock = Some(clock.shifted.create_for_machine(&site.directory)?);
+
+    let fills_disk =
+        |step: &Step| matches!(step, Step::Begin(begun) if begun.is_full_disk() && begun.affected_member() == member);
+    if steps.iter().any(fills_disk) {
+        programs.disk = Some(FillableDisk::create(site)?);
+    }
+    Ok(programs)
 }
 
 /// Starts the three founding hubs, and waits until they are connected.
@@ -194,12 +216,20 @@ impl Run<'_> {
 
     fn end_disturbance(&mut self) -> Result<()> {
         self.await_idle_and_advance_model(ACTION_TIME)?;
-        if self.model.situation.disturbance.is_some_and(Disturbance::allows_origin_actions_meanwhile) {
+        let disturbance = self.model.situation.disturbance.context("no disturbance has begun")?;
+        if disturbance.is_breach() {
+            disturb::quarantine(&self.hubs, disturbance.affected_member(), self.model.situation.since)?;
+        }
+
+        if disturbance.has_quarantine() {
+            // It is lifted before the final comparison of all outputs.
+            self.check_outputs_and_record_faults(Output::value_variants())?;
+        } else if disturbance.allows_origin_actions_meanwhile() {
             self.check_outputs_and_record_faults(Output::QUICK)?;
         }
 
         self.begun += 1;
-        let disturbance = self.model.end_disturbance().context("no disturbance has begun")?;
+        self.model.end_disturbance();
         disturb::end(&mut self.hubs, disturbance).with_context(|| format!("cannot end {}", to_word(&disturbance)))?;
         self.await_idle_and_advance_model(if disturbance == Disturbance::DaysPass {
             ACTION_TIME

@@ -144,6 +144,15 @@ pub(super) enum Disturbance {
     RestoreRecipient,
     // The disk is lost before the hub has backed up its last private openings at its peers.
     RestoreOriginEarly,
+    // Like a restore, but the token is lost with the disk.
+    DeadTokenOrigin,
+    DeadTokenRecipient,
+    // One hub's wall clock is 40 days ahead.
+    ClockJumpOrigin,
+    ClockJumpRecipient,
+    // Another program has taken all free space.
+    FullDiskOrigin,
+    FullDiskRecipient,
     // LU's policy holds or refuses all above TLP:GREEN. At the end, LU releases what it has held.
     Review,
     Refusal,
@@ -153,6 +162,11 @@ pub(super) enum Disturbance {
     EmergencyStop,
     BlockOrigin,
     BlockRecipient,
+    // LU sets aside what AT sends from now on.
+    QuarantineOrigin,
+    // Just before the end, the other of the two hubs sets aside what this one has sent since the beginning.
+    BreachOrigin,
+    BreachRecipient,
     SuspendOrigin,
     SuspendRecipient,
     RotateOrigin,
@@ -168,7 +182,14 @@ impl Disturbance {
         use Disturbance::*;
         !matches!(
             self,
-            StopOrigin | CrashOrigin | SuspendOrigin | RotateOrigin | RotateRecipient | LateMember | DaysPass
+            StopOrigin
+                | CrashOrigin
+                | ClockJumpOrigin
+                | SuspendOrigin
+                | RotateOrigin
+                | RotateRecipient
+                | LateMember
+                | DaysPass
         )
     }
 
@@ -177,15 +198,33 @@ impl Disturbance {
         use Disturbance::*;
         match self {
             StopOrigin | CrashOrigin | RestoreOrigin | RestoreOriginEarly | BlockOrigin | SuspendOrigin
-            | RotateOrigin | EmergencyStop | DaysPass => Member::At,
+            | RotateOrigin | EmergencyStop | DaysPass | DeadTokenOrigin | ClockJumpOrigin | FullDiskOrigin
+            | QuarantineOrigin | BreachOrigin => Member::At,
             StopRecipient | CrashRecipient | RestoreRecipient | Review | Refusal | Rejection | BlockRecipient
-            | SuspendRecipient | RotateRecipient => Member::Lu,
+            | SuspendRecipient | RotateRecipient | DeadTokenRecipient | ClockJumpRecipient | FullDiskRecipient
+            | BreachRecipient => Member::Lu,
             LateMember => Member::Pt,
         }
     }
 
     pub(super) fn is_restore(self) -> bool {
-        matches!(self, Self::RestoreOrigin | Self::RestoreRecipient | Self::RestoreOriginEarly)
+        matches!(self, Self::RestoreOrigin | Self::RestoreRecipient | Self::RestoreOriginEarly) || self.is_dead_token()
+    }
+
+    pub(super) fn is_dead_token(self) -> bool {
+        matches!(self, Self::DeadTokenOrigin | Self::DeadTokenRecipient)
+    }
+
+    pub(super) fn is_full_disk(self) -> bool {
+        matches!(self, Self::FullDiskOrigin | Self::FullDiskRecipient)
+    }
+
+    pub(super) fn is_breach(self) -> bool {
+        matches!(self, Self::BreachOrigin | Self::BreachRecipient)
+    }
+
+    pub(super) fn has_quarantine(self) -> bool {
+        self == Self::QuarantineOrigin || self.is_breach()
     }
 }
 

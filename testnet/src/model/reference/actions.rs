@@ -82,6 +82,8 @@ impl ObjectState {
             texts: BTreeMap::new(),
             case_name: None,
             shared: Default::default(),
+            earlier_shared: Default::default(),
+            fallback: None,
             erased: BTreeSet::new(),
             false_positives: BTreeMap::new(),
         }
@@ -378,7 +380,7 @@ impl ObjectState {
 
     fn erase_from_case(&mut self, situation: &Situation) -> Option<Operation> {
         let name = self.case_name?;
-        some_if(situation.can_receive_from_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
+        some_if(situation.can_admit_from_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
         // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
         self.stop_requiring_texts_of_kind(Content::CaseEntry);
         Some(Operation::Erase(Member::At, name))
@@ -393,7 +395,7 @@ impl ObjectState {
 
     fn add_values_to_shared_feed(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
         let member = self.object.other_recipient();
-        some_if(situation.is_active(member))?;
+        some_if(situation.is_active(member) && !situation.has_full_disk(member))?;
 
         // A value of its own keeps the feed from being a copy of the object, or empty after an erasure.
         let own = self.register_new_marker(Content::Value, situation.now);
@@ -412,7 +414,7 @@ impl ObjectState {
     fn can_read(&self, member: Member, value: Marker, ceiling: Label, situation: &Situation) -> bool {
         let reader =
             Reader { member, ceiling, may_read_embargoed: true, is_for_detection: false, finds_leftovers: false };
-        let is_up_to_date = situation.can_receive_from_origin(member) || self.sent_at < situation.since;
+        let is_up_to_date = situation.can_admit_from_origin(member) || self.sent_at < situation.since;
         situation.is_active(member)
             && is_up_to_date
             && !self.erased.contains(&(member, value))
@@ -427,7 +429,7 @@ impl ObjectState {
     ) -> Option<String> {
         let author = self.object.partner;
         let label = self.current.strictest_label_at(author)?;
-        some_if(label < Label::Red && situation.can_receive_from_origin(author))?;
+        some_if(label < Label::Red && situation.can_admit_from_origin(author))?;
         some_if(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
 
         let holders = if content == Content::Comment { [author].into() } else { [author, Member::At].into() };

@@ -1,6 +1,7 @@
 //! The reference model. It is written from the manual, and uses no code of the product.
 
 mod actions;
+mod fallback;
 mod state;
 mod version;
 mod visibility;
@@ -34,13 +35,15 @@ impl Model {
         if !self.situation.is_active(Member::At) {
             return None;
         }
-        if self.situation.disturbance == Some(Disturbance::EmergencyStop) && needs_release_by_origin(action) {
+        let is_stopped = self.situation.disturbance == Some(Disturbance::EmergencyStop);
+        if (is_stopped || self.situation.has_full_disk(Member::At)) && needs_release_by_origin(action) {
             return None;
         }
 
         let (state, operation) = match self.objects.get(&object.number).cloned() {
             Some(mut state) => {
                 let operation = state.apply_action(action, &self.situation)?;
+                state.update_fallback(action);
                 (state, operation)
             }
             None if action == Action::Publish => ObjectState::create_by_first_publish(object, &self.situation)?,
@@ -64,6 +67,7 @@ impl Model {
 
         self.situation.disturbance = Some(disturbance);
         self.situation.since = self.situation.now;
+        self.objects.values_mut().for_each(ObjectState::remember_fallback);
         if disturbance == Disturbance::DaysPass {
             self.situation.now += DAYS_S;
         }

@@ -11,19 +11,21 @@ pub(in crate::model) struct Situation {
     pub(in crate::model) now: i64,
     pub(in crate::model) disturbance: Option<Disturbance>,
     /// When the disturbance began.
-    pub(super) since: i64,
+    pub(in crate::model) since: i64,
     pub(super) has_late_member: bool,
     /// The hubs that the officer has suspended so far.
     pub(super) once_suspended: BTreeSet<Member>,
 }
 
 impl Situation {
-    /// Whether a hub runs, and is a member in good standing.
+    /// Whether a hub runs with the right time, and is a member in good standing.
     pub(in crate::model) fn is_active(&self, member: Member) -> bool {
         use Disturbance::*;
         match self.disturbance {
-            Some(StopOrigin | CrashOrigin | SuspendOrigin) if member == Member::At => false,
-            Some(StopRecipient | CrashRecipient | SuspendRecipient) if member == Member::Lu => false,
+            Some(StopOrigin | CrashOrigin | SuspendOrigin | ClockJumpOrigin) if member == Member::At => false,
+            Some(StopRecipient | CrashRecipient | SuspendRecipient | ClockJumpRecipient) if member == Member::Lu => {
+                false
+            }
             _ => member != Member::Pt || self.has_late_member,
         }
     }
@@ -32,6 +34,28 @@ impl Situation {
     pub(super) fn can_receive_from_origin(&self, member: Member) -> bool {
         let is_blocked = matches!(self.disturbance, Some(Disturbance::BlockOrigin | Disturbance::BlockRecipient));
         self.is_active(member) && !(is_blocked && member == Member::Lu)
+    }
+
+    /// Whether a hub also opens the origin's new versions. If it only follows the log, it learns of restrictions.
+    pub(super) fn can_admit_from_origin(&self, member: Member) -> bool {
+        let defers = matches!(self.disturbance, Some(Disturbance::QuarantineOrigin | Disturbance::FullDiskRecipient));
+        self.can_receive_from_origin(member) && !(defers && member == Member::Lu)
+    }
+
+    pub(super) fn has_full_disk(&self, member: Member) -> bool {
+        self.disturbance.is_some_and(|current| current.is_full_disk() && current.affected_member() == member)
+    }
+
+    /// Whether `member` has put `sender` in quarantine by the time that outputs are compared.
+    pub(super) fn has_quarantined(&self, member: Member, sender: Member) -> bool {
+        let is_suspect =
+            self.disturbance.is_some_and(|current| current.has_quarantine() && current.affected_member() == sender);
+        is_suspect && matches!((member, sender), (Member::Lu, Member::At) | (Member::At, Member::Lu))
+    }
+
+    /// Whether `member` serves what `sender` had sent before the disturbance, instead of its newest versions.
+    pub(super) fn uses_fallback(&self, member: Member, sender: Member) -> bool {
+        self.has_quarantined(member, sender) || (self.has_full_disk(member) && member != sender)
     }
 }
 
@@ -72,6 +96,14 @@ pub(super) enum FalsePositive {
     Uncertain,
 }
 
+/// The version that was current when the disturbance began.
+#[derive(Clone, Debug)]
+pub(super) struct Fallback {
+    pub(super) version: Version,
+    /// Whether LU must serve it while it sets the later ones aside.
+    pub(super) is_promised: bool,
+}
+
 /// What LU's policy did with the current version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
@@ -103,6 +135,10 @@ pub(in crate::model) struct ObjectState {
     pub(super) texts: BTreeMap<Marker, Text>,
     pub(super) case_name: Option<Marker>,
     pub(super) shared: SharedFeed,
+    /// That feed when the disturbance began.
+    pub(super) earlier_shared: SharedFeed,
+    /// `None` if the object is newer than the disturbance, or that version is withdrawn.
+    pub(super) fallback: Option<Fallback>,
     pub(super) erased: BTreeSet<(Member, Marker)>,
     pub(super) false_positives: BTreeMap<Marker, FalsePositive>,
 }

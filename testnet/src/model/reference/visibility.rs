@@ -1,6 +1,6 @@
 //! Who must and who must not see each marker.
 
-use super::state::{Admission, Content, FalsePositive, ObjectState, Situation, Text};
+use super::state::{Admission, Content, FalsePositive, ObjectState, SharedFeed, Situation, Text};
 use super::version::Reader;
 use crate::model::marker::Marker;
 use crate::model::step::{Disturbance, Member};
@@ -34,10 +34,15 @@ impl ObjectState {
             return self.decide_visibility_while_disconnected(marker, reader, situation);
         }
 
-        let (content, _) = self.markers[&marker];
+        let (content, created_at) = self.markers[&marker];
         match content {
             Content::Value => self.decide_value_visibility(marker, reader, situation),
             Content::CaseName if self.erased.contains(&(Member::At, marker)) => Visibility::MustNot,
+            Content::CaseName
+                if created_at > situation.since && situation.has_quarantined(reader.member, Member::At) =>
+            {
+                Visibility::MustNot
+            }
             Content::CaseName => Visibility::May,
             Content::Note | Content::CaseEntry | Content::Comment => {
                 self.decide_text_visibility(&self.texts[&marker], reader, situation)
@@ -67,15 +72,44 @@ impl ObjectState {
 
     fn decide_value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         let mut visibility = self.decide_visibility_in_current_version(marker, reader, situation);
-        if self.shared.values.contains(&marker) {
-            visibility =
-                visibility.max(Visibility::must_if_promised_else_may(self.shared.holders.contains(&reader.member)));
+        if self.is_set_aside_at(reader.member, situation) {
+            let earlier = self.decide_visibility_in_fallback(marker, reader, situation);
+            visibility = combine_with_fallback(visibility, earlier, reader.member, situation);
         }
+
+        visibility = visibility.max(self.decide_visibility_in_shared_feed(marker, reader.member, situation));
         if reader.finds_leftovers && self.may_show_quoted_or_deleted(marker, reader, situation) {
             visibility = visibility.max(Visibility::May);
         }
 
         visibility.min(self.max_visibility_after_false_positive(marker, reader, situation))
+    }
+
+    /// Whether a hub keeps the current version out of its outputs, because of a quarantine or a full disk.
+    fn is_set_aside_at(&self, member: Member, situation: &Situation) -> bool {
+        situation.uses_fallback(member, Member::At) && self.sent_at > situation.since
+    }
+
+    /// The version from before the disturbance is served, but never what a later one restricts.
+    fn decide_visibility_in_fallback(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+        let Some(fallback) = &self.fallback else { return Visibility::MustNot };
+        let Some(earlier) = fallback.version.values.get(&marker) else { return Visibility::MustNot };
+        let latest = self.current.values.get(&marker).or(self.current.dropped.get(&marker)).unwrap_or(earlier);
+
+        let was_allowed = fallback.version.allows(reader, earlier.label, situation.now);
+        if !was_allowed || !self.current.allows(reader, latest.label, situation.now) {
+            return Visibility::MustNot;
+        }
+        Visibility::must_if_promised_else_may(fallback.is_promised)
+    }
+
+    fn decide_visibility_in_shared_feed(&self, marker: Marker, member: Member, situation: &Situation) -> Visibility {
+        let newest = decide_visibility_in_edition(&self.shared, marker, member);
+        if !situation.uses_fallback(member, self.object.other_recipient()) {
+            return newest;
+        }
+        let earlier = decide_visibility_in_edition(&self.earlier_shared, marker, member);
+        combine_with_fallback(newest, earlier, member, situation)
     }
 
     /// The highest visibility that a false-positive report leaves a value. It affects only the partner's detection.
@@ -121,8 +155,13 @@ impl ObjectState {
 
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
     fn decide_text_visibility(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
+        let is_new = text.written_at > situation.since;
+        if is_new && situation.has_quarantined(reader.member, self.object.partner) {
+            return Visibility::MustNot;
+        }
+
         // Its author withdraws it, once that hub knows.
-        if !situation.can_receive_from_origin(self.object.partner) {
+        if !situation.can_admit_from_origin(self.object.partner) {
             return Visibility::May;
         }
 
@@ -140,6 +179,23 @@ impl ObjectState {
             return Visibility::May;
         }
 
+        // The version or the case that it belongs to may be set aside.
+        if situation.uses_fallback(reader.member, Member::At) && (is_new || self.sent_at > situation.since) {
+            return Visibility::May;
+        }
+
         Visibility::must_if_promised_else_may(text.holders.contains(&reader.member) && text.label <= reader.ceiling)
     }
+}
+
+fn decide_visibility_in_edition(feed: &SharedFeed, marker: Marker, member: Member) -> Visibility {
+    if !feed.values.contains(&marker) {
+        return Visibility::MustNot;
+    }
+    Visibility::must_if_promised_else_may(feed.holders.contains(&member))
+}
+
+/// A quarantine leaves only the earlier version. A hub with a full disk may serve either one.
+fn combine_with_fallback(newest: Visibility, earlier: Visibility, member: Member, situation: &Situation) -> Visibility {
+    if situation.has_full_disk(member) && newest != earlier { Visibility::May } else { earlier }
 }
