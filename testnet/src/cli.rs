@@ -14,9 +14,9 @@ use crate::load;
 use crate::model::{self, ModelOptions};
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
-    attachments, dead_token, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light, fork, formats,
-    health, history, large, matching, members, national, policy, policy_examples, renewal, restore, restrictions, ring,
-    standing, ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
+    attachments, clock_and_disk, dead_token, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light,
+    fork, formats, health, history, large, matching, members, national, policy, policy_examples, renewal, restore,
+    restrictions, ring, standing, ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
 };
 use crate::topology::{absolute_path, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
@@ -214,6 +214,8 @@ enum Scenario {
     Desk,
     /// What operators are told about absent hubs, queued releases, a wrong clock and an expired roster.
     Diagnosis,
+    /// A clock jump destroys nothing, and a full disk stops no restriction.
+    ClockAndDisk,
     /// Readiness while an HSM is locked or signs wrongly, and backups that are verified and pruned.
     Health,
     /// Two hubs that only dial, one of them through Squid, exchange TLP:RED and an attachment through a carrier.
@@ -341,6 +343,9 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
             run_in_scratch_directory(dir, "restrictions", keep, restrictions::run_restrictions_scenario)
         }
         Scenario::Health => run_in_scratch_directory(dir, "health", keep, health::run_health_scenario),
+        Scenario::ClockAndDisk => {
+            run_in_scratch_directory(dir, "clock-and-disk", keep, clock_and_disk::run_clock_and_disk_scenario)
+        }
         Scenario::Diagnosis => {
             run_in_scratch_directory(dir, "diagnosis", keep, diagnosis::run_fault_diagnosis_scenario)
         }

@@ -36,7 +36,11 @@ impl FillableDisk {
 
     /// Takes all free space, as another program would. What the hub deletes afterwards is free again.
     pub(crate) fn fill(&self) -> Result<()> {
-        write_capacity(&self.capacity_file, measure_directory_bytes(&self.directory)?)
+        self.leave_free(0)
+    }
+
+    pub(crate) fn leave_free(&self, bytes: u64) -> Result<()> {
+        write_capacity(&self.capacity_file, measure_directory_bytes(&self.directory)? + bytes)
     }
 
     pub(crate) fn make_room(&self) -> Result<()> {

@@ -1,6 +1,7 @@
 //! End-to-end scenarios, each on a new network.
 
 pub(crate) mod attachments;
+pub(crate) mod clock_and_disk;
 pub(crate) mod dead_token;
 pub(crate) mod desk;
 pub(crate) mod diagnosis;

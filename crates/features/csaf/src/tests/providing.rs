@@ -153,6 +153,14 @@ async fn an_embargoed_advisory_is_released_and_served_when_its_date_comes() {
     assert_eq!(index(&hub, "", "/.well-known/csaf").await, "");
     assert_eq!(held_by(&hub.peer("EE").await), "");
 
+    // A clock that jumps past the date releases nothing.
+    hub.hub.shift_wall_clock(3_600);
+    let mut schedule = cresset_hub::publish::hold::embargo::EmbargoSchedule::default();
+    cresset_tasks::block_in_place(|| schedule.scan_and_release_due(&hub.context.publisher)).unwrap();
+    hub.hub.shift_wall_clock(-3_600);
+    let versions = hub.context.publisher.list_known_versions(&due[0]).unwrap();
+    assert!(hub.context.publisher.was_kept_local(versions.last().unwrap()).unwrap());
+
     let hub = mounted(hub.restart().await, true);
     hub.hub.pass(601);
     assert_eq!(index(&hub, "", "/.well-known/csaf").await, "2026/soon.json\n");
