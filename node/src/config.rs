@@ -14,8 +14,8 @@ use cresset_csaf::{ProviderConfig, SourceConfig};
 use cresset_feeds::ListSourceConfig;
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::{
-    CertificateConfig, HubConfig, HubNetworkConfig, LogConfig, PolicyConfig, PublishConfig, ReviewConfig,
-    StorageConfig, WithdrawalConfig,
+    ActivityConfig, CertificateConfig, HubConfig, HubNetworkConfig, LogConfig, PolicyConfig, PublishConfig,
+    ReviewConfig, StorageConfig, WithdrawalConfig,
 };
 use cresset_hub::review::quality::{LoadWarningListsError, QualityChecks};
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
@@ -138,6 +138,8 @@ struct RawConfigFile {
     #[serde(default)]
     withdrawal: WithdrawalConfig,
     #[serde(default)]
+    activity: ActivityConfig,
+    #[serde(default)]
     policy: PolicyConfig,
 }
 
@@ -156,6 +158,7 @@ impl From<RawConfigFile> for Config {
             publish: file.publish,
             review: file.review,
             withdrawal: file.withdrawal,
+            activity: file.activity,
             policy: file.policy,
             // Filled in when the relative paths are resolved.
             configured_paths: Vec::new(),

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use cresset_network::Routing;
 use cresset_network::proxy::{Proxy, ProxyError};
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::endpoint::DEFAULT_NETWORK;
 use cresset_token::KeyStoreConfig;
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,8 @@ pub struct HubConfig {
     pub review: ReviewConfig,
     /// What this hub does about withdrawals.
     pub withdrawal: WithdrawalConfig,
+    /// The activity record.
+    pub activity: ActivityConfig,
     /// Settings of the detectors.
     pub policy: PolicyConfig,
     /// Every path that the configuration file names. A migration leaves such files where they are.
@@ -56,6 +59,7 @@ impl HubConfig {
             publish: PublishConfig::default(),
             review: ReviewConfig::default(),
             withdrawal: WithdrawalConfig::default(),
+            activity: ActivityConfig::default(),
             policy: PolicyConfig::default(),
             configured_paths: Vec::new(),
         }
@@ -294,6 +298,20 @@ impl TryFrom<String> for RetentionPeriod {
         // MISP's own retention tags write months as `6m`, which must not pass as minutes.
         let seconds = duration::parse_seconds(&text).ok().filter(|seconds| *seconds > 0 && !text.ends_with(['m', 'M']));
         seconds.map(Self).ok_or_else(|| format!("`{text}` is not a valid retention period; use a form like 90d or 12h"))
+    }
+}
+
+/// `[activity]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ActivityConfig {
+    /// How long the activity record is kept.
+    pub keep: RetentionPeriod,
+}
+
+impl Default for ActivityConfig {
+    fn default() -> Self {
+        Self { keep: RetentionPeriod(400 * SECONDS_PER_DAY) }
     }
 }
 

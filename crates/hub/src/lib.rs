@@ -9,6 +9,7 @@
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
 //! | [`state`] | The data directory, the journal and the clock |
+//! | [`activity`] | Who read, wrote and changed what |
 //! | [`membership`] | Roster, suspensions, revocation list |
 //! | [`log`] | Appending to the local log |
 //! | [`policy`] | The policy bundles in force |
@@ -38,6 +39,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod access;
+pub mod activity;
 pub mod benign;
 pub mod catalog;
 mod cleanup;

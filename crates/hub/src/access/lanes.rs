@@ -28,7 +28,7 @@ impl ReadLane {
         }
 
         let runtime = Handle::try_current().ok();
-        let mut pending = Some(work);
+        let mut pending = Some(cresset_tasks::bind_to_context(work));
         let lowered = || {
             let _runtime = runtime.as_ref().map(Handle::enter);
             lower_priority();

@@ -10,6 +10,7 @@ use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;
+use super::recording::ReadExtent;
 use crate::catalog::{CandidateOrder, Query, SearchTerm, TermMatcher, ValueMatches};
 
 /// An object that a principal sees.
@@ -87,6 +88,7 @@ impl<'a> Reader<'a> {
         let title = grant.shows_class_unredacted(summary.title_class).then_some(summary.title.as_str());
         let tags = summary.tags.iter().filter(|tag| tag.on_container && grant.shows_class_unredacted(tag.class));
         self.log_read_if_red(grant.shows_tlp_red_metadata(), handle)?;
+        self.record_read(handle, grant, ReadExtent::Line);
         let creator = grant.shows_all_unchanged().then_some((summary.source_name.as_str(), summary.source.as_deref()));
         Ok(ObjectDescription { title, tags: tags.map(|tag| tag.name.as_str()).collect(), creator })
     }

@@ -11,6 +11,7 @@ use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
 use super::reader::Reader;
+use super::recording::ReadExtent;
 
 /// The attributes of an object whose sightings a principal may see, sorted.
 pub(crate) struct TimedAttributes(Box<[ObjectUuid]>);
@@ -68,6 +69,7 @@ impl Reader<'_> {
     ) -> Result<Option<Arc<T>>, StoreError> {
         self.log_read_if_red(grant.shows_tlp_red_metadata(), handle)?;
         if let Some(memo) = grant.find_memo() {
+            self.record_read(handle, grant, ReadExtent::Content);
             return Ok(Some(memo));
         }
 

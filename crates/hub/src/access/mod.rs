@@ -8,10 +8,8 @@
 //!
 //! Start with [`Reader::open`] in `open.rs`, which lists the steps of a read and what it refuses.
 
-mod account_id;
 mod answers;
 mod attachment;
-mod audit;
 mod batch;
 mod boundary;
 mod cache;
@@ -37,6 +35,7 @@ mod principal;
 mod quarantine;
 mod reach;
 mod reader;
+mod recording;
 mod reference;
 mod service;
 mod sources;
@@ -46,9 +45,7 @@ mod times;
 mod transfer;
 mod visibility;
 
-pub use account_id::AccountId;
 pub use attachment::AuthorisedManifest;
-pub use audit::{AccessAction, AccessRecord};
 pub use boundary::TransferBoundary;
 pub use cache::Memo;
 pub use changes::ReadCheckpoint;
@@ -80,6 +77,7 @@ pub use transfer::{
     TransferReader, VerifiableView,
 };
 
+pub use crate::activity::{AccessAction, AccessRecord, AccountId};
 pub use crate::catalog::{
     DraftProfile, Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition,
     TimelineQuery, ValueMatches,

@@ -14,6 +14,7 @@
 //!    decrypted content already. The result is a grant.
 //! 3. Decrypt and verify the stored content.
 //! 4. Apply the grant: drop the hidden units, redact the rest as policy demands, and remove any attachment key.
+//!    A read of TLP:AMBER or stricter goes to the activity record (`recording.rs`).
 //! 5. Write to the access log if the result has a TLP:RED unit.
 //!
 //! # Invariants
@@ -61,6 +62,7 @@ use cresset_provenance::StoreError;
 use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
+use super::recording::ReadExtent;
 use crate::catalog::{SearchTerm, is_leading_or_metadata_unit};
 
 /// What a principal may see of an object, with all redaction obligations applied. Only a [`Reader`] makes one.
@@ -212,13 +214,15 @@ impl Reader<'_> {
             .map(|authorised| AuthorisedView { is_partial: true, ..authorised }))
     }
 
-    /// Redacts a view and removes any attachment key. Every view returned to a principal is built here.
+    /// Redacts a view and removes any attachment key. Every view returned to a principal is built, and so recorded, here.
     pub(super) fn redact_view_for_grant(
         &self,
         handle: &ObjectHandle,
         grant: ReadGrant,
         whole: VerifiedView,
     ) -> Option<AuthorisedView> {
+        self.record_read(handle, &grant, ReadExtent::Content);
+
         let schema = self.access.schema_of(&whole);
         Some(AuthorisedView {
             handle: handle.clone(),

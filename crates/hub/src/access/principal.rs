@@ -6,7 +6,7 @@ use cresset_interop::assets::Assets;
 use cresset_policy::Client;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::account_id::AccountId;
+use crate::activity::AccountId;
 
 /// An authenticated caller, as far as policy and the access log need to know it.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! A reader: the principal, output and options under which objects are read, and its entries in the access log.
+//! A reader: the principal, output and options under which objects are read, and its entries in the activity record.
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::atomic::AtomicU64;
@@ -10,12 +10,14 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::audit::{AccessAction, AccessRecord};
 use super::decision::AccessDecider;
+use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::output::OutputTarget;
 use super::principal::Principal;
+use super::recording::{ReadExtent, ReadRecorder};
 use super::service::AccessService;
+use crate::activity::{AccessAction, ObjectRead};
 
 /// Every UUID.
 pub const ALL_OBJECTS: RangeInclusive<ObjectUuid> = ObjectUuid([0; 16])..=ObjectUuid([u8::MAX; 16]);
@@ -36,6 +38,9 @@ pub struct Reader<'a> {
     pub(super) ignores_assets: bool,
     pub(super) ignores_quarantine: bool,
     request: Weak<()>,
+    recorder: Arc<ReadRecorder>,
+    /// Whether its results go to the principal. Reads of TLP:RED are recorded either way.
+    is_served: bool,
 }
 
 impl AccessService {
@@ -53,6 +58,8 @@ impl AccessService {
             confirmations: Arc::default(),
             expires: Arc::new(AtomicU64::new(u64::MAX)),
         };
+
+        let recorder = Arc::new(ReadRecorder::new(self, principal.clone()));
         Reader {
             access: self,
             principal,
@@ -62,6 +69,8 @@ impl AccessService {
             ignores_assets: false,
             ignores_quarantine: false,
             request,
+            recorder,
+            is_served: true,
         }
     }
 }
@@ -95,7 +104,7 @@ impl Reader<'_> {
     /// Returns a copy that also reads data which the principal may see, but PAP excludes from this surface. Use it only to detect
     /// such data, and never serve its results.
     pub fn ignoring_pap(&self) -> Self {
-        Self { decider: AccessDecider { ignores_pap: true, ..self.decider.clone() }, ..self.clone() }
+        Self { decider: AccessDecider { ignores_pap: true, ..self.decider.clone() }, ..self.for_internal_use() }
     }
 
     /// Returns a copy whose output is treated as [a third party's](OutputTarget::for_third_party), for a caller
@@ -116,18 +125,24 @@ impl Reader<'_> {
     /// Disables asset filtering, so that one view can be matched against the assets of many accounts. Confirm each result with the
     /// account's own reader before serving it.
     pub fn ignoring_assets(self) -> Self {
-        Self { ignores_assets: true, ..self }
+        Self { ignores_assets: true, is_served: false, ..self }
     }
 
     /// Returns a copy that sees only what all principals with the same rights see, whatever their organisation and assets. Its
-    /// client is normalised for this reader's policy, so do not [refresh](Self::with_current_policy) it.
+    /// client is normalised for this reader's policy, so do not [refresh](Self::with_current_policy) it. Whoever is
+    /// served its results needs a [bulk read](Self::record_bulk_read) on record.
     pub fn with_normalised_principal(&self) -> Self {
-        let mut reader = self.clone();
+        let mut reader = self.for_internal_use();
         reader.decider.client = self.decider.engine.normalise_client(&self.decider.client);
         reader.principal.client = reader.decider.client.clone();
         reader.principal.organisation = ObjectUuid([0; 16]);
         reader.principal.assets = self.principal.assets.as_ref().map(|_| Arc::default());
         reader
+    }
+
+    /// Returns a copy whose results go to nobody, such as one that fills a cache. Only its reads of TLP:RED are recorded.
+    pub fn for_internal_use(&self) -> Self {
+        Self { is_served: false, ..self.clone() }
     }
 
     /// Returns a copy that also sees TLP:RED, if policy permits that for the principal and the output. Opening it is logged.
@@ -184,13 +199,26 @@ impl Reader<'_> {
 
     /// Writes what the principal did to the access log, under its pseudonym.
     pub fn write_access_log_entry(&self, action: AccessAction, object: &ObjectUuid) -> Result<(), StoreError> {
-        let record = AccessRecord {
-            action: action.name().to_owned(),
-            object: object.hyphenated(),
-            account: self.principal.account.to_string(),
-            at: self.access.log.now().0,
-        };
-        self.access.log.store.policies.put_access(&serde_json::to_vec(&record).unwrap_or_default())
+        self.access.log.activity.record_access(self.recorder.actor(), action, *object)
+    }
+
+    /// Records that the principal gets `count` entries of a list that it has not read object by object.
+    pub fn record_bulk_read(&self, count: usize) {
+        if self.is_served {
+            self.recorder.add_unnamed_entries(count as u64);
+        }
+    }
+
+    /// Adds a version to the activity record, if the grant shows TLP:AMBER or stricter.
+    pub(super) fn record_read(&self, handle: &ObjectHandle, grant: &ReadGrant, extent: ReadExtent) {
+        if !self.is_served {
+            return;
+        }
+
+        let object = &handle.object;
+        let tlp = grant.strictest_tlp();
+        self.recorder
+            .add_object(ObjectRead { uuid: object.uuid, version: object.version, origin: handle.origin, tlp }, extent);
     }
 
     pub(super) fn covers_format(&self, record: &ObjectRecord) -> bool {

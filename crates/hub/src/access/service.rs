@@ -12,11 +12,11 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit};
 
-use super::audit::AccessRecord;
 use super::cache::{ObjectProfile, ProfileCache};
 use super::default_pap::DefaultPap;
 use super::handle::ObjectHandle;
 use super::lanes::{ReadLane, ReadPermits};
+use crate::activity::AccessRecord;
 use crate::catalog::{Catalog, CatalogSummary, Cursor, Follower};
 use crate::log::LocalLog;
 use crate::log::anchoring::{AnchoringLevel, LogConfirmations};
@@ -90,8 +90,7 @@ impl AccessService {
 
     /// Entries of the access log with their numbers; `None` for one that is not about an account.
     pub fn read_access_log(&self, from: u64, limit: usize) -> Result<Vec<(u64, Option<AccessRecord>)>, StoreError> {
-        let rows = self.log.store.policies.accesses(from, limit)?;
-        Ok(rows.into_iter().map(|(number, row)| (number, serde_json::from_slice(&row).ok())).collect())
+        self.log.activity.read_access_log(from, limit)
     }
 
     /// UUIDs of stored records in order, hidden ones included. For resolving aliases; never to be served.

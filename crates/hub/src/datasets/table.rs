@@ -31,6 +31,12 @@ macro_rules! datasets {
 datasets! {
     Accounts = "accounts" at "":
         NotSearched("see `cresset account list`"), Replayed, Shared;
+    Activity = "the activity record" at "":
+        NotSearched("it has the addresses of clients; see `cresset account activity`"),
+        RolledBack("what was recorded after the backup remains only in a SIEM that it was streamed to"),
+        Shared;
+    ActivityStreams = "positions of streams of the activity record" at "activity-streams/":
+        Absent("holds only numbers and the configured servers"), Rebuilt, Shared;
     AlertDeliveries = "deliveries of early warnings" at "alerts/delivery/":
         Absent("holds only UUIDs, channels and times"), Rebuilt, Shared;
     AlertSenders = "senders of alerts" at "alerts/sender/":

@@ -59,6 +59,12 @@ pub(crate) fn collect_due_events(log: &LocalLog) {
     if let Err(error) = queue_recorded_restores(log) {
         tracing::warn!(%error, "cannot log a restore for the auditors yet");
     }
+
+    log.activity.import_offline_actions();
+    let now = log.confirmed_now();
+    if let Err(error) = log.activity.seal(now, |event| queue_event(&log.store, now, event)) {
+        tracing::warn!(%error, "cannot seal the activity record yet");
+    }
 }
 
 fn queue_recorded_restores(log: &LocalLog) -> Result<(), Box<dyn std::error::Error>> {

@@ -36,6 +36,7 @@ use self::read_only::ReadOnlyLogs;
 use self::records::LeafMaker;
 use self::status::LogState;
 use self::urgency::UrgentWorkTracker;
+use crate::activity::ActivityLog;
 use crate::membership::Membership;
 use crate::state::confirmed_clock::ConfirmedClock;
 use crate::state::data_dir::DataDir;
@@ -58,6 +59,8 @@ pub struct LocalLog {
     /// The disk space that is kept for restrictions.
     pub disk: Arc<DiskReserve>,
     pub(crate) store: Arc<Store>,
+    /// Who read, wrote and changed what. Its digests go into this log.
+    pub activity: Arc<ActivityLog>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The data directory.

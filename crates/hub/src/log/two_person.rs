@@ -9,11 +9,19 @@
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
+use crate::activity::AccountId;
 use crate::config::SecondPersonRule;
 use crate::error::ServiceError;
 
 /// Marks a user number in a record as a console account. Unix user ids do not use this bit.
 pub const CONSOLE_USER_BIT: u32 = 1 << 31;
+
+/// Derives the number that identifies an account in recorded actions, in place of the command line's Unix user id. The top bit is
+/// set, unlike in Unix user ids. Two accounts that collide count as one person, which at worst blocks a second approval.
+pub fn derive_user_number(account: &AccountId) -> u32 {
+    let [a, b, c, d, ..] = *account.as_bytes();
+    u32::from_be_bytes([a, b, c, d]) | CONSOLE_USER_BIT
+}
 
 /// Seconds within which the second approval must follow.
 const APPROVAL_LIFE_S: u64 = 600;

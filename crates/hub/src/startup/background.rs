@@ -6,6 +6,7 @@ use std::time::Duration;
 use cresset_network::NetworkHandle;
 
 use super::services::HubServices;
+use crate::activity::ActivityLog;
 use crate::catalog::Catalog;
 use crate::cleanup;
 use crate::config::HubConfig;
@@ -46,6 +47,10 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
         bind_task(policy, move |policy| policy::keep_policy_current(policy, peers.clone())),
     );
     tasks.spawn_restarting("holds", bind_task(publisher, queue::run_hold_releases));
+
+    // The activity record.
+    tasks.spawn_restarting("activity record", bind_task(&log.activity, ActivityLog::flush_periodically));
+    tasks.spawn_restarting("activity expiry", bind_task(log, expire_activity_periodically));
 
     // Taking objects back, and destroying them.
     tasks.spawn_restarting("withdrawals", bind_task(sync, withdrawals::run_withdrawal_loop));
@@ -127,4 +132,8 @@ async fn prune_keys_and_envelopes_periodically(local: Arc<LocalLog>, relay_bytes
             Err(error) => tracing::error!(%error, "old envelopes cannot be dropped"),
         }
     }
+}
+
+async fn expire_activity_periodically(local: Arc<LocalLog>) {
+    local.activity.clone().expire_periodically(Arc::new(move || local.confirmed_now())).await;
 }

@@ -128,6 +128,7 @@ impl HubServices {
 
         // Even a backup in the first moment has the escrow.
         recovery_key::update_escrow(&services.lifecycle);
+        log.activity.record_start(was_restored);
 
         // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
@@ -212,6 +213,9 @@ impl HubServices {
     pub async fn stop(mut self) {
         let store = Arc::downgrade(&self.log.store);
         self.tasks.shutdown().await;
+        if let Err(error) = cresset_tasks::block_in_place(|| self.log.activity.close()) {
+            tracing::error!(%error, "cannot write the last activity records; the next start records the gap");
+        }
         cresset_tasks::block_in_place(|| self.log.confirmed_clock.save(&self.store));
         drop(self);
 

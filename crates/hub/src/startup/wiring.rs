@@ -18,6 +18,7 @@ use super::credentials::HubCredentials;
 use super::error::StartError;
 use super::services::{HubDependencies, HubServices};
 use super::writer;
+use crate::activity::ActivityLog;
 use crate::benign::BenignValueService;
 use crate::catalog::Catalog;
 use crate::config::HubConfig;
@@ -166,10 +167,13 @@ fn build_local_log(
     let id = LogManifest::log_id(manifest);
     let Clocks { wall: clock, monotonic } = clocks;
     let HubCredentials { me, data_dir, membership, .. } = credentials;
+    let secret = data_dir.load_or_create_pseudonym_key(&*keys)?;
+    let activity = Arc::new(ActivityLog::new(config, store, secret.secret_bytes(), clock.clone()));
     let writer = writer::build_paused_writer(config, store, keys, &membership, id, clock.clone(), events)?;
 
     Ok(Arc::new(LocalLog {
         writer,
+        activity,
         me,
         consortium: membership.snapshot().consortium(),
         id,

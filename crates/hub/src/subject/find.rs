@@ -12,7 +12,7 @@ use super::{
     DataSubjectService, RemainderAction, SubjectDataRecipient, SubjectFindRequest, SubjectObjectMatch,
     SubjectSearchResults, SubjectValueMatcher,
 };
-use crate::access::{AccessAction, AccessRecord};
+use crate::access::AccessAction;
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::publish::versions::history::ReleaseRecord;
@@ -332,10 +332,10 @@ impl DataSubjectService {
 
         let mut next = Some(0);
         while let Some(from) = next {
-            let entries = self.publisher.store().policies.accesses(from, ACCESS_PAGE)?;
+            let entries = self.publisher.log().activity.read_access_log(from, ACCESS_PAGE)?;
             next = entries.last().map(|(number, _)| number + 1);
 
-            let records = entries.iter().filter_map(|(_, entry)| serde_json::from_slice::<AccessRecord>(entry).ok());
+            let records = entries.into_iter().filter_map(|(_, record)| record);
             // Every action except publishing discloses data to the account, including actions that a later version adds.
             for record in records.filter(|record| record.action != AccessAction::Published.name()) {
                 if let Some(object) = by_uuid.get_mut(&record.object) {

@@ -42,6 +42,7 @@ use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 
 use super::follow::LoggedWithdrawal;
 use super::{Class, Withdrawals};
+use crate::activity::WriteAction;
 use crate::catalog::ownership::{load_accepted_versions, load_own_versions, reimport_permission_row};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
@@ -198,6 +199,7 @@ impl Withdrawals {
         // Log the withdrawal of every view, hide the local copies, and start to collect receipts.
         let views = self.publisher.catalog().load_views_of_copies(&copies)?;
         let logged = self.withdraw_views(request, &views, &copies)?;
+        self.log.activity.record_write(WriteAction::Withdrew, request.uuid);
 
         let mut outcome = LocalWithdrawalOutcome::from_scope(&copies, views);
         outcome.is_repeated = logged == LogOutcome::NothingNew;

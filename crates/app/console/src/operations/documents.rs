@@ -7,7 +7,7 @@ use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::{AccessService, AccountId, AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_hub::catalog::extract_short_title;
 use cresset_hub::error::ServiceError;
-use cresset_hub::log::two_person::CONSOLE_USER_BIT;
+pub use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
@@ -152,11 +152,4 @@ pub(super) fn not_found_error() -> ServiceError {
 /// Runs asynchronous control logic from a blocking thread.
 pub(super) fn block_on<T>(work: impl Future<Output = T>) -> T {
     Handle::current().block_on(work)
-}
-
-/// Derives the number that identifies an account in recorded actions, in place of the command line's Unix user id. The top bit is
-/// set, unlike in Unix user ids. Two accounts that collide count as one person, which at worst blocks a second approval.
-pub fn derive_user_number(account: &AccountId) -> u32 {
-    let [a, b, c, d, ..] = *account.as_bytes();
-    u32::from_be_bytes([a, b, c, d]) | CONSOLE_USER_BIT
 }

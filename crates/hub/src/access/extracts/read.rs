@@ -15,6 +15,7 @@ use crate::access::cache::{Memo, ObjectProfile};
 use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::reader::Reader;
+use crate::access::recording::ReadExtent;
 
 /// The extracts of larger objects are not read ahead, so that a batch needs little memory.
 const BATCHED_UNITS_MAX: u64 = 1_024;
@@ -130,6 +131,7 @@ impl<'a> Reader<'a> {
             false => grant.strictest_tlp() == Tlp::Red,
         };
         self.log_read_if_red(is_red, handle)?;
+        self.record_read(handle, &grant, ReadExtent::Line);
 
         let rows = match self.load_stored_rows::<E>(handle, &grant, ahead.extract)? {
             None => self.compute_rows_from_object::<E>(handle, &grant)?,

@@ -203,6 +203,12 @@ impl Reader<'_> {
             return Ok(changed.list_unfinished_uuids());
         }
 
+        let mut visited = 0;
+        let mut count_and_visit = |object: &ScannedObject<'_>, rows: Vec<E::Row>| {
+            visited += 1;
+            visit(object, rows);
+        };
+
         let mut decisions = GroupDecisions::new(self.access)?;
         let revision = Extractor::new::<E>().revision;
         self.access.log.store.catalog.scan_extracts(E::KIND as u8, since, |id, bytes| {
@@ -213,12 +219,14 @@ impl Reader<'_> {
                 && let Some(is_done) = changed.find_unchanged_object_done_flag(&layer.header.uuid)
                 && let Some(decision) = decisions.get_or_decide(self, group, &layer.header, id)?
             {
-                *is_done |= decision.try_visit_member_rows::<E>(&layer, id, &mut visit);
+                *is_done |= decision.try_visit_member_rows::<E>(&layer, id, &mut count_and_visit);
             }
 
             // Returning `false` stops the scan.
             Ok(!self.is_cancelled())
         })?;
+
+        self.record_bulk_read(visited);
         Ok(changed.list_unfinished_uuids())
     }
 

@@ -51,6 +51,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::report::{describe_held_publish, describe_outcome, describe_planned_object};
 use super::unconfirmed;
+use crate::activity::WriteAction;
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
@@ -232,6 +233,11 @@ pub(in crate::publish) fn hold_or_commit(
     let still_held = StillHeld::find(service, &draft.plans);
     let mut response = hold_or_commit_with_retries(service, request, draft)?;
     still_held.add_warnings(&mut response.objects);
+
+    let accepted = response.objects.iter().filter(|object| object.refused.is_none());
+    for uuid in accepted.filter_map(|object| ObjectUuid::parse_hyphenated(&object.uuid).ok()) {
+        service.log.activity.record_write(WriteAction::Published, uuid);
+    }
     Ok(response)
 }
 

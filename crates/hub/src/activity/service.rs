@@ -1,0 +1,241 @@
+//! Takes records, and writes them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use cresset_network::transport::Clock;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::events::ActionKind;
+use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::{Store, StoreError};
+use parking_lot::Mutex;
+
+use super::access_log::AccessAction;
+use super::account_id::AccountId;
+use super::buffer::ActivityBuffer;
+use super::offline;
+use super::record::{Activity, ActivityRecord, Actor, KeyId, ObjectRead, Subject, WriteAction};
+use super::requester::Requester;
+use super::rows::{self, ActivityRows, RECORDS, RowChange};
+use crate::config::HubConfig;
+
+/// The activity record of one hub.
+pub struct ActivityLog {
+    pub(super) rows: ActivityRows,
+    pub(super) buffer: Mutex<ActivityBuffer>,
+    /// Held while records move from the buffer to the store, so that a query finds each in one of the two.
+    pub(super) flushing: Mutex<()>,
+    /// Held while records are sealed, or taken from files.
+    pub(super) maintaining: Mutex<()>,
+    pub(super) offline_directory: PathBuf,
+    /// The next free number, once it is known. Held during a write, so that records appear in their order.
+    next_number: Mutex<Option<u64>>,
+    clock: Clock,
+    keep_s: u64,
+    written: AtomicU64,
+    is_failing: AtomicBool,
+}
+
+/// Figures since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ActivityCounts {
+    /// Records that were written.
+    pub written: u64,
+    /// Records that wait in memory because the store refuses them.
+    pub stuck: u64,
+    /// Records for which there was no room, here or in a gateway process.
+    pub lost: u64,
+}
+
+impl ActivityLog {
+    /// `secret` is the hub's lasting secret, which hides in row names whose records they are.
+    pub(crate) fn new(config: &HubConfig, store: &Arc<Store>, secret: &[u8], clock: Clock) -> Self {
+        Self {
+            rows: ActivityRows::new(store, secret),
+            buffer: Mutex::default(),
+            flushing: Mutex::default(),
+            maintaining: Mutex::default(),
+            offline_directory: offline::directory(config),
+            next_number: Mutex::default(),
+            clock,
+            keep_s: config.activity.keep.0,
+            written: AtomicU64::default(),
+            is_failing: AtomicBool::default(),
+        }
+    }
+
+    /// The wall clock.
+    pub fn now(&self) -> UnixSeconds {
+        (self.clock)()
+    }
+
+    /// How long records are kept, in seconds.
+    pub const fn keep_s(&self) -> u64 {
+        self.keep_s
+    }
+
+    /// Figures for monitoring.
+    pub fn counts(&self) -> ActivityCounts {
+        let buffer = self.buffer.lock();
+        let stuck = if self.is_failing.load(Ordering::Relaxed) { buffer.queued_count().max(1) as u64 } else { 0 };
+        ActivityCounts { written: self.written.load(Ordering::Relaxed), stuck, lost: buffer.lost_count() }
+    }
+
+    /// Records something that happens now, without waiting for the store.
+    pub fn record(&self, actor: Actor, activity: Activity) {
+        self.enqueue(ActivityRecord::new(self.now(), actor, activity));
+    }
+
+    /// Adds a record to the buffer.
+    pub fn enqueue(&self, record: ActivityRecord) {
+        self.buffer.lock().add(record);
+    }
+
+    /// Records that the current requester wrote an object. What the hub does by itself is only in its signed log.
+    pub fn record_write(&self, action: WriteAction, object: ObjectUuid) {
+        let Some(requester) = Requester::current() else { return };
+        requester.first_written.get_or_init(|| object);
+        self.record(requester.actor, Activity::Write { action, object });
+    }
+
+    /// Records that the operator at the control socket gets content to which no reading policy applies. Fails if it is
+    /// TLP:RED, and the record cannot be written.
+    pub fn record_operator_read(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+        let Some(requester) = Requester::current() else { return Ok(()) };
+        let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).map_or(Tlp::Red, |marking| marking.tlp);
+        let object =
+            ObjectRead { uuid: record.object.uuid, version: record.object.version, origin: record.origin, tlp };
+
+        // The console uses the same services, but shows only what passes its viewer's reader.
+        if object.tlp < Tlp::Amber || !matches!(requester.actor.subject, Subject::User(_)) {
+            return Ok(());
+        }
+
+        if object.tlp == Tlp::Red {
+            self.record_access(requester.actor, AccessAction::Read, object.uuid)?;
+        }
+        self.record(requester.actor, Activity::Reads(vec![object]));
+        Ok(())
+    }
+
+    /// Writes an entry of the access log. Only a read, which is one of TLP:RED, fails if the store does.
+    pub fn record_access(&self, actor: Actor, action: AccessAction, object: ObjectUuid) -> Result<(), StoreError> {
+        let record = ActivityRecord::new(self.now(), actor, Activity::Access { action, object });
+        if action == AccessAction::Read {
+            return self.write(&[record]);
+        }
+
+        self.write_or_enqueue(record);
+        Ok(())
+    }
+
+    /// Records an administrative action that `user` has just taken without giving a reason.
+    pub fn record_order(&self, kind: ActionKind, user: u32, text: String) {
+        self.write_or_enqueue(self.attribute_order(kind, user, text, String::new()));
+    }
+
+    /// Records something that this process does, such as its start.
+    pub fn record_process_action(&self, kind: ActionKind, text: String) {
+        self.enqueue(ActivityRecord::from_process_action(self.now(), kind, text));
+    }
+
+    /// Builds the record of an order, and marks the current request as described by it.
+    pub fn attribute_order(&self, kind: ActionKind, user: u32, text: String, reason: String) -> ActivityRecord {
+        let mut actor = Actor::from(Subject::User(user));
+        if let Some(requester) = Requester::current() {
+            requester.has_order.store(true, Ordering::Relaxed);
+            actor = requester.actor;
+        }
+        ActivityRecord::new(self.now(), actor, Activity::Order { kind, user, text, reason })
+    }
+
+    /// Writes a record now if possible, and otherwise later: a full disk must not prevent an emergency action.
+    pub fn write_or_enqueue(&self, record: ActivityRecord) {
+        if self.write(std::slice::from_ref(&record)).is_err() {
+            self.enqueue(record);
+        }
+    }
+
+    /// Remembers whose keys these are, so that they can be attributed after their account has forgotten them.
+    pub fn store_key_owners(&self, keys: &[(KeyId, AccountId)]) -> Result<(), StoreError> {
+        let rows =
+            keys.iter().map(|(key, owner)| (self.rows.key_owner_name(*key), Some(owner.to_string().into_bytes())));
+        self.rows.store()?.cursors.change_cursors_unsynced(rows.collect())
+    }
+
+    /// Writes the records that are queued now. Those that the store refuses stay queued.
+    pub fn flush(&self) -> Result<(), StoreError> {
+        let _flushing = self.flushing.lock();
+        let mut remaining = self.buffer.lock().queued_count();
+        while remaining > 0 {
+            let batch = self.buffer.lock().take_batch();
+            remaining = remaining.saturating_sub(batch.len().max(1));
+
+            let written = self.write(&batch);
+            self.is_failing.store(written.is_err(), Ordering::Relaxed);
+            if written.is_err() {
+                self.buffer.lock().put_back(batch);
+                return written;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the oldest records from the buffer of a gateway process, which cannot write them.
+    pub fn take_batch_for_writer(&self) -> Vec<ActivityRecord> {
+        let mut buffer = self.buffer.lock();
+        buffer.queue_all_series();
+        buffer.queue_due_series(self.now());
+        buffer.take_batch()
+    }
+
+    /// Numbers records, and writes them with their indexes in one batch.
+    pub fn write(&self, records: &[ActivityRecord]) -> Result<(), StoreError> {
+        let store = self.rows.store()?;
+        let mut changes = self.update_last_uses(&store, records)?;
+
+        let mut next_number = self.next_number.lock();
+        let mut number = match *next_number {
+            Some(number) => number,
+            None => rows::load_end(&store)?,
+        };
+        let now = self.now();
+        for record in records {
+            number = number.max(rows::first_number_at(now.max(record.last)));
+            changes.push((rows::format_name(RECORDS, number), Some(rows::encode_row(record)?)));
+            changes.extend(self.rows.index_names(number, record).into_iter().map(|name| (name, Some(Vec::new()))));
+            number = number.saturating_add(1);
+        }
+
+        // A write that fails may still have reached the store, so its numbers are not used again.
+        *next_number = Some(number);
+        store.cursors.change_cursors_unsynced(changes)?;
+        self.written.fetch_add(records.len() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The rows of last uses that these records replace.
+    fn update_last_uses(&self, store: &Store, records: &[ActivityRecord]) -> Result<Vec<RowChange>, StoreError> {
+        let mut by_time = Vec::from_iter(records);
+        by_time.sort_by_key(|record| record.last);
+        let mut newest = BTreeMap::new();
+        for record in by_time {
+            newest.extend(self.rows.last_use_name(record).map(|name| (name, record)));
+        }
+
+        // A use in the future is from a wrong clock, and would hide all real ones.
+        let now = self.now();
+        let mut changes = Vec::new();
+        for (name, record) in newest {
+            if rows::load_record(store, &name)?.is_none_or(|stored| stored.last <= record.last || stored.last > now) {
+                changes.push((name, Some(rows::encode_row(record)?)));
+            }
+        }
+        Ok(changes)
+    }
+}
