@@ -1,8 +1,9 @@
 //! Blocking peers, the emergency stop, and the record of operator actions.
 
-use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use cresset_hub::activity::{Activity, ActivityRecord, RecordIndex};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
@@ -11,9 +12,9 @@ use cresset_hub::startup::HubServices;
 use cresset_hub::state::orders::{OperatorDecision, OperatorRestrictions};
 use cresset_hub::subject::SubjectValueMatcher;
 use cresset_hub::text::format_utc_time;
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
-use cresset_protocol::log::events::{HubEvent, PeerOrder};
+use cresset_protocol::log::events::{ActionKind, HubEvent, PeerOrder};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::Store;
 use serde::{Deserialize, Serialize};
@@ -100,6 +101,9 @@ pub struct BlockedHub {
 pub struct OperatorActionList {
     /// Oldest first.
     pub orders: Vec<OperatorActionRecord>,
+    /// Whether there are more than fit into one response.
+    #[serde(default)]
+    pub truncated: bool,
 }
 
 /// A recorded operator action.
@@ -111,6 +115,29 @@ pub struct OperatorActionRecord {
     pub by: OperatorAttribution,
 }
 
+impl OperatorActionRecord {
+    /// Writes the action to the activity record, or fails. For an action that must not happen without its record.
+    pub fn write_or_fail(self, log: &LocalLog) -> Result<(), ServiceError> {
+        Ok(log.activity.write(&[self.into_activity_record(log)])?)
+    }
+
+    fn into_activity_record(self, log: &LocalLog) -> ActivityRecord {
+        let OperatorAttribution { uid, reason, at } = self.by;
+        let record = log.activity.attribute_order(ActionKind::OtherChange, uid, self.order, reason);
+        ActivityRecord { first: UnixSeconds(at), last: UnixSeconds(at), ..record }
+    }
+}
+
+fn to_action_record(record: ActivityRecord) -> Option<OperatorActionRecord> {
+    let Activity::Order { user, text, reason, .. } = record.activity else { return None };
+    let by = OperatorAttribution { uid: user, reason, at: record.first.0 };
+    let order = match record.actor.subject.account() {
+        Some(account) => format!("{text} [by account {account}]"),
+        None => text,
+    };
+    Some(OperatorActionRecord { order, by })
+}
+
 /// Records operators' actions. Every control route can extract it as an `Extension`.
 #[derive(Clone)]
 pub struct OperatorActionLog {
@@ -120,6 +147,7 @@ pub struct OperatorActionLog {
 }
 
 const ORDERS_MAX: usize = 10_000;
+const ORDERS_AT_ONE_TIME_MAX: usize = 256;
 
 impl OperatorActionLog {
     /// Creates the service for a running hub.
@@ -224,13 +252,49 @@ impl OperatorActionLog {
 
     /// Lists the most recent operator actions, oldest first.
     pub fn list_actions(&self) -> Result<OperatorActionList, ServiceError> {
-        let mut orders = VecDeque::new();
-        self.for_each_action(|order| {
-            orders.push_back(order);
-            // Keep the newest, so that filling the log cannot hide a later action.
-            orders.drain(..orders.len().saturating_sub(ORDERS_MAX));
+        self.log.activity.import_offline_actions();
+
+        let mut orders = self.load_actions_of_earlier_releases()?;
+        let newest = self.log.activity.list_newest(RecordIndex::Orders, ORDERS_MAX + 1)?;
+        orders.extend(newest.into_iter().filter_map(to_action_record));
+        orders.sort_by_key(|order| order.by.at);
+
+        // Keep the newest, so that filling the record cannot hide a later action.
+        let surplus = orders.len().saturating_sub(ORDERS_MAX);
+        Ok(OperatorActionList { orders: orders.split_off(surplus), truncated: surplus > 0 })
+    }
+
+    /// Lists the first operator actions since a time, oldest first.
+    pub fn list_actions_since(&self, since: u64) -> Result<OperatorActionList, ServiceError> {
+        self.log.activity.import_offline_actions();
+
+        let mut orders = self.load_actions_of_earlier_releases()?;
+        orders.retain(|order| order.by.at >= since);
+        orders.extend(self.load_actions_since(since, ORDERS_MAX + 1)?);
+        orders.sort_by_key(|order| order.by.at);
+
+        let truncated = orders.len() > ORDERS_MAX;
+        orders.truncate(ORDERS_MAX);
+        Ok(OperatorActionList { orders, truncated })
+    }
+
+    /// Finds the actions that were taken at any of these times.
+    pub fn find_actions_at(&self, times: &[u64]) -> Result<Vec<OperatorActionRecord>, ServiceError> {
+        let mut orders = self.load_actions_of_earlier_releases()?;
+        for time in times {
+            orders.extend(self.load_actions_since(*time, ORDERS_AT_ONE_TIME_MAX)?);
+        }
+        orders.retain(|order| times.contains(&order.by.at));
+        Ok(orders)
+    }
+
+    fn load_actions_since(&self, since: u64, limit: usize) -> Result<Vec<OperatorActionRecord>, ServiceError> {
+        let mut orders = Vec::new();
+        self.log.activity.visit(RecordIndex::Orders, UnixSeconds(since), &mut |record| {
+            orders.extend(to_action_record(record));
+            if orders.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        Ok(OperatorActionList { orders: orders.into() })
+        Ok(orders)
     }
 
     /// Lists the recorded actions that contain a data subject's value, without repeating the value.
@@ -246,12 +310,25 @@ impl OperatorActionLog {
     }
 
     fn for_each_action(&self, mut visit: impl FnMut(OperatorActionRecord)) -> Result<(), ServiceError> {
+        self.load_actions_of_earlier_releases()?.into_iter().for_each(&mut visit);
+        self.log.activity.visit(RecordIndex::Orders, UnixSeconds(0), &mut |record| {
+            if let Some(order) = to_action_record(record) {
+                visit(order);
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(())
+    }
+
+    /// The actions that releases up to 0.4.0 wrote to their access log.
+    fn load_actions_of_earlier_releases(&self) -> Result<Vec<OperatorActionRecord>, ServiceError> {
+        let mut orders = Vec::new();
         let mut next = 0;
         loop {
             let entries = self.store.policies.accesses(next, ORDERS_MAX)?;
-            let Some((last, _)) = entries.last() else { return Ok(()) };
+            let Some((last, _)) = entries.last() else { return Ok(orders) };
             next = last + 1;
-            entries.iter().filter_map(|(_, entry)| parse_action_record(entry)).for_each(&mut visit);
+            orders.extend(entries.iter().filter_map(|(_, entry)| parse_action_record(entry)));
         }
     }
 
@@ -262,13 +339,10 @@ impl OperatorActionLog {
         record
     }
 
-    /// Writes an action to the access log. A failure is only logged, so that a full disk cannot prevent an emergency action.
+    /// Writes an action to the activity record, now or later, so that a full disk cannot prevent an emergency action.
     pub fn append_to_access_log(&self, record: OperatorActionRecord) {
         tracing::warn!(order = record.order, uid = record.by.uid, reason = record.by.reason, "operator action");
-        let entry = serde_json::to_vec(&record).unwrap_or_default();
-        if let Err(error) = self.store.policies.put_access(&entry) {
-            tracing::error!(%error, "the operator action took effect, but cannot be written to the access log");
-        }
+        self.log.activity.write_or_enqueue(record.into_activity_record(&self.log));
     }
 
     fn describe_restrictions(&self, missed: Vec<MissedUpdates>) -> EmergencyStopResponse {

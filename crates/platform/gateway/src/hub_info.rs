@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_hub::activity::ActivityLog;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Membership, MembershipSnapshot};
 use cresset_hub::state::confirmed_clock::ConfirmedClock;
@@ -16,6 +17,7 @@ pub struct HubInfo {
     pub(crate) clock: Clock,
     confirmed_clock: Arc<ConfirmedClock>,
     membership: Arc<Membership>,
+    activity: Arc<ActivityLog>,
 }
 
 impl HubInfo {
@@ -27,6 +29,7 @@ impl HubInfo {
             clock: log.clock.clone(),
             confirmed_clock: log.confirmed_clock.clone(),
             membership: log.membership.clone(),
+            activity: log.activity.clone(),
         }
     }
 
@@ -43,6 +46,11 @@ impl HubInfo {
     /// The time for work that cannot be undone; see [`LocalLog::confirmed_now`].
     pub fn confirmed_now(&self) -> UnixSeconds {
         self.confirmed_clock.now()
+    }
+
+    /// The activity record.
+    pub fn activity(&self) -> &Arc<ActivityLog> {
+        &self.activity
     }
 
     /// The roster and the sharing groups.

@@ -30,6 +30,7 @@ pub mod oidc;
 pub mod openapi;
 pub mod outbound;
 mod reading;
+pub mod recording;
 mod router;
 mod routes;
 mod services;

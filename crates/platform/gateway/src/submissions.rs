@@ -7,6 +7,7 @@ use std::ops::Not;
 use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, Follower, RemovedVersion};
+use cresset_hub::activity::WriteAction;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
@@ -140,7 +141,9 @@ impl SubmissionQueue {
         };
         submission.is_contested = self.would_replace_foreign_object(&submission, &document);
 
-        self.with_index(|index| self.insert_or_replace(index, submission, document))
+        let number = self.with_index(|index| self.insert_or_replace(index, submission, document))?;
+        self.hub.activity().record_write(WriteAction::Saved, new.object);
+        Ok(number)
     }
 
     /// Queues a submission within the quota, and removes the organisation's earlier ones for the same version.

@@ -15,6 +15,7 @@ use rustls::pki_types::pem::PemObject;
 
 use super::api_key::ApiKey;
 use super::error::Result;
+use super::recording::{record_account_change, remember_keys};
 use super::{
     Account, AccountError, AccountIndex, AccountKey, AccountKind, AccountList, AccountOrganisation, AccountRequest,
     AccountRole, AccountSummary, Accounts, KeyScope, Organisation,
@@ -42,13 +43,37 @@ impl AccountAdmin {
     /// Adds, changes or removes one account, and logs that the operator with Unix user id `uid` did so.
     ///
     /// Returns the account's summary, and its new API key if one was generated.
-    pub fn apply_and_log_account_change(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
+    pub fn apply_and_log_account_change(&self, uid: u32, mut request: AccountRequest) -> Result<AccountList> {
+        let command = request.command();
+        let before = self.accounts.snapshot();
+        let mut target = None;
+        if let Some(name) = request.target_mut() {
+            let account = before.find_by_name_or_id(name)?;
+            *name = account.id.to_string();
+            remember_keys(&self.hub, [account]);
+            target = Some(account);
+        }
+
+        let changed = self.apply_account_change(request);
+        if let (Err(AccountError::RevokedInMemory(_)), Some(account)) = (&changed, target) {
+            record_account_change(&self.hub, uid, &format!("{command}, at first only in memory:"), account);
+        }
+        let (action, account, key) = changed?;
+        tracing::info!(account = %account.id, uid, "an account was {action}");
+        record_account_change(&self.hub, uid, command, &account);
+
+        // Only the key's digest is stored, so this response is the one chance to read the key.
+        let accounts = vec![summarise_account(&account, &self.hub.membership())];
+        Ok(AccountList { accounts, key: key.map(|key| key.expose_plaintext().to_owned()), total: None })
+    }
+
+    /// Returns the wording for the service log, the affected account, and any new key.
+    fn apply_account_change(&self, request: AccountRequest) -> Result<(&'static str, Account, Option<ApiKey>)> {
         let accounts = &self.accounts;
         let now = self.hub.now();
         check_requested_rights(&request)?;
 
-        // Each arm gives the wording for the log, the affected account, and any new key.
-        let (action, account, key) = match request {
+        Ok(match request {
             AccountRequest::Add {
                 name,
                 kind,
@@ -108,13 +133,7 @@ impl AccountAdmin {
             AccountRequest::Disable { account } => ("disabled", self.disable_account(&account, now)?, None),
             AccountRequest::Enable { account } => ("enabled", self.enable_account(&account)?, None),
             AccountRequest::Remove { account } => ("removed", accounts.remove(&parse_account_id(&account)?)?, None),
-        };
-
-        tracing::info!(account = %account.id, uid, "an account was {action}");
-
-        // Only the key's digest is stored, so this response is the one chance to read the key.
-        let accounts = vec![summarise_account(&account, &self.hub.membership())];
-        Ok(AccountList { accounts, key: key.map(|key| key.expose_plaintext().to_owned()), total: None })
+        })
     }
 
     /// Sets or removes an account's e-mail address.
@@ -379,5 +398,7 @@ pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot
 
         // Only the number of the organisation's registered networks, domains and products.
         assets: account.assets.as_ref().map(|assets| assets.entries().len()),
+        last_use: None,
+        last_refused: None,
     }
 }

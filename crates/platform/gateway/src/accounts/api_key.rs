@@ -4,6 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use cresset_crypto::{RandomnessError, random_secret};
+use cresset_hub::activity::KeyId;
 use cresset_protocol::domain;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
@@ -63,6 +64,11 @@ impl KeyDigest {
     pub(crate) fn from_presented_key(text: &str) -> Option<Self> {
         let is_key = text.len() == KEY_CHARS && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
         is_key.then(|| Self::digest(text))
+    }
+
+    /// What the activity record calls the key.
+    pub(crate) fn id(&self) -> KeyId {
+        KeyId(self.0.first_chunk().map_or(0, |first| u64::from_be_bytes(*first)))
     }
 
     fn digest(key: &str) -> Self {

@@ -9,6 +9,7 @@ use cresset_interop::assets::{Asset, Assets};
 use serde::{Deserialize, Serialize};
 
 use super::asset_lists::AssetLists;
+use super::recording::record_account_change;
 use super::{Account, AccountAdmin, AccountError, AccountIndex};
 
 /// What to do with the assets of a request.
@@ -68,6 +69,10 @@ impl AccountAdmin {
             describe_assets(edit.index(), &request.account)
         })?;
         tracing::info!(account = request.account, uid, "the assets of an account's organisation were changed");
+
+        if let Ok(account) = self.accounts.snapshot().find_by_name_or_id(&request.account) {
+            record_account_change(&self.hub, uid, "assets", account);
+        }
         Ok(answer)
     }
 }

@@ -7,12 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_hub::access::AccountId;
+use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::membership::MembershipSnapshot;
 
 use super::admin::{
     add_key_and_expire_old, generate_key_with_lifetime, parse_account_id, summarise_account, to_key_scope,
 };
 use super::error::Result;
+use super::recording::{record_account_change, remember_keys};
 use super::{
     Account, AccountAdmin, AccountError, AccountIndex, AccountList, AccountPage, AccountSummary, Accounts,
     DelegatedAccountRequest, KeyRequest,
@@ -102,6 +104,7 @@ impl AccountAdmin {
     ) -> Result<AccountList> {
         let colleague = find_colleague(&self.accounts, administrator, id)?;
         check_may_rotate_api_key(administrator, &colleague)?;
+        remember_keys(&self.hub, [&*colleague]);
 
         // Store the new key's digest. The old keys stay valid for a grace period, unless `at_once` is set.
         let now = self.hub.now();
@@ -129,6 +132,13 @@ impl AccountAdmin {
 
     fn log_and_report_change(&self, by: &Account, account: &Account, action: &str, key: Option<String>) -> AccountList {
         tracing::info!(account = %account.id, by = %by.id, "an account was {action}");
+        record_account_change(
+            &self.hub,
+            derive_user_number(&by.id),
+            &format!("{action} by its administrator:"),
+            account,
+        );
+
         AccountList {
             accounts: vec![summarise_for_administrator(account, by, &self.hub.membership())],
             key,

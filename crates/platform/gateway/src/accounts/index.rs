@@ -29,6 +29,16 @@ impl AccountIndex {
         account.keys.iter().find(|key| key.digest == *digest && now < key.expires).map(|key| (account, key.scope))
     }
 
+    /// The account that has this key, even if it is disabled or the key has expired.
+    pub(crate) fn find_key_holder(&self, digest: &KeyDigest) -> Option<AccountId> {
+        self.by_key.get(digest).copied()
+    }
+
+    /// The account that has this certificate, even if it is disabled.
+    pub(crate) fn find_certificate_holder(&self, key: &SpkiDigest) -> Option<AccountId> {
+        self.by_certificate.get(key).copied()
+    }
+
     pub(crate) fn find_by_certificate(&self, key: &SpkiDigest) -> Option<&Arc<Account>> {
         self.get_enabled(self.by_certificate.get(key)?)
     }

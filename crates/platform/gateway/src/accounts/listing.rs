@@ -8,6 +8,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde::Deserialize;
 
 use super::admin::{account_kind, summarise_account};
+use super::recording::add_last_uses;
 use super::{Account, AccountAdmin, AccountKind, AccountList};
 
 /// An account filter. The default selects all accounts, sorted by id. Any other query sorts by organisation and name.
@@ -42,6 +43,16 @@ impl AccountAdmin {
             key: None,
             total: (query.offset > 0 || query.limit.is_some()).then_some(matches.len()),
         }
+    }
+
+    /// [`Self::list_matching_accounts`] with the last use of each, for operators. This call blocks.
+    pub fn list_with_last_uses(&self, query: &AccountQuery) -> AccountList {
+        let mut list = self.list_matching_accounts(query);
+        // An operator must be able to find an account, and disable it, while the database fails.
+        if let Err(error) = add_last_uses(&self.hub, &mut list.accounts) {
+            tracing::error!(%error, "cannot read when the accounts were last used");
+        }
+        list
     }
 
     /// Returns all matches, ignoring `offset` and `limit`.

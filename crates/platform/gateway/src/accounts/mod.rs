@@ -13,6 +13,7 @@ mod import;
 mod index;
 mod listing;
 mod own_names;
+mod recording;
 mod registry;
 mod revocations;
 #[cfg(test)]
@@ -31,7 +32,8 @@ pub use error::AccountError;
 pub use import::{IMPORT_BYTES_MAX, ImportOptions, ImportReport, ImportedAccount};
 pub use index::AccountIndex;
 pub use listing::AccountQuery;
+pub use recording::record_account_change;
 pub use registry::Accounts;
 pub use revocations::merge_backup_revocations;
-pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary};
+pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, LastUse};
 pub(crate) use types::{AccountPage, DelegatedAccountRequest, KeyRequest};

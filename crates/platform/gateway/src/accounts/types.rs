@@ -73,7 +73,7 @@ pub enum AccountRequest {
     },
     /// Create a new key for an account.
     Key {
-        /// Hexadecimal id.
+        /// Name or hexadecimal id.
         account: String,
         /// Lifetime of the key in days.
         days: u64,
@@ -85,40 +85,71 @@ pub enum AccountRequest {
     },
     /// Grant a role to an account.
     Grant {
-        /// Hexadecimal id.
+        /// Name or hexadecimal id.
         account: String,
         /// The role to grant.
         role: AccountRole,
     },
     /// Revoke a role from an account.
     Revoke {
-        /// Hexadecimal id.
+        /// Name or hexadecimal id.
         account: String,
         /// The role to revoke.
         role: AccountRole,
     },
     /// Set an account's notification address.
     Email {
-        /// Hexadecimal id.
+        /// Name or hexadecimal id.
         account: String,
         /// The address; `None` removes it.
         email: Option<String>,
     },
     /// Disable an account.
     Disable {
-        /// Hexadecimal id.
+        /// Name or hexadecimal id.
         account: String,
     },
     /// Re-enable an account.
     Enable {
-        /// Hexadecimal id.
+        /// Name or hexadecimal id.
         account: String,
     },
     /// Remove an account with its name and keys.
     Remove {
-        /// Hexadecimal id.
+        /// Name or hexadecimal id.
         account: String,
     },
+}
+
+impl AccountRequest {
+    /// The subcommand of `cresset account` that sends it.
+    pub(super) const fn command(&self) -> &'static str {
+        match self {
+            Self::Add { .. } => "add",
+            Self::Key { at_once: false, .. } => "key",
+            Self::Key { at_once: true, .. } => "key --at-once",
+            Self::Grant { .. } => "grant",
+            Self::Revoke { .. } => "revoke",
+            Self::Email { .. } => "email",
+            Self::Disable { .. } => "disable",
+            Self::Enable { .. } => "enable",
+            Self::Remove { .. } => "remove",
+        }
+    }
+
+    /// The name or id of the account that it changes; `None` if it adds one.
+    pub(super) fn target_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Add { .. } => None,
+            Self::Key { account, .. }
+            | Self::Grant { account, .. }
+            | Self::Revoke { account, .. }
+            | Self::Email { account, .. }
+            | Self::Disable { account }
+            | Self::Enable { account }
+            | Self::Remove { account } => Some(account),
+        }
+    }
 }
 
 /// A new account in the administrator's organisation.
@@ -250,4 +281,19 @@ pub struct AccountSummary {
     /// How many assets its organisation has, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assets: Option<usize>,
+    /// Its last request; only in the operators' list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_use: Option<LastUse>,
+    /// The last request with a credential of it that was no longer valid; only in the operators' list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_refused: Option<LastUse>,
+}
+
+/// When and from where an account made a request.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct LastUse {
+    /// POSIX seconds.
+    pub at: u64,
+    /// The client's address.
+    pub address: Option<String>,
 }

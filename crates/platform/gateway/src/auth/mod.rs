@@ -13,7 +13,9 @@ use axum::middleware::Next;
 use axum::response::Response;
 use axum_server::tls::TlsInfo;
 use cresset_hub::access::{AccountId, READERS_MAX};
+use cresset_hub::activity::{self, Activity, Actor, Subject};
 use cresset_network::transport::spki_digest;
+use cresset_policy::ClientKind;
 use cresset_protocol::ids::SpkiDigest;
 use data_encoding::BASE64;
 use governor::Quota;
@@ -29,6 +31,7 @@ use crate::hub_info::HubInfo;
 use crate::limits::{KeyedSemaphore, RateLimit, ResponseLimit, build_rate_quota, client_prefix};
 use crate::oidc::{TokenError, TokenVerifier};
 use crate::openapi::ALTERNATE_KEY_HEADER;
+use crate::recording::{RouteEffect, run_and_record_request};
 
 pub(crate) use anonymous::{AnonymousLimits, limit_anonymous_requests};
 pub use scopes::RouteScopes;
@@ -88,6 +91,8 @@ struct RequestInfo {
     method: Method,
     /// The route's pattern, not the path: paths hold values that people searched for.
     route: Option<String>,
+    /// The account whose credential this was, if it is no longer valid.
+    refused_account: Option<AccountId>,
 }
 
 impl Authenticator {
@@ -106,14 +111,15 @@ impl Authenticator {
     }
 
     /// Identifies the caller, applies the rate limits, and checks that the caller may use the route.
-    async fn authenticate_and_authorise(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
+    async fn authenticate_and_authorise(&self, info: &mut RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
         let identified = match &info.credential {
             Some(credential) => self.resolve_credential(credential).await,
             None => Ok(None),
         };
         let Ok(Some(identity)) = identified else {
-            return Err(self.count_failure_and_reject(info.client, identified.err()));
+            return Err(self.count_failure_and_reject(info, identified.err()));
         };
+        self.hub.activity().record(info.to_actor(identity.account.id), Activity::Use { is_refused: false });
 
         if !self.requests.try_acquire(&identity.account.id) {
             return Err(rate_limit_error());
@@ -125,9 +131,9 @@ impl Authenticator {
     }
 
     /// Counts a failed authentication against the client's address, and returns the error to respond with.
-    fn count_failure_and_reject(&self, client: Option<IpAddr>, token_error: Option<TokenError>) -> HttpError {
+    fn count_failure_and_reject(&self, info: &mut RequestInfo, token_error: Option<TokenError>) -> HttpError {
         // Only failures are limited by address, so that key guessing from a shared address does not lock out valid keys.
-        if let Some(client) = client
+        if let Some(client) = info.client
             && !self.failures.try_acquire(&client_prefix(client))
         {
             return rate_limit_error();
@@ -137,7 +143,36 @@ impl Authenticator {
         if let Some(reason) = token_error {
             tracing::info!(%reason, "a bearer token was rejected");
         }
+        info.refused_account = info.credential.as_ref().and_then(|credential| self.find_former_holder(credential));
+        if let Some(account) = info.refused_account {
+            self.hub.activity().record(info.to_actor(account), Activity::Use { is_refused: true });
+        }
         HttpError::unauthenticated()
+    }
+
+    /// The account for which a credential was once valid.
+    fn find_former_holder(&self, credential: &Credential) -> Option<AccountId> {
+        let accounts = self.accounts.snapshot();
+        match credential {
+            Credential::Key(key) => accounts.find_key_holder(key).or_else(|| {
+                cresset_tasks::block_in_place(|| self.hub.activity().find_key_owner(key.id())).unwrap_or_default()
+            }),
+            Credential::Certificate(key) => accounts.find_certificate_holder(key),
+            Credential::Token(_) => None,
+        }
+    }
+
+    /// A route can change something if a read-only key may not call it.
+    fn classify_route(&self, info: &RequestInfo) -> RouteEffect {
+        let may_write = [Method::POST, Method::PUT, Method::PATCH, Method::DELETE].contains(&info.method);
+        match &info.route {
+            Some(route)
+                if may_write && !self.scopes.allows(&info.method, route, ClientKind::Person, KeyScope::Read) =>
+            {
+                RouteEffect::MayChange
+            }
+            _ => RouteEffect::Reads,
+        }
     }
 
     /// Checks that an authenticated caller may use this route, and fails with status 403 if not.
@@ -197,7 +232,17 @@ impl RequestInfo {
             credential: Credential::from_headers_or_certificate(request.headers(), certificate),
             method: request.method().clone(),
             route: request.extensions().get::<MatchedPath>().map(|route| route.as_str().to_owned()),
+            refused_account: None,
         }
+    }
+
+    fn to_actor(&self, account: AccountId) -> Actor {
+        let credential = self.credential.as_ref().map(|credential| match credential {
+            Credential::Key(key) => activity::Credential::Key(key.id()),
+            Credential::Token(_) => activity::Credential::Token,
+            Credential::Certificate(_) => activity::Credential::Certificate,
+        });
+        Actor { subject: Subject::Account(account), credential, address: self.client }
     }
 }
 
@@ -251,17 +296,18 @@ pub(crate) async fn authenticate_serve_and_log(
     next: Next,
 ) -> Response {
     let started = Instant::now();
-    let info = RequestInfo::from_request(&request);
+    let mut info = RequestInfo::from_request(&request);
     let path = request.uri().path().to_owned();
 
-    let (account, mut response) = match auth.authenticate_and_authorise(&info).await {
+    let (account, mut response) = match auth.authenticate_and_authorise(&mut info).await {
         Ok((account, scope)) => (
             account.id.to_string(),
-            run_handler_within_account_limits(&auth, account, scope, &path, request, next).await,
+            run_handler_within_account_limits(&auth, &info, account, scope, &path, request, next).await,
         ),
         Err(error) => {
             let error = add_challenge_and_base_url(error, &request, &path);
-            ("-".to_owned(), add_connection_close_header(auth.errors.render(&error, &path)).await)
+            let account = info.refused_account.map_or_else(|| "-".to_owned(), |id| id.to_string());
+            (account, add_connection_close_header(auth.errors.render(&error, &path)).await)
         }
     };
 
@@ -272,6 +318,7 @@ pub(crate) async fn authenticate_serve_and_log(
 /// Runs the handler of an authorised request, within the account's limits.
 async fn run_handler_within_account_limits(
     auth: &Authenticator,
+    info: &RequestInfo,
     account: Arc<Account>,
     scope: KeyScope,
     path: &str,
@@ -284,8 +331,11 @@ async fn run_handler_within_account_limits(
     request.extensions_mut().insert(caller.clone());
     request.extensions_mut().insert(scope);
 
+    let actor = info.to_actor(caller.id);
+    let response = run_and_record_request(auth.hub.activity(), actor, auth.classify_route(info), request, next).await;
+
     // A response is replaced by an error if too many large ones are still unread.
-    let response = auth.responses.apply_memory_and_time_limits(next.run(request).await, caller).await;
+    let response = auth.responses.apply_memory_and_time_limits(response, caller).await;
     response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), path))
 }
 

@@ -5,20 +5,27 @@ use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use axum::middleware::map_request_with_state;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn_with_state, map_request_with_state};
+use axum::response::{IntoResponse, Response};
 use axum_server::tls::TlsInfo;
+use cresset_hub::activity::{ActivityLog, ActivityRecord};
 use cresset_hub::datasets::Dataset;
 use cresset_provenance::StoreError;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
+use crate::body::read_body;
 use crate::listener::Listener;
 use crate::storage::{GatewayStorage, KeyValueStore};
 
 const SECRET: HeaderName = HeaderName::from_static("cresset-gateway-secret");
 const CLIENT_ADDRESS: HeaderName = HeaderName::from_static("cresset-client-address");
 const CLIENT_CERTIFICATE: HeaderName = HeaderName::from_static("cresset-client-certificate");
+/// Marks a request whose body has a gateway process's own activity records. Its value is the secret. [`SECRET`] would
+/// not do, because it is added to whatever a client sends.
+pub(super) const ACTIVITY: HeaderName = HeaderName::from_static("cresset-activity");
+const ACTIVITY_BYTES_MAX: usize = 4 << 20;
 
 /// How one listener of the writer is reached.
 #[derive(Serialize, Deserialize)]
@@ -27,13 +34,14 @@ pub(super) struct WriterAnnouncement {
     pub(super) url: String,
     /// The listener's certificate in DER, which is pinned.
     pub(super) certificate: Vec<u8>,
-    secret: String,
+    pub(super) secret: String,
 }
 
 /// Announces to gateway processes that the listener `name` is at `host`, and makes it accept forwarded requests. A listener without
 /// TLS is not announced. This call blocks.
 pub fn announce_and_accept_forwarding(
     storage: &GatewayStorage,
+    activity: Arc<ActivityLog>,
     name: &str,
     host: &str,
     listener: Listener,
@@ -53,7 +61,10 @@ pub fn announce_and_accept_forwarding(
 
     open_announcement_store(storage).set(name, &serde_json::to_vec(&announcement).unwrap_or_default())?;
     Ok(listener.with_router_wrapper(|routes| {
-        routes.layer(map_request_with_state(Arc::new(announcement), restore_client_identity))
+        let announcement = Arc::new(announcement);
+        routes
+            .layer(map_request_with_state(announcement.clone(), restore_client_identity))
+            .layer(from_fn_with_state((announcement, activity), accept_activity_records))
     }))
 }
 
@@ -62,6 +73,10 @@ pub(super) fn open_announcement_store(storage: &GatewayStorage) -> KeyValueStore
 }
 
 impl WriterAnnouncement {
+    fn is_secret(&self, header: Option<&HeaderValue>) -> bool {
+        header.is_some_and(|header| verify_slices_are_equal(header.as_bytes(), self.secret.as_bytes()).is_ok())
+    }
+
     /// Sets the headers with the secret and the client's address and certificate, overwriting any that the client sent.
     pub(super) fn set_client_headers(&self, request: &Request, headers: &mut HeaderMap) {
         let address = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|address| address.0.to_string());
@@ -81,7 +96,7 @@ impl WriterAnnouncement {
 async fn restore_client_identity(State(announcement): State<Arc<WriterAnnouncement>>, mut request: Request) -> Request {
     let [secret, address, certificate] =
         [SECRET, CLIENT_ADDRESS, CLIENT_CERTIFICATE].map(|name| request.headers_mut().remove(name));
-    if secret.is_none_or(|secret| verify_slices_are_equal(secret.as_bytes(), announcement.secret.as_bytes()).is_err()) {
+    if !announcement.is_secret(secret.as_ref()) {
         return request;
     }
 
@@ -92,4 +107,24 @@ async fn restore_client_identity(State(announcement): State<Arc<WriterAnnounceme
     tls.peer_certificates.extend(certificate.and_then(|text| BASE64.decode(text.as_bytes()).ok()));
     request.extensions_mut().insert(Arc::new(tls));
     request
+}
+
+/// Middleware that takes the activity records of gateway processes, and passes all other requests on.
+async fn accept_activity_records(
+    State((announcement, activity)): State<(Arc<WriterAnnouncement>, Arc<ActivityLog>)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if !announcement.is_secret(request.headers().get(ACTIVITY)) {
+        return next.run(request).await;
+    }
+
+    let body = read_body(request.into_body(), ACTIVITY_BYTES_MAX).await.unwrap_or_default();
+    let Ok(records) = minicbor::decode::<Vec<ActivityRecord>>(&body) else {
+        return StatusCode::BAD_REQUEST.into_response();
+    };
+    for record in records {
+        activity.enqueue(record);
+    }
+    StatusCode::NO_CONTENT.into_response()
 }

@@ -64,7 +64,14 @@ impl Pair {
         let writer = Router::new().fallback(|tls: Option<Extension<Arc<TlsInfo>>>, body: String| async move {
             format!("writer {:?} {body}", tls.map(|tls| tls.peer_certificates.clone()).unwrap_or_default())
         });
-        let listener = announce_and_accept_forwarding(&storage, "national", "127.0.0.1", listener).unwrap();
+        let listener = announce_and_accept_forwarding(
+            &storage,
+            hub.context.hub.activity().clone(),
+            "national",
+            "127.0.0.1",
+            listener,
+        )
+        .unwrap();
         let direct = reqwest::Client::builder()
             .use_preconfigured_tls(pinned_tls_config(&listener.certificate).unwrap())
             .no_proxy();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 
-use super::announcement::{WriterAnnouncement, open_announcement_store};
+use super::announcement::{ACTIVITY, WriterAnnouncement, open_announcement_store};
 use crate::body::is_large_upload_path;
 use crate::error::HttpError;
 use crate::listener::HEADERS_TIMEOUT;
@@ -22,6 +22,7 @@ use crate::storage::{GatewayStorage, KeyValueStore};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longer than the writer's own response timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(130);
+const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle connections count against the writer's limit for one address.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 /// Headers that concern one connection (RFC 9110 section 7.6.1).
@@ -57,6 +58,16 @@ impl WriterClient {
         let mut response = Response::from(response).map(Body::new);
         response.headers_mut().remove(header::TRANSFER_ENCODING);
         Ok(response)
+    }
+
+    /// Sends encoded activity records, and returns whether the writer has taken them.
+    pub(super) async fn send_activity(&self, records: Bytes) -> bool {
+        let Ok(connection) = cresset_tasks::block_in_place(|| self.get_or_create_connection()) else { return false };
+        let announcement = &connection.announcement;
+
+        let request = connection.client.post(&announcement.url).header(ACTIVITY, &announcement.secret);
+        let response = request.timeout(ACTIVITY_TIMEOUT).body(records).send().await;
+        response.is_ok_and(|response| response.status() == StatusCode::NO_CONTENT)
     }
 
     /// Returns the HTTPS clients for the writer that is announced in the database.

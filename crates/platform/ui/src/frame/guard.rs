@@ -1,15 +1,18 @@
 //! Middleware that checks session, role and origin, and adds security headers.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
 use askama::Template;
 use axum::Router;
-use axum::extract::{MatchedPath, Request, State};
+use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::post;
+use cresset_gateway::recording::{RouteEffect, run_and_record_request};
+use cresset_hub::activity::{Activity, Actor, Credential, Subject};
 use tower_http::catch_panic::CatchPanicLayer;
 use url::form_urlencoded::byte_serialize;
 
@@ -101,7 +104,15 @@ async fn run_if_authorised(viewer: &Viewer, mut request: Request, next: Next) ->
     }
 
     request.extensions_mut().insert(viewer.clone());
-    next.run(request).await
+
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+    let address = peer.map(|ConnectInfo(address)| address.ip().to_canonical());
+    let actor = Actor { subject: Subject::Account(viewer.account.id), credential: Some(Credential::Console), address };
+    let activity = viewer.context().hub.activity();
+    activity.record(actor, Activity::Use { is_refused: false });
+
+    let effect = if request.method() == Method::POST { RouteEffect::MayChange } else { RouteEffect::Reads };
+    run_and_record_request(activity, actor, effect, request, next).await
 }
 
 async fn add_security_headers(mut response: Response) -> Response {

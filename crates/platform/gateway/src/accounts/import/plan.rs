@@ -17,6 +17,7 @@ use crate::accounts::admin::{
 };
 use crate::accounts::api_key::ApiKey;
 use crate::accounts::columns::CsvColumn;
+use crate::accounts::recording::record_import;
 use crate::accounts::transaction::AccountTransaction;
 use crate::accounts::{Account, AccountAdmin, AccountError, AccountIndex, Organisation};
 
@@ -431,8 +432,13 @@ impl AccountAdmin {
         if options.dry_run {
             return apply(&mut AccountTransaction::new(&self.accounts.snapshot()));
         }
+
+        let before = self.accounts.snapshot();
         let report = self.accounts.run_transaction(apply)?;
         tracing::info!(uid, created = report.created, updated = report.updated, "accounts were imported");
+
+        let changed = Vec::from_iter(report.accounts.iter().filter_map(|row| AccountId::parse(row.id.as_deref()?)));
+        record_import(&self.hub, uid, &before, &changed);
         Ok(report)
     }
 }
