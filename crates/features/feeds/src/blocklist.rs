@@ -207,6 +207,7 @@ async fn serve_block_list(
         let queue_guard = lists.acquire_view_request_lock(caller.principal(), output).await;
         read_as_caller(&access, caller, output, move |reader| {
             let list = lists.build_list(reader, &filter)?.truncate(limit);
+            reader.record_bulk_read(list.len);
 
             // The list is built, so the next request in line may go ahead.
             drop(queue_guard);

@@ -6,6 +6,7 @@ use cresset_api::output::target;
 use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
+use crate::config::StreamContent;
 use crate::status::{StreamList, StreamStatus};
 
 /// The examples that `--help` shows.
@@ -27,16 +28,21 @@ pub fn run(client: &ControlClient, command: &SiemCommand, output: Output) -> Com
 
 fn format_stream(stream: &StreamStatus) -> String {
     let comparing = if stream.comparing { ", plus a running check of all objects against the server" } else { "" };
-    let mut rows = vec![
-        ("account", stream.account.clone()),
-        ("indicators", stream.indicators.to_string()),
-        ("backlog", format!("{} changes{comparing}", stream.backlog)),
-        ("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), format_utc_time)),
-    ];
+    let is_activity = stream.content == StreamContent::Activity;
+    let mut rows = if is_activity {
+        vec![("content", "the activity record".to_owned()), ("next batch", format!("{} events", stream.backlog))]
+    } else {
+        vec![
+            ("account", stream.account.clone()),
+            ("indicators", stream.indicators.to_string()),
+            ("backlog", format!("{} changes{comparing}", stream.backlog)),
+        ]
+    };
+    rows.push(("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), format_utc_time)));
 
     match stream.problem() {
         Some(problem) => rows.extend(target::build_error_and_hint_rows(Some(&problem))),
-        None if stream.indicators == 0 && stream.backlog == 0 && !stream.comparing => {
+        None if !is_activity && stream.indicators == 0 && stream.backlog == 0 && !stream.comparing => {
             rows.push(("hint", "only PAP:GREEN and PAP:CLEAR are sent; see [national.default_pap]".to_owned()));
         }
         None => {}

@@ -5,23 +5,28 @@ use std::path::PathBuf;
 
 use cresset_gateway::outbound_section;
 use cresset_protocol::object::marking::Tlp;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::error::SiemError;
 
 const DEFAULT_INDEX: &str = "cresset-indicators";
+const DEFAULT_ACTIVITY_INDEX: &str = "cresset-activity";
 /// The paths at which Splunk takes events.
 const COLLECTOR_PATHS: [&str; 2] = ["/services/collector/event", "/services/collector"];
 const NAME_BYTES_MAX: usize = 64;
 
 outbound_section! {
-    /// A search engine, Splunk or syslog server that gets indicators.
+    /// A search engine, Splunk or syslog server that gets indicators or the activity record.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct SiemConfig {
         /// The stream's name in status output, and the key of its stored progress.
         pub name: String,
+        /// What is sent.
+        #[serde(default)]
+        pub(crate) content: StreamContent,
         /// Name or id of the account whose visible indicators are sent.
+        #[serde(default)]
         pub account: String,
         /// `https://` for OpenSearch or Elasticsearch, with `/services/collector/event` for Splunk, `tls://HOST:PORT` for syslog.
         pub url: String,
@@ -53,9 +58,40 @@ pub(crate) enum MessageFormat {
     Cef,
 }
 
+/// What a stream sends.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StreamContent {
+    /// The indicators that one account may use for detection.
+    #[default]
+    Indicators,
+    /// The activity record.
+    Activity,
+}
+
 impl SiemConfig {
+    pub(crate) fn is_activity(&self) -> bool {
+        self.content == StreamContent::Activity
+    }
+
+    /// Checks that the settings fit the content.
+    pub(crate) fn validate_content(&self) -> Result<(), SiemError> {
+        let selects_indicators = !self.account.is_empty() || self.min_score > 0 || self.tlp != default_tlp();
+        match self.content {
+            StreamContent::Indicators if self.account.is_empty() => {
+                Err(SiemError::Setting("`account` must name the account whose indicators are sent"))
+            }
+            StreamContent::Activity if selects_indicators || matches!(self.format, Some(MessageFormat::Cef)) => {
+                Err(SiemError::Setting(
+                    "the activity record is sent whole and as JSON: omit `account`, `tlp`, `min_score` and `format`",
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn index(&self) -> &str {
-        self.index.as_deref().unwrap_or(DEFAULT_INDEX)
+        self.index.as_deref().unwrap_or(if self.is_activity() { DEFAULT_ACTIVITY_INDEX } else { DEFAULT_INDEX })
     }
 
     pub(crate) fn is_syslog(&self) -> bool {
@@ -87,6 +123,8 @@ pub fn validate_names_and_indexes(configs: &[SiemConfig]) -> Result<(), (String,
         let is_plain = config.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let error = if !is_plain || !(1..=NAME_BYTES_MAX).contains(&config.name.len()) {
             SiemError::Setting("`name` must have 1 to 64 letters, digits, `-`, `_` or `.`")
+        } else if let Err(error) = config.validate_content() {
+            error
         } else if !names.insert(&config.name) {
             SiemError::Duplicate("`name`")
         } else if !config.is_syslog() && !indices.insert(config.describe_destination()) {

@@ -20,6 +20,10 @@ impl HubFeature for SiemGateway {
     }
 
     fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move { connector::run_connectors_until_stopped(self.create_streams(), stop).await })
+        Box::pin(async move {
+            let indicators = connector::run_connectors_until_stopped(self.create_streams(), stop.clone());
+            let activity = connector::run_connectors_until_stopped(self.create_activity_streams(), stop);
+            futures::future::join(indicators, activity).await;
+        })
     }
 }

@@ -5,6 +5,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_protocol::ids::ObjectUuid;
 
+use crate::activity_stream::ActivityStream;
 use crate::config::SiemConfig;
 use crate::ledger::StreamLedger;
 use crate::status::{SharedStreamStatus, StreamList};
@@ -32,7 +33,14 @@ impl SiemGateway {
         let stream = |(config, status): &(SiemConfig, SharedStreamStatus)| {
             (status.handle.clone(), SiemStream::new(config.clone(), &self.context, status.clone()))
         };
-        self.entries.iter().map(stream).collect()
+        self.entries.iter().filter(|(config, _)| !config.is_activity()).map(stream).collect()
+    }
+
+    pub(crate) fn create_activity_streams(&self) -> Vec<(connector::ConnectorHandle, ActivityStream)> {
+        let stream = |(config, status): &(SiemConfig, SharedStreamStatus)| {
+            (status.handle.clone(), ActivityStream::new(config.clone(), &self.context, status.clone()))
+        };
+        self.entries.iter().filter(|(config, _)| config.is_activity()).map(stream).collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Indicator streams to OpenSearch, Elasticsearch, Splunk and syslog.
+//! Streams of indicators, and of the activity record, to OpenSearch, Elasticsearch, Splunk and syslog.
 //!
 //! A stream keeps a target in sync with the indicators that one account may use for detection. It stores no queue or content, only
 //! which records the target has for each object. Every attempt rereads the objects, so withdrawals also apply to data that was
@@ -9,6 +9,8 @@
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
+mod activity_event;
+mod activity_stream;
 mod cef;
 pub mod commands;
 mod config;
@@ -32,7 +34,7 @@ mod syslog;
 #[cfg(test)]
 mod tests;
 
-pub use config::{SiemConfig, validate_names_and_indexes};
+pub use config::{SiemConfig, StreamContent, validate_names_and_indexes};
 pub use error::SiemError;
 pub use gateway::SiemGateway;
 pub use sink::{probe, validate_config};

@@ -14,6 +14,7 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::activity_event::{ActivityEvent, EVENTS_PER_REQUEST};
 use crate::config::SiemConfig;
 use crate::error::SiemError;
 use crate::record::{DeliveryStamp, SiemRecord};
@@ -164,6 +165,25 @@ impl SearchEngine {
         Ok(rejected)
     }
 
+    /// Indexes events of the activity record. The server creates a missing index.
+    pub(crate) async fn index_activity(&self, events: &[ActivityEvent]) -> Result<(), SiemError> {
+        for batch in events.chunks(EVENTS_PER_REQUEST) {
+            let mut body = String::new();
+            for event in batch {
+                body.push_str(&format!("{}\n{}\n", json!({ "index": { "_id": event.id } }), event.document));
+            }
+
+            for BulkItem { index: outcome } in self.post_bulk_body(body, batch.len()).await? {
+                let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
+                if !status.is_success() {
+                    let kind = extract_sanitised_error_type(&outcome.error);
+                    return Err(SiemError::Refused { action: BULK_ACTION, status, kind, retry_after: None });
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Drops replaced documents from the segments of the index. Until then, aggregations can still list their values.
     pub(crate) async fn expunge_deleted(&self) -> Result<(), SiemError> {
         self.send_expecting_success(
@@ -201,13 +221,17 @@ impl SearchEngine {
     /// Posts items to the bulk API. Returns one result for each, in the same order.
     async fn post_bulk(&self, items: &[(&SiemRecord, String)]) -> Result<Vec<BulkItem>, SiemError> {
         let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
+        self.post_bulk_body(body, items.len()).await
+    }
+
+    async fn post_bulk_body(&self, body: String, item_count: usize) -> Result<Vec<BulkItem>, SiemError> {
         let query = "filter_path=error.type,items.*.status,items.*.error.type";
         let request = self.build_request(Method::POST, &format!("{}/_bulk", self.index), Some(query));
         let request = request.header(CONTENT_TYPE, "application/x-ndjson").body(body);
 
         let response: BulkResponse =
             parse_response(BULK_ACTION, &self.remote.send(request, RESPONSE_BYTES_MAX).await?)?;
-        if response.items.len() != items.len() {
+        if response.items.len() != item_count {
             return Err(SiemError::Response);
         }
         Ok(response.items)

@@ -1,5 +1,6 @@
 //! A common interface to search engines, Splunk and syslog servers.
 
+use crate::activity_event::ActivityEvent;
 use crate::config::SiemConfig;
 use crate::error::SiemError;
 use crate::record::{DeliveryStamp, SiemRecord};
@@ -14,14 +15,12 @@ pub fn validate_config(config: &SiemConfig) -> Result<(), SiemError> {
 
 /// Checks, without changing anything, that the server responds, accepts the credentials and has no incompatible index.
 pub async fn probe(config: &SiemConfig) -> Result<(), SiemError> {
-    match SiemSink::new(config, None)? {
-        SiemSink::Search(engine) => {
-            engine.fetch_index_id().await?;
-            engine.find_mapping_problem().await?.map_or(Ok(()), |problem| Err(SiemError::Mapping(problem)))
-        }
-        SiemSink::Splunk(collector) => collector.check_token().await,
-        SiemSink::Syslog(server) => server.probe().await,
+    let sink = SiemSink::new(config, None)?;
+    sink.check_access().await?;
+    if config.is_activity() {
+        return Ok(());
     }
+    sink.find_mapping_problem().await?.map_or(Ok(()), |problem| Err(SiemError::Mapping(problem)))
 }
 
 pub(crate) enum SiemSink {
@@ -39,6 +38,24 @@ impl SiemSink {
             Splunk::new(config, server, hostname).map(Self::Splunk)
         } else {
             SearchEngine::new(config).map(Self::Search)
+        }
+    }
+
+    /// Checks, without changing anything, that the server responds and accepts the credentials.
+    pub(crate) async fn check_access(&self) -> Result<(), SiemError> {
+        match self {
+            Self::Search(engine) => engine.fetch_index_id().await.map(drop),
+            Self::Splunk(collector) => collector.check_token().await,
+            Self::Syslog(server) => server.probe().await,
+        }
+    }
+
+    /// Delivers events of the activity record: all of them, or it fails.
+    pub(crate) async fn send_activity(&self, events: &[ActivityEvent]) -> Result<(), SiemError> {
+        match self {
+            Self::Search(engine) => engine.index_activity(events).await,
+            Self::Splunk(collector) => collector.send_activity(events).await,
+            Self::Syslog(server) => server.send_activity(events).await,
         }
     }
 

@@ -11,6 +11,7 @@ use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::activity_event::{ActivityEvent, EVENTS_PER_REQUEST};
 use crate::config::SiemConfig;
 use crate::ecs;
 use crate::error::SiemError;
@@ -41,7 +42,7 @@ struct CollectorEvent<'a> {
     index: Option<&'a str>,
     source: &'a str,
     sourcetype: &'a str,
-    event: Value,
+    event: &'a Value,
 }
 
 impl Splunk {
@@ -78,7 +79,7 @@ impl Splunk {
     pub(crate) async fn send(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> Result<(), SiemError> {
         let mut batch = String::new();
         for record in records {
-            batch.push_str(&self.format_event(record, stamp));
+            batch.push_str(&self.format_event(stamp.time, "cresset:indicator", &ecs::build_document(record, stamp)));
             if batch.len() >= BATCH_BYTES {
                 self.post_events(std::mem::take(&mut batch)).await?;
             }
@@ -86,14 +87,25 @@ impl Splunk {
         if batch.is_empty() { Ok(()) } else { self.post_events(batch).await }
     }
 
-    fn format_event(&self, record: &SiemRecord, stamp: DeliveryStamp) -> String {
+    pub(crate) async fn send_activity(&self, events: &[ActivityEvent]) -> Result<(), SiemError> {
+        for batch in events.chunks(EVENTS_PER_REQUEST) {
+            let mut body = String::new();
+            for event in batch {
+                body.push_str(&self.format_event(event.time, "cresset:activity", &event.document));
+            }
+            self.post_events(body).await?;
+        }
+        Ok(())
+    }
+
+    fn format_event(&self, time: u64, sourcetype: &str, event: &Value) -> String {
         let event = CollectorEvent {
-            time: stamp.time,
+            time,
             host: self.hostname.as_deref(),
             index: self.index.as_deref(),
             source: "cresset",
-            sourcetype: "cresset:indicator",
-            event: ecs::build_document(record, stamp),
+            sourcetype,
+            event,
         };
         format!("{}\n", serde_json::json!(event))
     }

@@ -8,7 +8,7 @@ use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::config::SiemConfig;
+use crate::config::{SiemConfig, StreamContent};
 use crate::error::SiemError;
 
 const POLL_S: u64 = 1;
@@ -28,13 +28,16 @@ pub struct StreamStatus {
     pub name: String,
     /// The server, with the index of a search engine.
     pub destination: String,
+    /// What it sends.
+    #[serde(default)]
+    pub content: StreamContent,
     /// The configured account.
     pub account: String,
     /// The number of values at the target.
     pub indicators: u64,
     /// The number of values that the index mapping rejected.
     pub rejected: u64,
-    /// Changes of objects that are not yet compared with the target.
+    /// Changes of objects that are not yet compared with the target; or the events of the next batch of activity.
     pub backlog: u64,
     /// Whether all objects are being compared, as after a start or a change of policy.
     pub comparing: bool,
@@ -75,7 +78,14 @@ impl SharedStreamStatus {
         let name = config.name.clone();
         let account = config.account.clone();
         let destination = config.describe_destination();
-        let own = StreamStatus { name, account, destination, comparing: true, ..StreamStatus::default() };
+        let own = StreamStatus {
+            name,
+            account,
+            destination,
+            content: config.content,
+            comparing: !config.is_activity(),
+            ..StreamStatus::default()
+        };
         let handle = ConnectorHandle::new(hub, "siem", &config.name, ConnectorDirection::Push, schedule);
         Self { handle, own: Arc::new(own.into()) }
     }

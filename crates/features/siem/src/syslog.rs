@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use url::Url;
 
+use crate::activity_event::ActivityEvent;
 use crate::config::{MessageFormat, SiemConfig};
 use crate::error::SiemError;
 use crate::record::{DeliveryStamp, SiemRecord};
@@ -62,6 +63,19 @@ impl Syslog {
         self.send_frames(records.chunks(MESSAGES_PER_WRITE).map(|chunk| self.encode_frames(chunk, stamp))).await
     }
 
+    pub(crate) async fn send_activity(&self, events: &[ActivityEvent]) -> Result<(), SiemError> {
+        let mut frames = String::new();
+        for event in events {
+            let message = format!("{}{}", self.format_header(event.time, "activity"), event.document);
+            frames.push_str(&format!("{} {message}", message.len()));
+        }
+        self.send_frames(std::iter::once(frames)).await
+    }
+
+    fn format_header(&self, time: u64, kind: impl std::fmt::Display) -> String {
+        format!("<{PRIORITY}>1 {} {} cresset - {kind} - ", format_utc_time(time), self.hostname)
+    }
+
     /// Sends messages over a new connection. Syslog has no acknowledgements, so success means that the server
     /// closed it in order.
     async fn send_frames(&self, writes: impl Iterator<Item = String>) -> Result<(), SiemError> {
@@ -99,8 +113,7 @@ impl Syslog {
 
     /// Formats a record as a syslog message. Returns `None` if its value alone exceeds the size limit.
     fn format_message(&self, record: &SiemRecord, stamp: DeliveryStamp) -> Option<String> {
-        let header =
-            format!("<{PRIORITY}>1 {} {} cresset - {} - ", format_utc_time(stamp.time), self.hostname, record.action());
+        let header = self.format_header(stamp.time, record.action());
         let bytes_max = MESSAGE_BYTES_MAX.saturating_sub(header.len());
         let body = match self.format {
             MessageFormat::Json => ecs::serialise_within_limit(record, stamp, bytes_max)?,

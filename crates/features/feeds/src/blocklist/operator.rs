@@ -202,7 +202,7 @@ impl BlockLists {
     pub(super) fn create_internal_reader(&self, request: Weak<()>) -> Reader<'_> {
         let principal = internal_principal("block lists", Client::ORGANISATION);
         let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
-        self.context.access.reader(principal, output, request)
+        self.context.access.reader(principal, output, request).for_internal_use()
     }
 
     /// Summarises each source and updates [`Self::waiting_sources`]. Computing a limit scans all values, so without `all_limits` it is left

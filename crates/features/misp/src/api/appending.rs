@@ -1,6 +1,7 @@
 //! Adds attributes or objects as a patch, at a cost that does not depend on the event's unrestricted elements.
 
 use cresset_hub::access::SearchTerm;
+use cresset_hub::activity::WriteAction;
 use cresset_interop::misp::server::{ElementAddition, EventName, Revision, ServedEvent};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
@@ -50,7 +51,9 @@ pub(super) fn append_as_patch(
     // because a new attribute is marked with a role, unlike its event.
     let authors = if saw_all { vec![reader.account.id] } else { Vec::new() };
     let contribution = Contribution { version, since: now, authors: Some(authors), ..entry.contribution };
-    save_patch_as_draft(reader, contribution, patch).map(Some)
+    let appended = save_patch_as_draft(reader, contribution, patch)?;
+    reader.events.hub.activity().record_write(WriteAction::Saved, event);
+    Ok(Some(appended))
 }
 
 /// Saves a patch, which makes its event a draft. Returns the changed part as the caller may see it.

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
 use cresset_hub::access::AccessAction;
+use cresset_hub::activity::WriteAction;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::PublishDocument;
 use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
@@ -103,6 +104,7 @@ async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, pending: PendingV
         cancel_hold(api, &pending)?;
         let contribution = build_contribution(api, &caller, &pending, state.clone());
         api.contributions.save(contribution, pending.document, Some(marked))?;
+        api.hub.activity().record_write(WriteAction::Saved, pending.event);
         tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "saved an event");
         Ok(SavedEvent { event: pending.event, title: pending.title, state, release: None })
     };

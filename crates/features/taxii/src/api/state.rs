@@ -73,7 +73,9 @@ fn spawn_prefetch_tasks(library: &Arc<StixRepository>, account: &Caller, page: &
         let library = library.clone();
         let access = library.access.clone();
         let account = account.clone();
-        let prefetch = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.prefetch_document(slot)?);
+        let prefetch = move |reader: &Reader<'_>| {
+            Ok(StixReadSession::new(&library, &reader.for_internal_use())?.prefetch_document(slot)?)
+        };
 
         // Errors are ignored here, and surface when a page reaches that document.
         cresset_tasks::spawn(async move { read_as_caller(&access, account, OUTPUT, prefetch).await });
