@@ -43,6 +43,12 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
 fn register_throughput_metrics(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     for (name, help, value) in [
         ("objects_received", "Objects received from other hubs since the start", figures.received),
+        ("activity_rows", "Records written to the activity record since the start", figures.activity.written),
+        (
+            "activity_lost",
+            "Activity records dropped since the start, because they could not be written",
+            figures.activity.lost,
+        ),
         ("store_written_rows", "Rows put into the database or deleted since the start", figures.store.rows_written),
         ("store_written_bytes", "Bytes committed to the database since the start", figures.store.bytes_written),
         ("store_reads", "Lookups and scans of the database since the start", figures.store.reads),

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::middleware::from_fn_with_state;
 use axum::routing::post;
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::error::ErrorCode;
 use cresset_api::http::{ApiError, ApiResult, REQUEST_BYTES_MAX, new_api_error, read_json};
+use cresset_api::orders::OperatorActionLog;
 use cresset_console::Console;
+use cresset_control::activity::middleware::attribute_and_record_request;
 use cresset_control::console::types::SignInLink;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::disk_reserve::DiskReserve;
@@ -30,6 +33,7 @@ pub(crate) fn build_control_router(node: &Node, features: &Features, console: Op
         .method_not_allowed_fallback(|| async {
             new_api_error(ErrorCode::Refused, 405, "this route does not support this method")
         })
+        .layer(from_fn_with_state(services.log.activity.clone(), attribute_and_record_request))
         .layer(Extension(control.action_log.clone()))
         .layer(Extension(control.plans.clone()))
         .layer(axum::middleware::map_request_with_state(services.log.disk.clone(), refill_disk_reserve))
@@ -43,6 +47,7 @@ async fn refill_disk_reserve(State(disk): State<Arc<DiskReserve>>, request: Requ
 
 async fn issue_console_sign_in_link(
     State(console): State<Option<Arc<Console>>>,
+    Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     body: Body,
 ) -> ApiResult<SignInLink> {
@@ -54,5 +59,6 @@ async fn issue_console_sign_in_link(
     })?;
     let link = cresset_tasks::block_in_place(|| console.issue_sign_in_link(&request))?;
     tracing::info!(user, account = link.account, "made a sign-in link for the console");
+    action_log.record_action(user, format!("console link {}", link.account), String::new());
     Ok(Json(link))
 }

@@ -116,6 +116,7 @@ pub(crate) fn announce_listener(
     let host = config.storage.advertise.clone().or_else(|| address.is_unspecified().then(host_name)?);
     forwarding::announce_and_accept_forwarding(
         &context.storage,
+        context.hub.activity().clone(),
         name,
         &host.unwrap_or_else(|| address.to_string()),
         listener,

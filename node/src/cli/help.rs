@@ -37,7 +37,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Respond to an incident", &["alert", "case", "note", "release", "peer", "impact", "concerns", "contacts"]),
     ("Back up and recover", &["backup", "restore", "recover", "gate", "next-generation"]),
     ("Membership", &["renew", "proposals", "roster", "crl", "history", "leave"]),
-    ("Audit", &["export", "evidence", "orders"]),
+    ("Audit", &["export", "evidence", "orders", "activity"]),
 ];
 
 const NODE_EXAMPLES: &[&str] = &[

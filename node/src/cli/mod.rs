@@ -33,9 +33,9 @@ use cresset_control::renewal::commands::CrlCommand;
 use cresset_control::roster::commands::RosterCommand;
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_control::{
-    accounts, benign, console, contacts, contributions, history, impact, leaving, legal_holds, list, log, marking,
-    objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status, subject,
-    withdrawals,
+    accounts, activity, benign, console, contacts, contributions, history, impact, leaving, legal_holds, list, log,
+    marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
+    subject, withdrawals,
 };
 
 use self::config::ConfigCommand;
@@ -203,7 +203,10 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Policy(policy::commands::arguments::PolicyCommand),
     /// List the recorded operator actions: who, when and why.
-    Orders,
+    Orders(orders::commands::OrdersArguments),
+    /// Check the record of who read, wrote and changed what.
+    #[command(subcommand)]
+    Activity(activity::commands::ActivityCommand),
     /// Show the state of this hub.
     Status,
     /// Manage HTTPS accounts for MISP servers, scripts and people.
@@ -394,7 +397,12 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Policy(command) => {
             return policy::commands::run_policy_command(command, || new_control_client(config), output);
         }
-        Command::Orders => orders::commands::list_operator_actions(&new_control_client(config)?, output),
+        Command::Orders(arguments) => {
+            orders::commands::list_operator_actions(&new_control_client(config)?, arguments, output)
+        }
+        Command::Activity(command) => {
+            activity::commands::run_activity_command(&new_control_client(config)?, command, output)
+        }
         Command::Status => status::commands::show_status(&new_control_client(config)?, output),
 
         // Accounts and connected systems.

@@ -72,6 +72,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset contribution refuse 3 --reason \"duplicate\"",
     "cresset account add misp --kind organisation --organisation \"CERT Example\" --publishes",
     "cresset account list",
+    "cresset account activity soc@grid.example --since 30d",
     "cresset account list --search grid --limit 50",
     "cresset account assets ID --network 198.51.100.0/24 --domain grid.example",
     "cresset account email ID soc@grid.example",
@@ -111,4 +112,6 @@ pub const EXAMPLES: &[&str] = &[
     "cresset export /var/spool/cresset/bundle.tar --titles --wait 5m",
     "cresset evidence --write proofs/",
     "cresset orders",
+    "cresset orders --since 7d",
+    "cresset activity verify",
 ];

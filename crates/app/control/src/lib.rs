@@ -6,6 +6,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod accounts;
+pub mod activity;
 pub mod benign;
 pub mod console;
 pub mod contacts;
@@ -196,7 +197,11 @@ impl ControlServices {
                 holds: holds.clone(),
                 withdrawals: withdrawal_service.clone(),
             },
-            list: ObjectListService { catalog: catalog(), membership: services.log.membership.clone() },
+            list: ObjectListService {
+                catalog: catalog(),
+                membership: services.log.membership.clone(),
+                activity: services.log.activity.clone(),
+            },
             export: AuditExportService { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
             rosters: RosterImportService { log: log(), uploads: uploads(), policies: policies.clone() },
             publishing: PublishService {

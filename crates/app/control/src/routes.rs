@@ -18,8 +18,9 @@ use crate::search;
 use crate::search::listing::{self, BlockListExplainer};
 use crate::subject::SubjectRequests;
 use crate::{
-    ControlServices, accounts, benign, contacts, contributions, disk, explain, export, history, impact, leaving,
-    legal_holds, list, log, orders, plans, policy, recovery, renewal, review, sites, status, subject, withdrawals,
+    ControlServices, accounts, activity, benign, contacts, contributions, disk, explain, export, history, impact,
+    leaving, legal_holds, list, log, orders, plans, policy, recovery, renewal, review, sites, status, subject,
+    withdrawals,
 };
 
 impl ControlServices {
@@ -41,11 +42,12 @@ impl ControlServices {
 
         Router::new()
             .merge(accounts::build_router(admin))
+            .merge(activity::build_router(context.clone(), self.logs.clone()))
             .merge(benign::build_router(self.benign.clone()))
             .merge(consent::build_router(self.logs.clone()))
             .merge(contacts::build_router(self.contacts.clone()))
             .merge(contributions::build_router(self.submissions.clone(), context.accounts.clone()))
-            .merge(convert::build_router(services.catalog.clone()))
+            .merge(convert::build_router(services.catalog.clone(), services.log.activity.clone()))
             .merge(disk::build_router(self.disk.clone()))
             .merge(explain::build_router(self.explainer.clone()))
             .merge(export::build_router(self.export.clone()))

@@ -8,9 +8,10 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use cresset_gateway::RouteScopes;
-use cresset_gateway::forwarding::{self, WriterClient};
+use cresset_gateway::forwarding::{self, ActivityForwarder, WriterClient};
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
+use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::postgres::Postgres;
 use cresset_tasks::JoinSetExt;
 use cresset_token::KeyStore;
@@ -47,7 +48,7 @@ pub(super) async fn serve_replica_until_signal(
     }
 
     // Opening waits for the database, so a signal must be able to interrupt it.
-    let factory = ReplicaViewFactory { config: config.clone(), postgres, keys };
+    let factory = ReplicaViewFactory { config: config.clone(), postgres, keys, forwarder: Arc::default() };
     let (view, routes) = tokio::select! {
         opened = factory.open_with_retry() => opened?,
         next = signals.wait_for_stop_or_reload(config, "localhost") => return Ok(next),
@@ -59,12 +60,18 @@ pub(super) async fn serve_replica_until_signal(
     let handle = axum_server::Handle::new();
     let mut servers = start_https_servers(config, &view, &domain, current, &handle)?;
 
+    // A start without a stop shows that the last records of a process may be missing.
+    let activity = view.features.context.hub.activity().clone();
+    let process = std::process::id();
+    activity.record_process_action(ActionKind::OtherChange, format!("start gateway process {process}"));
+
     // Serve until a signal arrives or a server fails. Meanwhile the refresh loop, which never returns,
     // keeps the view up to date.
     notify_systemd("READY=1");
     let next = tokio::select! {
         next = signals.wait_for_stop_or_reload(config, &domain) => Ok(next),
         never = factory.run_view_refresh_loop(view, &routes, role) => match never {},
+        never = factory.forwarder.send_periodically() => match never {},
         _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a server task stopped unexpectedly"))),
     };
 
@@ -72,6 +79,14 @@ pub(super) async fn serve_replica_until_signal(
     role.send_replace(ProcessRole::Changing);
     handle.graceful_shutdown(Some(DRAIN_DEADLINE));
     while servers.join_next().await.is_some() {}
+
+    // The stop is recorded last, and only if nothing is lost.
+    if factory.forwarder.send_pending().await {
+        activity.record_process_action(ActionKind::OtherChange, format!("stop gateway process {process}"));
+        factory.forwarder.send_pending().await;
+    } else {
+        tracing::error!("the writer is unavailable, so the last activity records of this process are lost");
+    }
     next
 }
 
@@ -119,6 +134,7 @@ struct ReplicaViewFactory {
     config: Config,
     postgres: Postgres,
     keys: Arc<dyn KeyStore>,
+    forwarder: Arc<ActivityForwarder>,
 }
 
 impl ReplicaViewFactory {
@@ -167,7 +183,7 @@ impl ReplicaViewFactory {
     }
 
     async fn open(&self) -> Result<(Arc<ReplicaView>, Router), NodeError> {
-        let Self { config, postgres, keys } = self.clone();
+        let Self { config, postgres, keys, forwarder } = self.clone();
         let open = move || {
             let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
             let features = &view.features;
@@ -175,6 +191,9 @@ impl ReplicaViewFactory {
             let scopes = RouteScopes::from_openapi(&Features::describe_api());
             let writer = WriterClient::new(&features.context.storage, NATIONAL);
             let routes = forwarding::add_write_forwarding_layer(routes, scopes, &features.all, view.clone(), writer);
+
+            let context = &features.context;
+            forwarder.attach(context.hub.activity().clone(), WriterClient::new(&context.storage, NATIONAL));
             Ok((view, routes))
         };
         cresset_tasks::spawn_blocking(open).await.map_err(|error| NodeError::Runtime(error.into()))?

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Redirect};
 use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{
     Account, AccountList, AccountRequest, AccountRole, AssetChange, AssetLists, AssetRequest, KeyScope,
+    record_account_change,
 };
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
@@ -197,8 +198,15 @@ async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &For
 
     let accounts = viewer.context().accounts.clone();
     let id = account.id;
-    viewer.run_blocking_for_page(move || Ok(accounts.update_account(&id, change).map_err(ServiceError::from)?)).await?;
-    tracing::info!(account = %id, uid = derive_user_number(&viewer.account.id), "the rights of an account were changed");
+    let hub = viewer.context().hub.clone();
+    let uid = derive_user_number(&viewer.account.id);
+    let update = move || -> Result<(), PageError> {
+        let changed = accounts.update_account(&id, change).map_err(ServiceError::from)?;
+        record_account_change(&hub, uid, "rights", &changed);
+        Ok(())
+    };
+    viewer.run_blocking_for_page(update).await?;
+    tracing::info!(account = %id, uid, "the rights of an account were changed");
     Ok(())
 }
 

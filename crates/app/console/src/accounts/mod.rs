@@ -1,5 +1,6 @@
 //! Account management pages. Changes that could bypass the two-person rule need the command line: see [`rights`].
 
+mod activity;
 mod add;
 mod assets;
 mod cache;
@@ -23,6 +24,7 @@ pub(crate) fn routes() -> Router {
         .route("/accounts/new", get(add::show_form).post(add::handle_add_account))
         .route("/accounts/import", get(import::show_form).post(import::handle_import_form))
         .route("/accounts/{id}", get(detail::show_account).post(detail::handle_account_action))
+        .route("/accounts/{id}/activity", get(activity::show_activity))
         .route("/connections/alert-role", post(detail::set_alert_role))
         .with_state(Arc::<import::PendingImports>::default())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::{AccessService, AccountId, AuthorisedView, Memo, ObjectHandle, Reader};
+use cresset_hub::access::{AccessService, AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_hub::catalog::extract_short_title;
 use cresset_hub::error::ServiceError;
 pub use cresset_hub::log::two_person::derive_user_number;

@@ -96,9 +96,10 @@ impl LogReader {
         before: Option<u64>,
         limit: u64,
     ) -> Result<(Vec<AccessEntry>, Option<u64>), ServiceError> {
-        let end = before.unwrap_or(u64::MAX).min(self.find_access_log_end()?);
-        let start = end.saturating_sub(limit);
-        let rows = self.access.read_access_log(start, usize::try_from(limit).unwrap_or_default())?;
+        let end = before.unwrap_or(u64::MAX);
+        let limit = usize::try_from(limit).unwrap_or_default();
+        let start = self.log.activity.find_access_log_page_start(end, limit)?;
+        let rows = self.access.read_access_log(start, limit)?;
 
         let entries = rows.into_iter().rev().filter(|(number, _)| *number < end).filter_map(|(number, record)| {
             let record = record?;
@@ -109,19 +110,5 @@ impl LogReader {
 
         let has_earlier = self.access.read_access_log(0, 1)?.first().is_some_and(|(first, _)| *first < start);
         Ok((entries.collect(), has_earlier.then_some(start)))
-    }
-
-    /// Finds the end of the access log by binary search, because the store can only read it forwards.
-    fn find_access_log_end(&self) -> Result<u64, ServiceError> {
-        let mut low = 0;
-        let mut high = 1 << 48;
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.access.read_access_log(middle, 1)?.first() {
-                Some((number, _)) => low = number + 1,
-                None => high = middle,
-            }
-        }
-        Ok(low)
     }
 }

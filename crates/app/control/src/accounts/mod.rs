@@ -48,7 +48,7 @@ pub(crate) fn build_router(admin: Arc<AccountAdmin>) -> Router {
 }
 
 async fn handle_list(State(admin): AccountAdminState, Params(query): Params<AccountQuery>) -> ApiResult<AccountList> {
-    Ok(Json(run_blocking(move || Ok(admin.list_matching_accounts(&query))).await?))
+    Ok(Json(run_blocking(move || Ok(admin.list_with_last_uses(&query))).await?))
 }
 
 async fn handle_change_account(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {

@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::http::{ApiResult, Params};
+use cresset_hub::activity::ActivityLog;
 use cresset_hub::catalog::{Catalog, CatalogSummary, Change, ChangeKind, CurrentVersion, Cursor, SearchTerm};
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::Membership;
@@ -52,6 +53,7 @@ pub struct ListQuery {
 pub struct ObjectListService {
     pub(super) catalog: Arc<Catalog>,
     pub(super) membership: Arc<Membership>,
+    pub(super) activity: Arc<ActivityLog>,
 }
 
 struct ObjectListFilter {
@@ -241,12 +243,19 @@ impl ObjectListService {
 
         // The tag filter comes last, because it needs the object's summary from the store.
         let Some(change_kind) = self.classify_change_unless_superseded(change)? else { return Ok(None) };
-        let summary = if is_stored { self.catalog.load_summary(record)? } else { None };
+        let mut summary = if is_stored { self.catalog.load_summary(record)? } else { None };
 
         if is_stored && !self.passes_tag_filter(filter, change, summary.as_ref())? {
             return Ok(None);
         }
 
+        // On a full disk, an operator must still find what to withdraw.
+        if summary.is_some()
+            && let Err(error) = self.activity.record_operator_read(record)
+        {
+            tracing::warn!(%error, "cannot record a read of TLP:RED, so the object is listed without title and tags");
+            summary = None;
+        }
         Ok(Some(self.build_entry(change, change_kind, tlp, summary)?))
     }
 

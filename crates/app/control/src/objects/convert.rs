@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::http::ApiResult;
+use cresset_hub::activity::ActivityLog;
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
 use cresset_interop::convert::{MispEvent, StixObjects, to_misp, to_stix};
@@ -19,22 +20,29 @@ use serde_json::{Value, json};
 
 use super::types::Conversion;
 
-type RouteState = State<Arc<Catalog>>;
+type RouteState = State<(Arc<Catalog>, Arc<ActivityLog>)>;
 
-pub(crate) fn build_router(catalog: Arc<Catalog>) -> Router {
-    Router::new().route("/v1/objects/{uuid}/as/{format}", get(handle_convert)).with_state(catalog)
+pub(crate) fn build_router(catalog: Arc<Catalog>, activity: Arc<ActivityLog>) -> Router {
+    Router::new().route("/v1/objects/{uuid}/as/{format}", get(handle_convert)).with_state((catalog, activity))
 }
 
 async fn handle_convert(
-    State(catalog): RouteState,
+    State((catalog, activity)): RouteState,
     Path((uuid, format)): Path<(String, String)>,
 ) -> ApiResult<Conversion> {
-    Ok(Json(cresset_tasks::block_in_place(|| convert_stored_object(&catalog, &uuid, &format))?))
+    Ok(Json(cresset_tasks::block_in_place(|| convert_stored_object(&catalog, &activity, &uuid, &format))?))
 }
 
-fn convert_stored_object(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, ServiceError> {
+fn convert_stored_object(
+    catalog: &Catalog,
+    activity: &ActivityLog,
+    uuid: &str,
+    format: &str,
+) -> Result<Conversion, ServiceError> {
     let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage_error("invalid UUID"))?;
     let record = catalog.current_version(&uuid)?.live().ok_or_else(|| ServiceError::not_found("the object"))?;
+    activity.record_operator_read(&record)?;
+
     let view = stored_view::open(catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
     convert_view(&catalog.formats, view, record.stored, format)
 }

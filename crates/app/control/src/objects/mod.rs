@@ -91,6 +91,8 @@ impl ObjectQueryService {
     /// Decrypts a stored object for `cresset show`. Returns its content with the evidence of where it came from:
     /// whether it is provably in its publisher's log, and which Member States have confirmed that log entry.
     fn build_object_response(&self, record: &ObjectRecord) -> Result<ObjectResponse, ServiceError> {
+        self.log.activity.record_operator_read(record)?;
+
         // An object is stored as separately labelled units. Rebuild the document in its own format from them.
         let view =
             stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;

@@ -1,10 +1,12 @@
 //! `cresset peer`, `cresset release` and `cresset orders`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::ControlClient;
+use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorActionList, OperatorAttribution};
 use cresset_api::{CommandResult, Output, Table};
+use cresset_cli::period;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
+use cresset_protocol::ids::UnixSeconds;
 
 use crate::quarantine::commands::{QuarantineArguments, run_quarantine_command};
 
@@ -42,6 +44,13 @@ pub struct ReleaseSwitchArguments {
     pub(crate) reason: String,
 }
 
+#[derive(Debug, Args)]
+pub struct OrdersArguments {
+    /// Only actions since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    #[arg(long, value_name = "WHEN", value_parser = period::parse_start)]
+    since: Option<UnixSeconds>,
+}
+
 pub fn run_peer_command(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
     let request = match command {
         PeerCommand::Quarantine(arguments) => return run_quarantine_command(client, arguments, output),
@@ -63,15 +72,18 @@ pub fn run_release_command(client: &ControlClient, command: &ReleaseCommand, out
     output.print_success(&client.post("/v1/brake", &request)?, render_emergency_stop)
 }
 
-pub fn list_operator_actions(client: &ControlClient, output: Output) -> CommandResult {
-    let answer: OperatorActionList = client.get("/v1/orders")?;
+pub fn list_operator_actions(client: &ControlClient, arguments: &OrdersArguments, output: Output) -> CommandResult {
+    let query = QueryStringBuilder::from_parameter("since", arguments.since.map(|time| time.0));
+    let answer: OperatorActionList = client.get_with_query("/v1/orders", query)?;
     output.print_success(&answer, |answer| {
         let mut table = Table::with_heading(0, &["when", "user", "order", "why"]);
         for record in &answer.orders {
             let OperatorAttribution { uid, reason, at } = &record.by;
             table.add_row([&format_utc_time(*at), &uid.to_string(), &record.order, reason]);
         }
-        table.render()
+
+        let more = if answer.truncated { "There are more. Choose another start with --since.\n" } else { "" };
+        table.render() + more
     })
 }
 

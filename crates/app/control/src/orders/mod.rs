@@ -7,8 +7,10 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, run_blocking};
 use cresset_api::orders::{EmergencyStopResponse, OperatorActionList, OperatorActionLog};
+
+use crate::activity::types::SinceQuery;
 
 type RouteState = State<OperatorActionLog>;
 
@@ -27,6 +29,13 @@ async fn handle_emergency_stop(
     Ok(Json(control.apply_emergency_request(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
-async fn handle_list_actions(State(control): RouteState) -> ApiResult<OperatorActionList> {
-    Ok(Json(control.list_actions()?))
+async fn handle_list_actions(
+    State(control): RouteState,
+    Params(query): Params<SinceQuery>,
+) -> ApiResult<OperatorActionList> {
+    let list = move || match query.since {
+        Some(since) => control.list_actions_since(since),
+        None => control.list_actions(),
+    };
+    Ok(Json(run_blocking(list).await?))
 }

@@ -57,8 +57,11 @@ async fn handle_get_active_policy(State(control): State<PolicyAdminService>) -> 
 }
 
 async fn handle_get_policy_history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyHistoryResponse> {
-    let orders = control.action_log.list_actions()?.orders;
+    let action_log = control.action_log.clone();
     let mut changes = run_blocking(move || control.list_changes()).await?;
+    let times = Vec::from_iter(changes.iter().map(|change| change.at));
+    let orders = run_blocking(move || action_log.find_actions_at(&times)).await?;
+
     for change in &mut changes {
         let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
         change.by = order.map(|record| record.by.clone());

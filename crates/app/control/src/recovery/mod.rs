@@ -11,7 +11,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{GateResponse, OperatorAttribution, validate_operator_reason};
+use cresset_api::orders::{GateResponse, OperatorActionRecord, OperatorAttribution, validate_operator_reason};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{LifecycleService, succession};
 use cresset_hub::log::LocalLog;
@@ -37,18 +37,18 @@ async fn handle_approve_signing_override(
     caller: Caller,
     body: Body,
 ) -> ApiResult<GateResponse> {
-    let LogQueryService { log, store } = logs;
+    let LogQueryService { log, .. } = logs;
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let uid = caller.require_uid()?;
     check_signing_override_allowed(&log)?;
 
     let reason = validate_operator_reason(request.reason)?;
+    let by = OperatorAttribution { uid, reason: reason.clone(), at: log.now().0 };
     let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
     let answer = record_override_approval(&log, approval);
 
     // Store the approvals first, so that the gate never opens without a record.
-    let record = serde_json::to_vec(&answer).map_err(ServiceError::internal)?;
-    store.policies.put_access(&record)?;
+    OperatorActionRecord { order: "open the gate".to_owned(), by }.write_or_fail(&log)?;
     if answer.open {
         tracing::warn!(words = ?answer.words, "two operators overrode the start-up check: the hub signs its log from now on");
         log.writer.override_gate();

@@ -226,6 +226,11 @@ impl ReviewService {
     }
 
     fn load_received_case_details(&self, id: u64, case: &ReceivedCase) -> Result<ReviewCaseDetails, ServiceError> {
+        let records = self.store.catalog.object_records(&case.object.uuid)?;
+        if let Some(record) = records.iter().find(|record| record.object == case.object) {
+            self.log.activity.record_operator_read(record)?;
+        }
+
         let view = self.open_stored_view(case)?;
         let schema = self.catalog.formats.schema(&view.share().media_type);
         let mut advice = match case.reason.remedy() {

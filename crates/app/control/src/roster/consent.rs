@@ -52,8 +52,7 @@ async fn handle_consent(
     let answer = record_approval(log, uid, version, successor);
     let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
     let action = format!("agree to roster version {version} without the old quorum");
-    let record = serde_json::to_vec(&OperatorActionRecord { order: action, by }).map_err(ServiceError::internal)?;
-    logs.store.policies.put_access(&record)?;
+    OperatorActionRecord { order: action, by }.write_or_fail(log)?;
 
     // A deadline means that the second approval is still missing.
     if answer.until.is_some() {

@@ -113,6 +113,11 @@ impl ValueSearchService {
                 self.find_value_matches_in_objects(records, &any_of, matcher).map(Some)
             })?;
 
+        let records = found.iter().flat_map(|matches| &matches.results).map(|(record, _)| (record.object.uuid, record));
+        for record in BTreeMap::from_iter(records).into_values() {
+            self.objects.log.activity.record_operator_read(record)?;
+        }
+
         let mut values = Vec::with_capacity(found.len());
         let snapshot = self.objects.log.membership.snapshot();
         let is_only_value = terms.len() == 1;

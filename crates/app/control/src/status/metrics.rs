@@ -48,6 +48,8 @@ pub struct HubMetricsSnapshot {
     pub store: cresset_provenance::StoreCounts,
     /// Bytes on disk of encrypted envelopes, backups of commitment openings, and large values.
     pub envelope_bytes: u64,
+    /// Records of the activity record.
+    pub activity: cresset_hub::activity::ActivityCounts,
     /// Bytes of JSON documents parsed since the start.
     pub json_parsed_bytes: u64,
     /// Received objects that were not admitted, by reason code.
@@ -141,6 +143,7 @@ impl StatusService {
 
         let mut failures = ReadFailures::default();
         HubMetricsSnapshot {
+            activity: self.log.activity.counts(),
             // The logs, and how far they are signed and copied.
             leaves: failures.default_on_error(self.store.logs.log_size(&self.log.id).map(|size| size.0)),
             signed_leaves: writer.signed.map_or(0, |head| head.size.0),

@@ -2,6 +2,7 @@
 
 use cresset_api::orders;
 use cresset_cli::deadlines::Deadline;
+use cresset_hub::activity::ActivityCounts;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::membership::MembershipSnapshot;
@@ -16,6 +17,18 @@ use cresset_provenance::postgres::Lease;
 use super::types::QueuedObjects;
 use super::{StatusService, checks, targets};
 use crate::disk::describe_missing_attachments_and_remedy;
+
+fn describe_unwritten_activity(counts: ActivityCounts) -> Option<String> {
+    let ActivityCounts { stuck, lost, .. } = counts;
+    if stuck > 0 {
+        return Some(format!(
+            "the activity record cannot be written, so TLP:RED is not served; {stuck} records wait in memory, and {lost} are lost"
+        ));
+    }
+    (lost > 0).then(|| {
+        format!("the activity record has lost {lost} records since the start; `cresset account activity` says when")
+    })
+}
 
 impl StatusService {
     /// Lists all warnings for `cresset status`, most severe first. It adds those that only operators get to the
@@ -64,6 +77,7 @@ impl StatusService {
 
         // Problems of storage, membership and other hubs' logs come first.
         let mut warnings = self.collect_storage_warnings();
+        warnings.extend(describe_unwritten_activity(self.log.activity.counts()));
         warnings.extend(orders::list_restriction_warnings(&snapshot, &self.log.me));
         warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_frozen_log(hub)));
 

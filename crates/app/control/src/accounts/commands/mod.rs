@@ -10,13 +10,14 @@ use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_gateway::accounts::{
-    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
+    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, LastUse,
 };
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 pub use self::assets::AssetsArguments;
 
 pub use self::table::{ExportArguments, ImportArguments};
+use crate::activity::commands::{AccountActivityArguments, show_account_activity};
 
 /// Maximum size of a PEM certificate chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
@@ -27,11 +28,13 @@ pub enum AccountCommand {
     Add(AccountAddArguments),
     /// List the accounts and what each may see.
     List(AccountListArguments),
+    /// List the addresses that used an account, and the objects that it read and wrote.
+    Activity(AccountActivityArguments),
     /// Show or change a constituent's networks, domains and products. It sees victim data only for these assets.
     Assets(AssetsArguments),
     /// Set the address for an account's notifications.
     Email {
-        /// Account id, from `cresset account list`.
+        /// Name or id of the account.
         account: String,
         /// The e-mail address.
         #[arg(required_unless_present = "clear")]
@@ -46,7 +49,7 @@ pub enum AccountCommand {
     Export(ExportArguments),
     /// Create a new API key. Older keys stay valid for two weeks.
     Key {
-        /// Account id, from `cresset account list`.
+        /// Name or id of the account.
         account: String,
         /// Days until the key expires.
         #[arg(long, default_value_t = 365)]
@@ -148,13 +151,13 @@ pub struct AccountListArguments {
 
 #[derive(Debug, Args)]
 pub struct AccountArguments {
-    /// Account id, from `cresset account list`.
+    /// Name or id of the account.
     pub(crate) account: String,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct AccountRoleArguments {
-    /// Account id, from `cresset account list`.
+    /// Name or id of the account.
     pub(crate) account: String,
     /// The role.
     #[arg(value_enum)]
@@ -164,10 +167,11 @@ pub struct AccountRoleArguments {
 /// Runs a `cresset account` subcommand against the running hub, and prints its result. Accounts are the people and
 /// systems that may use the hub's HTTPS API or web console.
 pub fn run_account_command(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
-    // The first four subcommands have their own handlers. The others change one account, so each only picks a request
+    // The first five subcommands have their own handlers. The others change one account, so each only picks a request
     // and the words that confirm it, as in "NAME is added".
     let (request, confirmation) = match command {
         AccountCommand::List(arguments) => return list_accounts(client, arguments, output),
+        AccountCommand::Activity(arguments) => return show_account_activity(client, arguments, output),
         AccountCommand::Assets(arguments) => return assets::show_or_change_assets(client, arguments, output),
         AccountCommand::Import(arguments) => return table::import_accounts(client, arguments, output),
         AccountCommand::Export(arguments) => return table::export_accounts(client, arguments, output),
@@ -284,14 +288,33 @@ fn format_account_kind(kind: AccountKind) -> String {
 }
 
 fn render_accounts(answer: &AccountList) -> String {
-    let mut table = Table::with_heading(0, &["account", "name", "organisation", "kind", "keys expire", "rights"]);
+    let mut table =
+        Table::with_heading(0, &["account", "name", "organisation", "kind", "keys expire", "last use", "rights"]);
     for account in &answer.accounts {
         let kind = format_account_kind(account.kind);
         let end = account.keys_end.iter().max().map(|end| format_utc_time(*end)).unwrap_or_default();
         let end = account.disabled.map_or(end, |since| format!("disabled {}", format_utc_time(since)));
-        table.add_row([&account.id, &account.name, &account.organisation.name, &kind, &end, &format_rights(account)]);
+        let used = format_last_use(account);
+        table.add_row([
+            &account.id,
+            &account.name,
+            &account.organisation.name,
+            &kind,
+            &end,
+            &used,
+            &format_rights(account),
+        ]);
     }
     table.render()
+}
+
+fn format_last_use(account: &AccountSummary) -> String {
+    let describe = |last: &LastUse| format!("{} {}", format_utc_time(last.at), last.address.as_deref().unwrap_or("-"));
+    let accepted = account.last_use.as_ref().map_or_else(|| "-".to_owned(), describe);
+    match &account.last_refused {
+        Some(refused) => format!("{accepted}; refused {}", describe(refused)),
+        None => accepted,
+    }
 }
 
 /// Summarises an account: the strictest TLP level that it may read, its groups, permissions and roles.
