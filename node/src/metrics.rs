@@ -321,6 +321,7 @@ mod tests {
             patches_waiting: 2,
             received: 6,
             store: Default::default(),
+            activity: Default::default(),
             envelope_bytes: 4_096,
             json_parsed_bytes: 1_087,
             not_taken: [("fork", 2), ("policy", 0)].into(),

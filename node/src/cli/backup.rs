@@ -12,6 +12,7 @@ use cresset_control::disk;
 use cresset_control::disk::backup::{back_up, build_backup_response, describe_lost_journal, list_restore_warnings};
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
 use cresset_gateway::accounts::merge_backup_revocations;
+use cresset_hub::activity::record_offline_action;
 use cresset_hub::config::{BackendKind, HubConfig};
 use cresset_hub::log::events::record_restore;
 use cresset_hub::state::backend::StorageBackend;
@@ -23,6 +24,7 @@ use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_hub::suppression::merge_from_backups;
 use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::backup::{RestoreError, StagedRestore, latest};
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{
@@ -78,14 +80,16 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_running_as_root(config)?;
             let store = open_store(&config.hub)?;
-            back_up(
+            let made = back_up(
                 &store,
                 &DataDir::new(&config.hub),
                 &config.attachments_dir(),
                 &directory,
                 system_clock()(),
                 arguments.keep,
-            )?
+            )?;
+            record_offline_action(&config.hub, ActionKind::Backup, format!("backup {}", directory.display()));
+            made
         }
         response => response.map_err(ClientError::with_write_hint)?,
     };
@@ -145,6 +149,8 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     if let Some(lease) = lease {
         move_into_postgres(&config.hub, &lease)?;
     }
+
+    record_offline_action(&config.hub, ActionKind::OtherChange, format!("restore {}", directory.join(&name).display()));
 
     // Tell the operator which kinds of data have gone back to their older state.
     let rolled_back = cresset_hub::datasets::restore_notes();

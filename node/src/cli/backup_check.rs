@@ -9,6 +9,7 @@ use std::sync::Arc;
 use cresset_api::files::to_absolute_path;
 use cresset_api::output::{format_byte_size, join_abridged, pluralise_count};
 use cresset_api::{CommandError, ExitCode, Output, Table};
+use cresset_hub::activity::record_offline_action;
 use cresset_hub::lifecycle::enrol::recovery;
 use cresset_hub::state::data_dir::wrapping_key_name;
 use cresset_hub::state::escrow::EscrowedKeys;
@@ -16,6 +17,7 @@ use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::verify_copy_in_backups;
 use cresset_hub::text::escape_untrusted;
+use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::backup::{BackupCheck, restore, verify_all_backups};
 use cresset_provenance::{Store, StoreOptions};
 use cresset_token::KeyStore;
@@ -56,7 +58,7 @@ struct OpenedBackup {
     unreadable: u64,
 }
 
-/// Checks all backups of a directory, and succeeds only if all are whole. Only `--token` reads the configuration.
+/// Checks all backups of a directory, and succeeds only if all are whole. Only `--token` needs the configuration.
 pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
     let directory = to_absolute_path(&arguments.directory)?;
     let checks = verify_all_backups(&directory)?;
@@ -76,6 +78,12 @@ pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, ou
         .collect();
     let report =
         VerificationReport { directory: directory.display().to_string(), whole, backups, shared_faults, opened };
+
+    // Off site there is no hub to tell.
+    if let Ok(config) = Config::load(config_file) {
+        let (kind, note) = if whole { (ActionKind::BackupCheck, "") } else { (ActionKind::OtherChange, " (failed)") };
+        record_offline_action(&config.hub, kind, format!("backup --verify {}{note}", report.directory));
+    }
 
     output.print(&report, render_report);
     Ok(if whole { ExitCode::Ok } else { ExitCode::Integrity })

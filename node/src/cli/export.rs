@@ -8,9 +8,11 @@ use cresset_api::client::ControlClient;
 use cresset_control::export::bundle::export_from_stopped_hub;
 use cresset_control::export::commands::{ExportArguments, build_request, export_audit_bundle};
 use cresset_control::export::text::render_export;
+use cresset_hub::activity::record_offline_action;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_protocol::log::events::ActionKind;
 
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::cli::owner::refuse_running_as_root;
@@ -30,7 +32,9 @@ pub(crate) fn run_export(config: &Config, arguments: &ExportArguments, output: O
     let data_dir = DataDir::from_backend(&backend, &config.hub);
 
     let request = build_request(arguments, None)?;
+    let order = format!("export {}", request.directory);
     let response = export_from_stopped_hub(&store, &data_dir, &system_clock(), request).map_err(NodeError::Export)?;
+    record_offline_action(&config.hub, ActionKind::Export, order);
     Ok(output.print_success(&response, render_export)?)
 }
 

@@ -9,8 +9,10 @@ use cresset_control::disk::inspection::{StoreCheckScope, build_fsck_response, bu
 use cresset_control::disk::types::{FsckResponse, FsckState};
 use cresset_control::log::commands::FsckArguments;
 use cresset_crypto::Verifier;
+use cresset_hub::activity::record_offline_action;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, wrapping_key_name};
+use cresset_protocol::log::events::ActionKind;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::sync::directory::LogDirectory;
 use cresset_provenance::erasure::DataKeys;
@@ -41,6 +43,9 @@ pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, outpu
         Err(error) => return Err(error.into()),
     };
     bar.finish_and_clear();
+    if arguments.repair {
+        record_offline_action(&config.hub, ActionKind::OtherChange, "log fsck --repair".to_owned());
+    }
 
     output.print(&report, disk::text::render_fsck);
     Ok(if has_unrepaired_findings(&report) { ExitCode::Integrity } else { ExitCode::Ok })

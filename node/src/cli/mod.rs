@@ -37,6 +37,8 @@ use cresset_control::{
     marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
     subject, withdrawals,
 };
+use cresset_hub::activity::record_offline_action;
+use cresset_protocol::log::events::ActionKind;
 
 use self::config::ConfigCommand;
 use self::enrol::EnrolCommand;
@@ -286,11 +288,14 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Enrol(command) => return enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
         Command::Run(arguments) => return run::run_hub_daemon(config, load_config_for_writing(config)?, arguments),
         Command::Migrate(arguments) => {
-            return migrate::run_migrate_command(&load_config_for_writing(config)?, arguments, output);
+            return run_and_record(config, "migrate", |config| migrate::run_migrate_command(config, arguments, output));
         }
         Command::Signer => return signer::run_signer_process(),
         Command::Recover(arguments) => {
-            return recover::recover_hub_or_request_welcome(&load_config_for_writing(config)?, arguments, output);
+            let order = if arguments.new_token { "recover --new-token" } else { "recover" };
+            return run_and_record(config, order, |config| {
+                recover::recover_hub_or_request_welcome(config, arguments, output)
+            });
         }
         Command::Backup(arguments) if arguments.verify => {
             return backup_check::verify_backups(config, arguments, output);
@@ -457,6 +462,14 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
     };
 
     Ok(outcome?)
+}
+
+/// Runs a command that changes a stopped hub, and records it for `cresset orders` unless it fails.
+fn run_and_record(config: &Path, order: &str, run: impl FnOnce(&Config) -> NodeCommandResult) -> NodeCommandResult {
+    let config = load_config_for_writing(config)?;
+    let code = run(&config)?;
+    record_offline_action(&config.hub, ActionKind::OtherChange, order.to_owned());
+    Ok(code)
 }
 
 fn new_control_client(config: &Path) -> Result<ControlClient, NodeError> {

@@ -44,7 +44,6 @@ const BACKUP_ROUTE: &str = "/v1/backup";
 /// Routes whose small JSON body names their target, with the member that does.
 const TARGET_MEMBERS: &[(&str, &str)] = &[
     (BACKUP_ROUTE, "directory"),
-    ("/v1/contacts", "order"),
     ("/v1/export", "directory"),
     ("/v1/lake/export", "directory"),
     ("/v1/tiles", "directory"),
