@@ -1,5 +1,6 @@
 //! Console tests on a full node: permissions, and that nothing reveals hidden objects.
 
+mod activity;
 mod browser;
 mod connections;
 mod lists;

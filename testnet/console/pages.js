@@ -29,6 +29,7 @@ async function allPages(page, ids) {
     object: `/objects/${ids.phishing}`,
     "account-new": "/accounts/new",
     "account-new-person": "/accounts/new?kind=person",
+    "account-activity": `/accounts/${ids.constituent}/activity`,
     "account-import": "/accounts/import",
     "object-parts": `/objects/${ids.phishing}/parts`,
     "object-stix": `/objects/${ids.stix}`,

@@ -78,6 +78,7 @@ def through_gateway(writer: Hub, gateway: Hub) -> None:
     check("only reads the store" not in gateway.log.read_text(), "a forwarded read is logged as an error")
     writer.cli("account", "disable", added["accounts"][0]["id"])
     eventually("the account to be refused", lambda: gateway.https("auditor", "/access-log")[0] in (401, 403))
+    eventually("the gateway's record of that", lambda: "refused" in writer.cli("account", "activity", "checker"))
 
     for published in (False, True):
         name, document = event(published)

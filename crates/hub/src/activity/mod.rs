@@ -25,6 +25,8 @@ mod requester;
 mod rows;
 mod seal;
 mod service;
+#[cfg(test)]
+mod tests;
 mod upkeep;
 
 pub use access_log::{AccessAction, AccessRecord};

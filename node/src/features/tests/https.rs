@@ -1,5 +1,6 @@
 //! HTTPS API tests on a full node: no caller learns more than policy allows.
 
+mod activity;
 mod annotations;
 mod authors;
 mod benign;

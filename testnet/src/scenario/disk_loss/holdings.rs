@@ -84,7 +84,14 @@ impl HubStateSnapshot {
         )?);
         let case = run_json(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
         state.push(run_json(hub, &["review", "show", &case], 0)?);
-        state.push(run_json(hub, &["account", "list"], 0)?);
+
+        // Without the last use, which the request above has changed.
+        let mut list = run_json(hub, &["account", "list"], 0)?;
+        for account in list["accounts"].as_array_mut().context("the list has no accounts")? {
+            account["last_use"].take();
+        }
+        state.push(list);
+
         // Without `waiting`, which counts deliveries under way.
         state.push(run_json(hub, &["contacts"], 0)?["hubs"].take());
         state.push(run_json(hub, &["policy", "show"], 0)?);

@@ -5,6 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_gateway::outbound::fixture::TestServer;
+use cresset_hub::activity::{AccessAction, Subject};
 use parking_lot::Mutex;
 
 use super::*;
@@ -123,4 +124,30 @@ async fn the_probe_checks_the_token_and_stores_nothing() {
     assert!(error.contains("HTTP 403 Forbidden, code 4") && error.contains("`key_file`"), "{error}");
     assert!(splunk.take_events().is_empty());
     assert!(crate::validate_config(&SiemConfig { key_file: None, ..splunk.config() }).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_activity_record_waits_through_a_refusal_and_resumes_after_a_restart() {
+    let hub = start_hub().await;
+    let splunk = MockSplunk::start();
+    let config = SiemConfig { content: crate::StreamContent::Activity, account: String::new(), ..splunk.config() };
+    let start = || SiemGateway::new(&hub.context, std::slice::from_ref(&config)).create_activity_streams().remove(0).1;
+
+    let mut stream = start();
+    splunk.collector.lock().refusal = Some((StatusCode::SERVICE_UNAVAILABLE, json!({ "code": 9 })));
+    assert!(matches!(stream.send_next_batch().await, Err(SiemError::Splunk { code: Some(9), .. })));
+    splunk.collector.lock().refusal = None;
+    stream.send_next_batch().await.unwrap();
+    let first = splunk.take_events().remove(0);
+    assert_eq!(first["sourcetype"], "cresset:activity");
+    assert!(first["event"]["cresset"]["details"]["order"].as_str().unwrap().starts_with("start"), "{first}");
+
+    let red = ObjectUuid::parse_hyphenated(&uuid(1)).unwrap();
+    hub.context.hub.activity().record_access(Subject::User(7).into(), AccessAction::Read, red).unwrap();
+    start().send_next_batch().await.unwrap();
+    let events = splunk.take_events();
+    assert_eq!(events.len(), 1);
+    let event = &events[0]["event"];
+    assert!(event["event"]["action"] == "red-read" && event["user"]["id"] == "uid:7", "{event}");
+    assert!(!event.to_string().contains(&uuid(1)), "{event}");
 }

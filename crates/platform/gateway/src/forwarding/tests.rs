@@ -9,6 +9,8 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use axum_server::Handle;
 use axum_server::tls::TlsInfo;
+use cresset_hub::activity::{Activity, RecordIndex, Subject};
+use cresset_hub::startup::fixture::TestHub;
 use cresset_hub::state::clock::system_clock;
 use tower::ServiceExt;
 use utoipa::openapi::path::Operation;
@@ -154,4 +156,30 @@ async fn only_a_gateway_process_can_state_a_client_certificate() {
     claimed.headers_mut().extend(headers.clone());
     assert_eq!(call(&pair.gateway, claimed).await.1, "writer [] body");
     assert_eq!(pair.direct.headers(headers).send().await.unwrap().text().await.unwrap(), "writer [] ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_gateway_process_can_hand_over_activity_records() {
+    let Pair { gateway, _hub: hub, .. } = Pair::start().await;
+    let mut claimed = request("POST", "/plain");
+    claimed.headers_mut().insert("cresset-activity", "guess".parse().unwrap());
+    assert_eq!(call(&gateway, claimed).await.1, "writer [] body");
+
+    // Only the record outlives this hub, so that it cannot write, like that of a gateway process.
+    let other = TestHub::start(|_| ()).await;
+    let remote = other.services.log.activity.clone();
+    let _restarted = other.restart().await;
+    let user = Subject::User(7);
+    for _ in 0..3 {
+        remote.record(user.into(), Activity::Use { is_refused: false });
+    }
+
+    let forwarder = super::ActivityForwarder::default();
+    forwarder.attach(remote.clone(), WriterClient::new(&hub.context.storage, "not announced"));
+    assert!(!forwarder.send_pending().await);
+    forwarder.attach(remote, WriterClient::new(&hub.context.storage, "national"));
+    assert!(forwarder.send_pending().await);
+
+    let records = hub.context.hub.activity().list_newest(RecordIndex::Subject(user), 10).unwrap();
+    assert_eq!(records.iter().map(|record| record.times).sum::<u64>(), 3);
 }
