@@ -44,6 +44,12 @@ groups:
         annotations:
           summary: "The disk has less than 1 GiB free."
           description: "Free space, or publishing and receiving will stop."
+      - alert: CressetActivityLost
+        expr: increase(cresset_activity_lost_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The activity record has a gap."
+          description: "Check the disk, and that gateway processes reach the writer."
       - alert: CressetClockUnconfirmed
         expr: cresset_clock_unconfirmed_seconds > 0
         for: 10m
