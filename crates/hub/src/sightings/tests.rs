@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_interop::sightings::{SIGHTINGS_MEDIA_TYPE, Sighting, SightingKind};
-use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, RosterDigest, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_provenance::objects::ObjectRecord;
 use serde_json::json;
@@ -13,6 +13,7 @@ use super::*;
 use crate::access::AccountId;
 use crate::publish::request::PublishQuery;
 use crate::publish::versions::history::PublishedVersion;
+use crate::startup::breach_fixture::BreachedHub;
 use crate::startup::fixture::TestHub;
 
 const EVENT: ObjectUuid = ObjectUuid([7; 16]);
@@ -135,4 +136,28 @@ fn few_sets_of_hubs_hear_of_sightings_within_an_hour() {
         |at: u64, number: u8| circles.admit_within_hourly_limit(roster, &[HubId([number; 16])].into(), UnixSeconds(at));
     let first = (0..100).filter(|number| admitted(1_000, *number)).count();
     assert_eq!((first, admitted(4_599, 0), admitted(4_599, 99), admitted(4_600, 99)), (16, true, false, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sightings_in_quarantine_are_neither_read_nor_forwarded() {
+    let alone = published().await;
+    let service = &alone.services.sightings;
+    let breach = BreachedHub::start(&alone, &alone.services).await;
+    breach.quarantine_at(&alone.services);
+
+    let origin = &breach.services.log;
+    let reporter = SightingReporter::Hub { hub: origin.me, marking: Marking::new(Tlp::Green), is_passed_on: false };
+    let sent_in = |index: Option<u64>| ReportedSighting {
+        stored: breach.since,
+        leaf: index.map(|index| (origin.id, LeafIndex(index))),
+        ..seen(0, reporter.clone())
+    };
+    add(&service.store, &[sent_in(Some(1_000)), sent_in(None)]).unwrap();
+    assert_eq!(told(service), countries(&[]));
+
+    let genuine = [sent_in(Some(0))];
+    add(&service.store, &genuine).unwrap();
+    assert_eq!(service.load_trusted_sightings(&EVENT).unwrap(), genuine);
+    breach.lift_at(&alone.services);
+    assert_eq!(service.load_trusted_sightings(&EVENT).unwrap().len(), 3);
 }

@@ -1,6 +1,9 @@
 //! Builds the services of a hub from its configuration, and starts and stops their background tasks.
 
 mod background;
+#[cfg(any(test, feature = "test-util"))]
+#[allow(clippy::unwrap_used, reason = "test code")]
+pub mod breach_fixture;
 mod credentials;
 mod error;
 #[cfg(any(test, feature = "test-util"))]

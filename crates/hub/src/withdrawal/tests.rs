@@ -1,6 +1,7 @@
 //! Hubs with real logs and envelopes; the tests carry them across in place of the network.
 
 mod derived;
+mod quarantine;
 mod rebuilt;
 mod restored;
 mod superseded;

@@ -84,6 +84,14 @@ fn check_orders_and_impact_commands(network: &mut Network<'_>, country: &str) ->
         let impact: serde_json::Value = serde_json::from_slice(&impact.stdout)?;
         let releases = impact["releases"].as_array().context("`impact` names no releases")?.len();
         ensure!(releases == 2, "it names {releases}");
+
+        // An intruder who comes later can still read both.
+        let later = hub.run_cli(&["--json", "impact", country, "--since", "2099-01-01"], &[0])?;
+        let later: serde_json::Value = serde_json::from_slice(&later.stdout)?;
+        ensure!(
+            later["held"] == impact["classes"] && later["held_releases"] == impact["releases"],
+            "later it is {later}"
+        );
         Ok(Some(()))
     })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cresset_gateway::HubFeature;
 use cresset_hub::access::Query;
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::startup::breach_fixture::{impose_quarantine, lift_quarantine};
 use cresset_hub::subject::SubjectEraseRequest;
 use cresset_hub::withdrawal::{LocalWithdrawalRequest, parse_class};
 use cresset_interop::alert::MESSAGE_MEDIA_TYPE;
@@ -185,4 +186,23 @@ async fn an_erased_value_does_not_return_in_an_alert_or_its_update() {
     net.sync();
     assert_eq!(net.ee.listed().len(), 1);
     net.at.send_all_clear(&operator(), alert, "Over".into()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantine_sets_later_alerts_aside() {
+    let net = Net::start().await;
+    let [at, ee, _] = net.services();
+    net.ee.alert(form("amber", &["AT"])).await;
+    net.sync();
+    net.gateway.hub.pass(10);
+    let forged = net.ee.alert(form("amber", &["AT"])).await;
+    net.sync();
+    assert_eq!(net.at.listed().len(), 2);
+
+    impose_quarantine(at, &ee.log.me, at.log.now());
+    assert_eq!(net.at.listed().len(), 1);
+    assert!(!net.at.lock_and_refresh_index().unwrap().alerts.contains_key(&forged));
+
+    lift_quarantine(at, &ee.log.me);
+    assert_eq!(net.at.listed().len(), 2);
 }

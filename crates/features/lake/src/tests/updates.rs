@@ -1,6 +1,7 @@
 //! Tests that the files track changes at the hub.
 
 use cresset_hub::datasets::Dataset;
+use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES};
 use cresset_hub::text::format_utc_time;
 
 use super::*;
@@ -135,4 +136,22 @@ async fn a_command_changes_no_other_lake() {
     assert!(export(kept.join("inside"), &other).contains("overlaps"));
     assert!(export("relative".into(), &other).contains("absolute"));
     assert_eq!((fixture.values().len(), files(fixture.folder.path()).len()), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tables_follow_a_quarantine_and_its_end() {
+    let fixture = Fixture::start(AccountKind::Organisation, &[]).await;
+    let holder = &fixture.hub.hub.services;
+    let breach = BreachedHub::start(&fixture.hub.hub, holder).await;
+    let job = fixture.job();
+    update(&job);
+    assert_eq!(fixture.values(), FORGED_VALUES);
+
+    breach.quarantine_at(holder);
+    update(&job);
+    assert_eq!(fixture.values(), GENUINE_VALUES);
+
+    breach.lift_at(holder);
+    update(&job);
+    assert_eq!(fixture.values(), FORGED_VALUES);
 }

@@ -3,6 +3,7 @@ use cresset_hub::datasets::Dataset;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES};
 use cresset_hub::subject::GatewayData;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -312,4 +313,21 @@ mod slow {
         stop.cancel();
         running.await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_follows_a_quarantine_and_its_end() {
+    let (hub, server, mut driven) = start().await;
+    let holder = &hub.hub.services;
+    let breach = BreachedHub::start(&hub.hub, holder).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), FORGED_VALUES);
+
+    breach.quarantine_at(holder);
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), GENUINE_VALUES);
+
+    breach.lift_at(holder);
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), FORGED_VALUES);
 }

@@ -1,6 +1,7 @@
 //! Removing pushed content that the server may no longer have.
 
 use cresset_control::policy::types::AdoptPolicyRequest;
+use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES, find_breach_values};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 
 use super::*;
@@ -267,4 +268,25 @@ async fn events_that_always_fail_keep_no_other_from_the_server() {
     bench.publish(&event(1, "tlp:green")).await;
     assert!(bench.connector.sync_with_retries(SyncDirection::Push).await.error.is_some());
     assert_eq!(bench.held()["Event"]["uuid"], uuid(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantine_gives_the_server_the_earlier_version_and_deletes_no_event() {
+    let bench = Bench::open(MispSourceKind::Server).await;
+    bench.content().deletes = true;
+    let holder = &bench.alone.node.services;
+    let breach = BreachedHub::start(&bench.alone, holder).await;
+    let push_and_read = async || {
+        bench.exchange(SyncDirection::Push).await;
+        find_breach_values(&json!(bench.content().events).to_string())
+    };
+    assert_eq!(push_and_read().await, FORGED_VALUES);
+
+    breach.quarantine_at(holder);
+    assert_eq!(push_and_read().await, GENUINE_VALUES);
+    assert_eq!(bench.content().events.len(), 2);
+    assert!(bench.exchange(SyncDirection::Push).await.is_empty());
+
+    breach.lift_at(holder);
+    assert_eq!(push_and_read().await, FORGED_VALUES);
 }

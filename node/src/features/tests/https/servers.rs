@@ -10,6 +10,7 @@ use super::*;
 
 mod formats;
 mod lost_pulls;
+mod quarantine;
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000e1";
 const PULL: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
@@ -56,6 +57,12 @@ impl Peer {
 
     /// Fetches what is newer at the hub, and returns the one event that the server has then.
     async fn sync(&mut self, bench: &Bench) -> Value {
+        self.fetch_newer_events(bench).await;
+        assert!(self.events.len() <= 1);
+        self.events.values().next().cloned().unwrap_or_default()
+    }
+
+    async fn fetch_newer_events(&mut self, bench: &Bench) {
         let listed: Vec<(String, u64)> = if self.reads_feed {
             let manifest = self.get(bench, "GET", "/feed/manifest.json", Value::Null).await;
             manifest
@@ -87,8 +94,6 @@ impl Peer {
                 None => drop(self.events.insert(uuid, misp::validate_and_sanitise_event(event, Role::Sync).unwrap())),
             }
         }
-        assert!(self.events.len() <= 1);
-        self.events.values().next().cloned().unwrap_or_default()
     }
 }
 

@@ -4,6 +4,7 @@ use cresset_hub::access::{CarriedMarkings, DefaultPap, OutputTarget};
 use cresset_hub::imports::{ImportOutcome, ImportSource};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::HubServices;
+use cresset_hub::startup::breach_fixture::{impose_quarantine, lift_quarantine};
 use cresset_hub::startup::fixture::replicate;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::misp::MispFormat;
@@ -264,4 +265,19 @@ async fn a_seed_tree_crosses_only_to_a_receiver_that_is_said_to_read_it() {
             assert_eq!(view::parts::split(&object.view[..], |_| Ok(())).unwrap().has_seed_tree(), has_seed_tree);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_in_quarantine_is_withdrawn_from_the_receiver_and_sent_again_afterwards() {
+    let mut fixture = Fixture::start(AccountKind::Constituent).await;
+    fixture.publish(1, &[GREEN], &[domain("planted.example", &[])]).await;
+    let (peer, job) = peer(&fixture, Formats::default()).await;
+    mirror(fixture.log(), &peer.log);
+    assert_eq!(objects(&fixture.run(&job)), [1]);
+
+    impose_quarantine(&peer, &fixture.log().me, peer.log.now());
+    assert_eq!(withdrawals(&fixture.run(&job)), [withdrawal(1, Class::Error)]);
+
+    lift_quarantine(&peer, &fixture.log().me);
+    assert_eq!(objects(&fixture.run(&job)), [1]);
 }
