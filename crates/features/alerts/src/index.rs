@@ -73,6 +73,11 @@ impl MessageRow {
 }
 
 impl AlertIndex {
+    /// Forgets all rows, so that they are read again under these quarantines.
+    pub(crate) fn reset_for_quarantines(&mut self, quarantines: Option<u64>) {
+        *self = Self { quarantines, generation: self.generation, ..Self::default() };
+    }
+
     pub(crate) fn add_alert(&mut self, row: AlertRow) {
         let id = row.id();
         self.references.extend(row.warns_of.map(|alert| (alert, id)));

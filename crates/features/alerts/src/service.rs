@@ -128,7 +128,7 @@ impl AlertService {
         // The change feed does not report what a quarantine sets aside or brings back.
         let quarantines = self.access.quarantine_digest();
         if index.quarantines != quarantines {
-            *index = AlertIndex { quarantines, generation: index.generation, ..AlertIndex::default() };
+            index.reset_for_quarantines(quarantines);
         }
 
         let cursor = self.rebuild_index_if_outdated(&reader, &mut index, &rules)?;
