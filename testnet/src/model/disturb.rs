@@ -30,6 +30,8 @@ const JUMP_DAYS: i64 = 40;
 const JUMP_TIME: Duration = Duration::from_secs(70);
 /// How long a hub may take to notice that its disk is full.
 const DISK_CHECK_TIME: Duration = Duration::from_secs(10);
+/// How long direct deliveries may take after a full disk (`docs/guides/clock-and-disk.md`).
+const REDELIVERY_TIME: Duration = Duration::from_secs(300);
 
 /// Begins a disturbance, an outage or an operator's action, in the test that compares real hubs with a model of
 /// what they should serve. The test goes on publishing while it lasts. The origin is Austria (AT), and the
@@ -101,7 +103,11 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
             hubs.clock.wait_until_idle(JUMP_TIME)?;
             set_clock_error(hubs, member, 0)?;
         }
-        FullDiskOrigin | FullDiskRecipient => find_disk(hubs, member)?.make_room()?,
+        FullDiskOrigin => find_disk(hubs, member)?.make_room()?,
+        FullDiskRecipient => {
+            find_disk(hubs, member)?.make_room()?;
+            hubs.clock.wait_until_idle(REDELIVERY_TIME)?;
+        }
         EmergencyStop => drop(hubs.run_command(member, "release start --reason exercise")?),
 
         // Lift the restrictive policy, then accept or drop the objects that it held for review.
