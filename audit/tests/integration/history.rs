@@ -41,10 +41,12 @@ fn give_history(granted: &[u8], forge: impl FnOnce(&mut HistoryRecord, &mut Rele
     story
 }
 
+/// History for a named hub is INVALID, so only `--unverified` has such rows.
 #[test]
 fn unnamed_filters_the_rows_of_history() {
     let story = give_history(&[3], |_, plan, _| {
         plan.audit.named.insert(hub_id(3));
+        plan.audit.recipients.iter_mut().for_each(|recipient| recipient.named |= recipient.hub == hub_id(3));
     });
     let bundle = story.export(0);
     let options = ReplayOptions { keep: RetainedData::Releases, ..ReplayOptions::default() };
