@@ -59,7 +59,7 @@ impl QuarantineService {
                 .with_hint(format!("a time without an offset is in UTC, and it is now {}", format_utc_time(now.0))));
         }
 
-        let trusted = cutoff::find_sizes_known_before(log, hub, since)?;
+        let trusted = Vec::from_iter(cutoff::find_sizes_known_before(log, hub, since)?);
         let quarantine = HubQuarantine { hub: hub.id, since, trusted, order };
         self.replace_quarantine(hub.id, Some(quarantine.clone()))?;
         Ok(quarantine)

@@ -1,6 +1,5 @@
 //! Operator actions that apply regardless of the roster: blocks, quarantines, the emergency stop, and leaving.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectUuid, TreeSize, UnixSeconds};
@@ -48,7 +47,7 @@ pub struct HubQuarantine {
     pub since: UnixSeconds,
     /// The size of each of the hub's logs before that time. A log that is not listed is set aside whole.
     #[n(2)]
-    pub trusted: BTreeMap<LogId, TreeSize>,
+    pub trusted: Vec<(LogId, TreeSize)>,
     /// Who ordered it, when and why.
     #[n(3)]
     pub order: OperatorDecision,
@@ -57,7 +56,7 @@ pub struct HubQuarantine {
 impl HubQuarantine {
     /// Whether a leaf in one of the hub's logs is set aside.
     pub fn covers(&self, log: &LogId, index: LeafIndex) -> bool {
-        self.trusted.get(log).is_none_or(|size| index.0 >= size.0)
+        !self.trusted.iter().any(|(trusted, size)| trusted == log && index.0 < size.0)
     }
 }
 
