@@ -53,5 +53,5 @@ fn has_content(response: &Response) -> bool {
     let is_counted_empty = response.headers().get("x-result-count").is_some_and(|count| count == "0");
     let empty_bytes_max = if is_counted_empty { EMPTY_RESULT_BYTES_MAX } else { EMPTY_JSON_BYTES };
     let is_empty = response.body().size_hint().upper().is_some_and(|bytes| bytes <= empty_bytes_max);
-    response.status() != StatusCode::NOT_MODIFIED && !is_empty
+    response.status() != StatusCode::NOT_MODIFIED && !response.status().is_server_error() && !is_empty
 }

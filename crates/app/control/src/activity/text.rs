@@ -18,6 +18,9 @@ pub(super) fn render_report(report: &ActivityReport) -> String {
 
     let mut text = format!("Activity of {}{name} since {since}\n", report.account);
     text.push_str(&render_uses(report));
+    if report.objects.is_empty() && report.bulk_reads.is_empty() {
+        text.push_str("\nNo write, and no read of an object that is TLP:AMBER or stricter, is on record.\n");
+    }
     text.push_str(&render_objects(&report.objects));
     text.push_str(&render_bulk_reads(report));
     text.push_str(&render_changes(report));
@@ -36,10 +39,6 @@ fn render_uses(report: &ActivityReport) -> String {
 
 /// Lists the objects by origin, because each origin has to be told.
 fn render_objects(objects: &[ObjectActivity]) -> String {
-    if objects.is_empty() {
-        return "\nNo write, and no read of an object that is TLP:AMBER or stricter, is on record.\n".to_owned();
-    }
-
     let mut by_origin = BTreeMap::<&str, Vec<&ObjectActivity>>::new();
     for object in objects {
         by_origin.entry(&object.origin).or_default().push(object);
@@ -71,10 +70,10 @@ fn render_bulk_reads(report: &ActivityReport) -> String {
         table.add_row([&line.route, &line.address, &line.count.to_string(), &last, &times, &line.rights]);
     }
 
-    let mut text = format!("\nLists whose objects are not all named above:\n{}", table.render());
+    let mut text = format!("\nLists that are not recorded object by object:\n{}", table.render());
     if report.name.is_some() {
         let command = format!("cresset search --account {} --until {}", report.account, format_utc_time(until));
-        text.push_str(&format!("  `{command}` lists what they can have drawn on.\n"));
+        text.push_str(&format!("To see what they can have drawn on, by today's rights and objects:\n  {command}\n"));
     }
     text
 }

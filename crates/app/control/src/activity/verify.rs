@@ -64,7 +64,7 @@ impl RecordCheck<'_> {
         let place =
             Finding { kind: FindingKind::DigestMissing, log: log.origin.clone(), leaf: index.0, at: leaf.time.0 };
         let Some(audit) = self.load_slot_audit(log, index, leaf)? else {
-            if leaf.time >= self.since {
+            if leaf.time >= self.since && !self.has_expired(leaf.time) {
                 self.unopened.get_or_insert(place);
             }
             return Ok(());
@@ -99,14 +99,21 @@ impl RecordCheck<'_> {
 
     /// Each range begins where the one before ended, unless a digest is missing or the database went back.
     fn check_continuity(&mut self, first: u64, place: &Finding) {
-        let unopened = self.unopened.take();
-        if first > self.sealed.end {
-            self.result.findings.push(unopened.unwrap_or_else(|| place.clone()));
+        // Even an unbroken sequence does not excuse an unopened leaf: its records may have been changed and sealed again.
+        if let Some(unopened) = self.unopened.take() {
+            self.result.findings.push(unopened);
+        } else if first > self.sealed.end && !self.has_expired(UnixSeconds(place.at)) {
+            self.result.findings.push(place.clone());
         }
 
         for (_, finding) in self.mismatches.iter_mut().rev().take_while(|(end, _)| *end > first) {
             finding.kind = FindingKind::RolledBack;
         }
+    }
+
+    fn has_expired(&self, sealed_at: UnixSeconds) -> bool {
+        let log = &self.logs.log;
+        sealed_at.0.saturating_add(log.activity.keep_s()) <= log.confirmed_now().0
     }
 
     fn compare_range(
@@ -116,13 +123,12 @@ impl RecordCheck<'_> {
         sealed_at: UnixSeconds,
         place: &Finding,
     ) -> Result<(), ServiceError> {
-        let log = &self.logs.log;
-        if sealed_at.0.saturating_add(log.activity.keep_s()) <= log.confirmed_now().0 {
+        if self.has_expired(sealed_at) {
             self.result.expired += 1;
             return Ok(());
         }
 
-        let stored = log.activity.digest_range(range.clone())?;
+        let stored = self.logs.log.activity.digest_range(range.clone())?;
         if stored.digest == digest && !stored.has_unlisted_record {
             self.result.digests += 1;
             self.result.records += stored.records;

@@ -82,6 +82,9 @@ impl<T: Tally> ViewerTallies<T> {
         principal: Principal,
         wait: Duration,
     ) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
+        // A tally is counted for nobody in particular, so the read is that of whoever asks for it.
+        self.context.access.reader(principal.clone(), OUTPUT, Arc::downgrade(&self.alive)).record_bulk_read(1);
+
         let deadline = tokio::time::Instant::now() + wait;
         let Some(viewer) = self.wait_for_tally(principal, deadline).await else { return Ok(None) };
 
@@ -221,7 +224,7 @@ impl<T: Tally> ViewerTallies<T> {
         let context = self.context.clone();
         let alive = Arc::downgrade(&self.alive);
         let principal = viewer.principal.lock().clone();
-        let read = move || work(&context.access.reader(principal, OUTPUT, alive), &context);
+        let read = move || work(&context.access.reader(principal, OUTPUT, alive).for_internal_use(), &context);
         cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run_at_lane_priority(read))
             .await
             .map_err(ServiceError::internal)?

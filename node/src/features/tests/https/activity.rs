@@ -209,12 +209,15 @@ async fn a_sealed_record_cannot_be_changed_removed_or_hidden_unseen() {
     }
     assert_eq!(verify().await, whole);
 
-    // Nor does it help to remove the digests.
+    // Nor does it help to remove the digests, and to seal what is left again.
     let services = &bench.alone.node.services;
     for (leaf, part) in services.store.logs.audit_parts(&services.log.id, LeafIndex(0), 1_000).unwrap() {
         if has_event_block(&part.audit) {
             services.store.logs.erase_opening(&services.log.id, leaf).unwrap();
         }
     }
+    assert_eq!(pluck(&verify().await["findings"], "kind"), json!(["digest-missing"]));
+    cursors.change_cursors([(record, None), ("activity/sealed-end".to_owned(), None)]).unwrap();
+    bench.seal_activity();
     assert_eq!(pluck(&verify().await["findings"], "kind"), json!(["digest-missing"]));
 }

@@ -294,7 +294,7 @@ fn render_accounts(answer: &AccountList) -> String {
         let kind = format_account_kind(account.kind);
         let end = account.keys_end.iter().max().map(|end| format_utc_time(*end)).unwrap_or_default();
         let end = account.disabled.map_or(end, |since| format!("disabled {}", format_utc_time(since)));
-        let used = format_last_use(account);
+        let used = account.last_use.as_ref().map_or_else(|| "-".to_owned(), format_last_use);
         table.add_row([
             &account.id,
             &account.name,
@@ -305,16 +305,18 @@ fn render_accounts(answer: &AccountList) -> String {
             &format_rights(account),
         ]);
     }
-    table.render()
+
+    let mut refusals = Table::new(4);
+    for account in &answer.accounts {
+        if let Some(last) = &account.last_refused {
+            refusals.add_row([&account.id, &account.name, &format_last_use(last)]);
+        }
+    }
+    table.render() + &refusals.render_section("Last refused, because the account was disabled or its key had ended")
 }
 
-fn format_last_use(account: &AccountSummary) -> String {
-    let describe = |last: &LastUse| format!("{} {}", format_utc_time(last.at), last.address.as_deref().unwrap_or("-"));
-    let accepted = account.last_use.as_ref().map_or_else(|| "-".to_owned(), describe);
-    match &account.last_refused {
-        Some(refused) => format!("{accepted}; refused {}", describe(refused)),
-        None => accepted,
-    }
+fn format_last_use(last: &LastUse) -> String {
+    format!("{} {}", format_utc_time(last.at), last.address.as_deref().unwrap_or("-"))
 }
 
 /// Summarises an account: the strictest TLP level that it may read, its groups, permissions and roles.
