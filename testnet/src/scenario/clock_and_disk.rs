@@ -78,10 +78,13 @@ fn test_full_disk(network: &mut Network<'_>, disk: &FillableDisk) -> Result<()> 
     }
     ensure!(hub.fetch_object(&deferred)?.is_none(), "a new object has used the reserve");
 
-    network.stop_hub(LUXEMBOURG)?;
-    disk.fill()?;
-    network.start_stopped_hub(LUXEMBOURG)?;
-    wait_for_event(network, LUXEMBOURG, &kept)?;
+    // 33 MiB are enough to run, but not to start.
+    for free_bytes in [33 << 20, 0] {
+        network.stop_hub(LUXEMBOURG)?;
+        disk.leave_free(free_bytes)?;
+        network.start_stopped_hub(LUXEMBOURG)?;
+        wait_for_event(network, LUXEMBOURG, &kept)?;
+    }
 
     disk.make_room()?;
     wait_for_event(network, LUXEMBOURG, &deferred)

@@ -68,12 +68,14 @@ impl DiskReserve {
     pub fn refill(&self) {
         let mut largest = self.largest_ballast.lock();
         *largest = self.ballast_bytes().max(*largest);
-        self.release_ballast_down_to(*largest / PORTIONS);
+        if self.free_bytes().is_ok_and(|free| free < RELEASE_BELOW_BYTES) {
+            self.release_ballast(PORTION_BYTES, *largest / PORTIONS);
+        }
     }
 
-    /// Like [`Self::refill`], but may release the last portion too.
+    /// Restores the whole reserve, if need be from the last portion: opening the database takes about 20 MiB at once.
     pub fn refill_for_start(&self) {
-        self.release_ballast_down_to(0);
+        self.release_ballast(CONTENT_FLOOR_BYTES, 0);
     }
 
     /// Releases and rebuilds the ballast as free space changes. Never returns.
@@ -94,9 +96,12 @@ impl DiskReserve {
         }
     }
 
-    fn release_ballast_down_to(&self, kept_bytes: u64) {
+    /// Shortens the ballast until `wanted_bytes` are free, but not below `kept_bytes`.
+    fn release_ballast(&self, wanted_bytes: u64, kept_bytes: u64) {
         let Ok(free) = self.free_bytes() else { return };
-        let Some(size) = plan_release(free, self.ballast_bytes(), kept_bytes) else { return };
+        let Some(size) = plan_release(wanted_bytes.saturating_sub(free), self.ballast_bytes(), kept_bytes) else {
+            return;
+        };
         match self.open_ballast().and_then(|file| file.set_len(size).and_then(|()| file.sync_all())) {
             Ok(()) => tracing::warn!(left_bytes = size, "the disk is full: released a part of the ballast file"),
             Err(error) => tracing::error!(%error, "the disk is full, and the ballast file cannot be shortened"),
@@ -132,11 +137,11 @@ pub fn measure_free_bytes(path: &Path) -> io::Result<u64> {
 }
 
 /// The size to shrink the ballast to, if any.
-fn plan_release(free: u64, ballast: u64, kept: u64) -> Option<u64> {
-    if free >= RELEASE_BELOW_BYTES || ballast <= kept {
+fn plan_release(lacking: u64, ballast: u64, kept: u64) -> Option<u64> {
+    if lacking == 0 || ballast <= kept {
         return None;
     }
-    Some(ballast.saturating_sub(PORTION_BYTES - free).max(kept))
+    Some(ballast.saturating_sub(lacking).max(kept))
 }
 
 /// The size to grow the ballast to, if any. It takes at most half of the room for content.
@@ -154,11 +159,11 @@ mod tests {
 
     #[test]
     fn ballast_is_released_in_portions_and_the_last_only_for_a_start() {
-        assert_eq!(plan_release(32 * MIB, 144 * MIB, 48 * MIB), None);
-        assert_eq!(plan_release(30 * MIB, 144 * MIB, 48 * MIB), Some(126 * MIB));
-        assert_eq!(plan_release(0, 60 * MIB, 48 * MIB), Some(48 * MIB));
-        assert_eq!(plan_release(0, 48 * MIB, 48 * MIB), None);
-        assert_eq!(plan_release(0, 48 * MIB, 0), Some(0));
+        assert_eq!(plan_release(0, 144 * MIB, 48 * MIB), None);
+        assert_eq!(plan_release(18 * MIB, 144 * MIB, 48 * MIB), Some(126 * MIB));
+        assert_eq!(plan_release(48 * MIB, 60 * MIB, 48 * MIB), Some(48 * MIB));
+        assert_eq!(plan_release(48 * MIB, 48 * MIB, 48 * MIB), None);
+        assert_eq!(plan_release(64 * MIB, 48 * MIB, 0), Some(0));
     }
 
     #[test]
