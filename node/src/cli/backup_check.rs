@@ -9,6 +9,7 @@ use std::sync::Arc;
 use cresset_api::files::to_absolute_path;
 use cresset_api::output::{format_byte_size, join_abridged, pluralise_count};
 use cresset_api::{CommandError, ExitCode, Output, Table};
+use cresset_control::disk::backup::describe_noted_source_damage;
 use cresset_hub::activity::record_offline_action;
 use cresset_hub::lifecycle::enrol::recovery;
 use cresset_hub::state::data_dir::wrapping_key_name;
@@ -18,9 +19,9 @@ use cresset_hub::state::journal;
 use cresset_hub::suppression::verify_copy_in_backups;
 use cresset_hub::text::escape_untrusted;
 use cresset_protocol::log::events::ActionKind;
-use cresset_provenance::backup::{BackupCheck, restore, verify_all_backups};
-use cresset_provenance::{Store, StoreOptions};
-use cresset_token::KeyStore;
+use cresset_provenance::backup::{BackupCheck, DecryptionCounts, restore, verify_all_backups};
+use cresset_provenance::{Store, StoreError, StoreOptions};
+use cresset_token::{KeyStore, KeyStoreError};
 use serde::Serialize;
 
 use super::backup::BackupArguments;
@@ -61,17 +62,18 @@ struct OpenedBackup {
 /// Checks all backups of a directory, and succeeds only if all are whole. Only `--token` needs the configuration.
 pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
     let directory = to_absolute_path(&arguments.directory)?;
-    let checks = verify_all_backups(&directory)?;
+    let mut checks = verify_all_backups(&directory)?;
+    for check in &mut checks {
+        check.faults.extend(describe_noted_source_damage(&directory, &check.name));
+    }
     let shared_faults = list_shared_faults(&directory)?;
 
-    let opened = match checks.iter().rfind(|check| check.faults.is_empty()) {
+    let opened = match checks.iter_mut().rfind(|check| check.faults.is_empty()) {
         Some(newest) => open_objects_if_asked(config_file, arguments, newest)?,
         None => None,
     };
 
-    let whole = checks.iter().all(|check| check.faults.is_empty())
-        && shared_faults.is_empty()
-        && opened.as_ref().is_none_or(|opened| opened.unreadable == 0);
+    let whole = checks.iter().all(|check| check.faults.is_empty()) && shared_faults.is_empty();
     let backups = checks
         .into_iter()
         .map(|BackupCheck { name, files, bytes, faults, .. }| CheckedBackup { name, files, bytes, faults })
@@ -96,23 +98,43 @@ fn list_shared_faults(directory: &Path) -> Result<Vec<String>, NodeError> {
     Ok(faults)
 }
 
-/// If the arguments name a key, restores the backup into a temporary directory and decrypts everything in it.
+/// If the arguments name a key, restores the backup into a temporary directory and decrypts everything in it. What
+/// prevents that becomes a fault of the backup.
 fn open_objects_if_asked(
     config_file: &Path,
     arguments: &BackupArguments,
-    backup: &BackupCheck,
+    backup: &mut BackupCheck,
 ) -> Result<Option<OpenedBackup>, NodeError> {
     let Some(manifest) = &backup.manifest else { return Ok(None) };
     let Some(keys) = open_keys(config_file, arguments, &backup.name)? else { return Ok(None) };
 
     let scratch = create_scratch_directory()?;
     restore(&arguments.directory, Some(&backup.name), scratch.path(), &manifest.identity.consortium)?;
-    let store = Store::open(&scratch.path().join("db"), &StoreOptions::default())?;
-    store.attach_data_keys(store.open_data_keys(&scratch.path().join("erase"), &*keys, &wrapping_key_name()?)?);
+
+    // The usual hints for these errors are about the hub's own database, and would mislead here.
+    let fault = match decrypt_restored_store(scratch.path(), &*keys) {
+        Ok(DecryptionCounts { opened, unreadable, .. }) => {
+            if unreadable > 0 {
+                backup.faults.push(format!("{unreadable} of its objects and documents cannot be decrypted"));
+            }
+            return Ok(Some(OpenedBackup { name: backup.name.clone(), objects: opened, unreadable }));
+        }
+        Err(StoreError::Damaged { detail }) => format!("it is a copy of a damaged database: {detail}"),
+        Err(StoreError::KeyStore(KeyStoreError::NotAuthentic { .. } | KeyStoreError::NotFound { .. })) => {
+            "this token or recovery file does not open its data keys".to_owned()
+        }
+        Err(error) => return Err(error.into()),
+    };
+    backup.faults.push(fault);
+    Ok(None)
+}
+
+fn decrypt_restored_store(data_dir: &Path, keys: &dyn KeyStore) -> Result<DecryptionCounts, StoreError> {
+    let store = Store::open(&data_dir.join("db"), &StoreOptions::default())?;
+    store.attach_data_keys(store.open_data_keys(&data_dir.join("erase"), keys, &wrapping_key_name()?)?);
 
     store.read_every_row()?;
-    let counts = store.decrypt_every_object()?;
-    Ok(Some(OpenedBackup { name: backup.name.clone(), objects: counts.opened, unreadable: counts.unreadable }))
+    store.decrypt_every_object()
 }
 
 /// Opens the token, or the keys that the named backup holds in escrow. `None` if the arguments ask for neither.

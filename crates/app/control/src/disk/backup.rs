@@ -25,6 +25,9 @@ const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 /// cursor, which survives a failover.
 const LAST_BACKUP: &str = "last-backup";
 
+/// A file in a backup's folder that says what was already damaged when it was made.
+const SOURCE_DAMAGE: &str = "source-damage.txt";
+
 /// When the last good backup was made.
 pub fn read_last_backup_time(store: &Store) -> Option<u64> {
     if store.is_postgres() {
@@ -76,7 +79,6 @@ pub fn back_up(
 
     // Also save what was erased and what operators decided, which a restore must not undo.
     let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory);
-    shortcomings.extend(describe_unreadable_content(store, &manifest));
     shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(&name)));
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
@@ -88,7 +90,7 @@ pub fn back_up(
         let source = std::io::Error::other(format!("the new backup is not whole: {}", check.faults.join("; ")));
         return Err(StoreError::Io { path: directory.to_owned(), source });
     }
-    shortcomings.extend(describe_database_damage(store));
+    shortcomings.extend(find_and_note_source_damage(store, &manifest, &directory.join(&name))?);
     let is_good = shortcomings.is_empty();
 
     let mut warnings = shortcomings;
@@ -112,6 +114,29 @@ pub fn back_up(
         bytes: check.bytes + attachment_copy.bytes,
         ..build_backup_response(directory, &name, &manifest, new_bytes + attachment_copy.new_bytes)
     })
+}
+
+/// Lists the damage that a backup has copied from the store. No digest reveals it, so it is noted in the backup's
+/// `folder` for later checks.
+fn find_and_note_source_damage(
+    store: &Store,
+    manifest: &BackupManifest,
+    folder: &Path,
+) -> Result<Vec<String>, StoreError> {
+    let mut damage = Vec::from_iter(describe_unreadable_content(store, manifest));
+    damage.extend(describe_database_damage(store));
+
+    if !damage.is_empty() {
+        let path = folder.join(SOURCE_DAMAGE);
+        std::fs::write(&path, damage.join("\n") + "\n").map_err(|source| StoreError::Io { path, source })?;
+    }
+    Ok(damage)
+}
+
+/// Says so if the hub knew of damage when it made the backup `name`.
+pub fn describe_noted_source_damage(directory: &Path, name: &str) -> Option<String> {
+    let is_noted = directory.join(name).join(SOURCE_DAMAGE).exists();
+    is_noted.then(|| format!("it is a copy of a damaged database; see {name}/{SOURCE_DAMAGE}"))
 }
 
 /// Warns if objects in the backup cannot be decrypted.
