@@ -18,6 +18,7 @@ use crate::story::StepReporter;
 use crate::topology::Topology;
 
 const AUSTRIA: usize = 0;
+const LUXEMBOURG: usize = 1;
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -44,7 +45,8 @@ pub(crate) fn run_health_scenario(directory: &Path) -> Result<()> {
     story.run_step("A backup is verified and opened", || test_verification(&mut network))?;
     story.run_step("Only a right clock makes backups old", || test_pruning(&mut network, &clock))?;
 
-    network.stop_all()
+    network.stop_all()?;
+    story.run_step("A copy of a damaged database replaces nothing", || test_damaged_database(&network.hub(LUXEMBOURG)))
 }
 
 fn test_idle_hub(network: &mut Network<'_>, token: &FailingToken) -> Result<()> {
@@ -61,7 +63,8 @@ fn test_failed_signature(network: &mut Network<'_>, token: &FailingToken) -> Res
     let hub = network.hub(AUSTRIA);
     token.start_fault("flip")?;
     let alert = ["alert", "send", "--title", "Intrusion", "--severity", "high", "--label", "green", "--to", "LU,EE"];
-    hub.run_cli(&alert, &[0, 3])?;
+    let answer = hub.run_text(&alert)?;
+    ensure!(answer.contains("until this hub signs"), "an unsigned alert is reported as sent: {answer}");
     wait_for_command_output(network, AUSTRIA, "doctor", 1, "does not sign: failing")?;
 
     for _ in 0..POLLS {
@@ -125,6 +128,27 @@ fn test_pruning(network: &mut Network<'_>, clock: &ShiftedClock) -> Result<()> {
 
     clock.set_offset_days(0)?;
     wait_for_command_output(network, AUSTRIA, "status", 0, "which is in the future")
+}
+
+/// Damages the largest table of a stopped hub. The digests of its next backup are right all the same.
+fn test_damaged_database(hub: &Hub<'_>) -> Result<()> {
+    // The first backup also moves all rows into tables.
+    run_backup_command(hub, &[], 0)?;
+    let files = std::fs::read_dir(hub.site.data_directory().join("db"))?.flatten().map(|entry| entry.path());
+    let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
+    let table = tables.max_by_key(|path| path.metadata().map_or(0, |file| file.len())).context("there is no table")?;
+
+    // Replace the file, because the first backup shares it by a hard link.
+    let mut content = std::fs::read(&table)?;
+    *content.first_mut().context("the table is empty")? ^= 1;
+    std::fs::remove_file(&table)?;
+    std::fs::write(&table, content)?;
+
+    let backup = run_backup_command(hub, &["--keep", "0"], 1)?;
+    ensure!(backup["pruned"].is_null(), "a damaged backup replaced others: {backup}");
+    let report = run_backup_command(hub, &["--verify"], 9)?;
+    ensure!(report.to_string().contains("copy of a damaged database"), "the damage is not reported: {report}");
+    Ok(())
 }
 
 fn run_backup_command(hub: &Hub<'_>, options: &[&str], code: i32) -> Result<Value> {

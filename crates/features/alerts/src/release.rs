@@ -6,7 +6,9 @@ use cresset_hub::access::AccessAction;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::PlannedPublish;
+use cresset_hub::publish::queued::{QueueReason, QueuedRecipient};
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::LeafState;
 use cresset_interop::Warning;
 use cresset_interop::alert::FieldErrors;
 use cresset_policy::Addressing;
@@ -19,7 +21,7 @@ use crate::author::AlertAuthor;
 use crate::compose::parse_comma_lists;
 use crate::error::not_sent_error;
 use crate::service::AlertService;
-use crate::views::AlertSendResult;
+use crate::views::{AlertSendResult, HubName};
 
 /// An alert or message whose recipients policy has determined, but which is not sent yet.
 pub(crate) struct AlertRelease {
@@ -95,12 +97,14 @@ impl AlertService {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
         let recipients = self.list_sorted_hub_names(release.recipients());
-        let queued = self.publisher.find_disconnected_recipients(&release.planned);
+        let mut queued = self.publisher.find_disconnected_recipients(&release.planned);
         let warnings = self.describe_withheld_parts(&release);
 
         let AlertRelease { mut planned, parameters } = release;
         planned.store_unreleased = true;
-        self.publisher.release_now(planned, &parameters)?;
+        if self.publisher.release_now(planned, &parameters)? == Some(LeafState::Pending) {
+            add_recipients_awaiting_signature(&mut queued, &recipients);
+        }
 
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
         let recorded =
@@ -165,6 +169,19 @@ impl AlertRelease {
 
     pub(crate) fn recipients(&self) -> impl Iterator<Item = &HubId> {
         self.planned.plan.views.iter().flat_map(|view| &view.hubs)
+    }
+}
+
+/// Adds the recipients of an unsigned release that are not queued for another reason.
+fn add_recipients_awaiting_signature(queued: &mut Vec<QueuedRecipient>, recipients: &[HubName]) {
+    for HubName { country, domain } in recipients {
+        if !queued.iter().any(|hub| hub.domain == *domain) {
+            queued.push(QueuedRecipient {
+                country: country.clone(),
+                domain: domain.clone(),
+                reason: QueueReason::Unsigned,
+            });
+        }
     }
 }
 

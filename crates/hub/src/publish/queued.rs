@@ -26,6 +26,8 @@ crate::states! {
         Sending = "sending",
         /// It is connected, but has rejected the delivery or repeatedly failed to acknowledge it.
         NotAccepted = "not-accepted",
+        /// This hub has not signed the release yet.
+        Unsigned = "unsigned",
     }
 }
 
@@ -47,6 +49,7 @@ pub fn describe_recipients(queued: &[QueuedRecipient]) -> Vec<String> {
         (QueueReason::Indirect, "not connected; another hub may pass it on"),
         (QueueReason::Sending, "yet to acknowledge it"),
         (QueueReason::NotAccepted, "connected, but not accepting the delivery"),
+        (QueueReason::Unsigned, "not getting it until this hub signs its log; see `cresset status`"),
     ];
     let clause = |(reason, text): (QueueReason, &str)| {
         let hubs = queued.iter().filter(|hub| hub.reason == reason);

@@ -9,6 +9,7 @@ use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::publish::plan::suppressed;
 use crate::publish::release::report::describe_outcome;
+use crate::publish::response::LeafState;
 use crate::publish::versions::history::PublishedVersion;
 use crate::publish::{
     PlannedPublish, Publisher, execute_plans, parse_single_object_with_warnings, plan_already_marked_object,
@@ -34,14 +35,22 @@ impl Publisher {
     }
 
     /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
-    pub fn release_now(&self, mut planned: PlannedPublish, parameters: &PublishParameters) -> Result<(), ServiceError> {
+    ///
+    /// Returns the state of the release's leaf, if it has one. Nothing leaves the hub while that is pending.
+    pub fn release_now(
+        &self,
+        mut planned: PlannedPublish,
+        parameters: &PublishParameters,
+    ) -> Result<Option<LeafState>, ServiceError> {
         self.check_may_publish()?;
         suppressed::screen_and_schedule_withdrawals(self, std::slice::from_mut(&mut planned), None)?;
 
+        let mut state = None;
         for outcome in execute_plans(self, vec![planned], parameters) {
-            describe_outcome(self, outcome).map_err(|(_, error)| error)?;
+            let object = describe_outcome(self, outcome).map_err(|(_, error)| error)?;
+            state = object.release.map(|leaf| leaf.state);
         }
-        Ok(())
+        Ok(state)
     }
 
     /// The recipients of `unit` (default: the top-level unit) in a local object's newest version, with the strictest TLP each got.
