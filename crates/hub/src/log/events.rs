@@ -55,7 +55,7 @@ pub fn record_restore(fence_dir: &Path, at: UnixSeconds, backup: UnixSeconds) ->
 }
 
 /// Queues what waits elsewhere for the next slot leaf. What fails is tried again before the leaf after it.
-pub(crate) fn collect_due_events(log: &LocalLog) {
+pub fn collect_due_events(log: &LocalLog) {
     if let Err(error) = queue_recorded_restores(log) {
         tracing::warn!(%error, "cannot log a restore for the auditors yet");
     }

@@ -17,6 +17,7 @@ use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, require_absolut
 use cresset_attachments::AttachmentService;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::log::LocalLog;
+use cresset_hub::log::events::collect_due_events;
 use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{StorageProblem, Store};
 use parking_lot::Mutex;
@@ -70,6 +71,8 @@ async fn handle_backup(State(control): State<StoreMaintenance>, body: Body) -> A
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = require_absolute_path(&request.directory)?;
     let task = run_blocking(move || {
+        // Unsealed activity records would be sealed again after a restore, and auditors would count them twice.
+        collect_due_events(&log);
         Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now(), request.keep_s)?)
     });
     Ok(Json(task.await?))
