@@ -84,9 +84,35 @@ impl Findings {
     fn push_or_count_omitted(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, message: String) {
         if self.list.len() >= FINDINGS_MAX {
             self.omitted += 1;
-            return;
+            if index.is_some() {
+                return;
+            }
+
+            // A finding about a whole log often explains those about its leaves, so it takes the place of one.
+            let is_replaceable = |known: &Finding| known.index.is_some() && known.verdict == verdict.name();
+            let Some(position) = self.list.iter().rposition(is_replaceable) else { return };
+            self.list.remove(position);
         }
+
         let log = log.map(ToString::to_string);
         self.list.push(Finding { verdict: verdict.name(), log, index, what: message });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_findings_about_leaves_do_not_hide_their_cause() {
+        let log = LogId([1; 32]);
+        let mut findings = Findings::default();
+        for index in 0..=FINDINGS_MAX as u64 {
+            findings.of_leaf(Verdict::Incomplete, &log, index, "not shown");
+        }
+        findings.of_log(Verdict::Incomplete, &log, "restored");
+
+        let (list, omitted) = findings.into_parts();
+        assert_eq!((list.len(), omitted, list[FINDINGS_MAX - 1].what.as_str()), (FINDINGS_MAX, 2, "restored"));
     }
 }

@@ -96,12 +96,18 @@ pub(crate) fn open_replay_source(path: &Path) -> Result<Box<dyn BundleSource>, A
 
 /// Describes the gaps in the numbers of scheduled bundles. Bundles overlap, so a gap need not change the verdict.
 fn describe_skipped_numbers(archives: &[PathBuf]) -> Vec<String> {
-    let numbers: BTreeSet<(&str, u64)> = archives.iter().filter_map(|path| parse_scheduled_name(path)).collect();
+    // The archives are sorted by hub and time. A hub starts a new series from 0 when it loses its disk.
+    let mut numbers = BTreeSet::new();
+    let mut series = 0_usize;
+    for (domain, number) in archives.iter().filter_map(|path| parse_scheduled_name(path)) {
+        series += usize::from(number == 0);
+        numbers.insert((domain, series, number));
+    }
 
     let mut gaps = Vec::new();
     let mut expected = BTreeMap::new();
-    for (domain, number) in numbers {
-        let first = expected.insert(domain, number.saturating_add(1)).unwrap_or(0);
+    for (domain, series, number) in numbers {
+        let first = expected.insert((domain, series), number.saturating_add(1)).unwrap_or(0);
         match number - first {
             0 => {}
             1 => gaps.push(format!("scheduled bundle {first} of {domain} is missing")),

@@ -97,8 +97,11 @@ fn build_verdict_card(report: &Report, verdict: Verdict) -> Option<FindingCard<'
 
 /// Quotes the first findings with this verdict, and says how many more there are.
 fn quote_findings(report: &Report, verdict: Verdict) -> Vec<String> {
-    let findings = report.findings.iter().filter(|finding| finding.verdict == verdict.name());
-    let mut details: Vec<String> = findings.map(|finding| report.format_finding(finding)).collect();
+    // A finding about a whole log often explains those about its leaves, as after a restore.
+    let mut findings: Vec<_> = report.findings.iter().filter(|finding| finding.verdict == verdict.name()).collect();
+    findings.sort_by_key(|finding| finding.index.is_some());
+
+    let mut details: Vec<String> = findings.into_iter().map(|finding| report.format_finding(finding)).collect();
     if details.is_empty() {
         // A log can have a verdict without any finding. Then name the logs instead.
         let logs = report.logs.iter().filter(|log| log.in_scope && log.verdict == verdict.name());
