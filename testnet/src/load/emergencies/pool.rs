@@ -112,9 +112,12 @@ impl<'a> Pool<'a> {
 
     /// Reports the most resident memory of a hub since its start.
     pub(super) fn report_peak_memory(&mut self, hub: usize) -> Result<()> {
-        let mib =
-            self.network.pid(hub).and_then(figures::read_peak_resident_mib).context("cannot read the hub's memory")?;
-        self.report(Figure::new("  peak memory", mib as f64, " MiB").with_reference(MEMORY_MIB_MAX, "at most"));
+        let pid = self.network.pid(hub).context("the hub is not running")?;
+        let peak_mib = figures::read_peak_resident_mib(pid).context("cannot read the hub's memory")?;
+        let code_mib = figures::read_file_mapped_mib(pid).context("cannot read the hub's memory")?;
+
+        self.report(Figure::new("  peak memory", peak_mib as f64, " MiB").with_reference(MEMORY_MIB_MAX, "at most"));
+        self.report(Figure::new("    of that, mapped code", code_mib as f64, " MiB"));
         Ok(())
     }
 
