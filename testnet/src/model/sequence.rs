@@ -222,8 +222,11 @@ impl Run<'_> {
         }
 
         if disturbance.has_quarantine() {
-            // It is lifted before the final comparison of all outputs.
-            self.check_outputs_and_record_faults(Output::value_variants())?;
+            // It is lifted before the final comparison of all outputs. Reading MISP's feed counts as a pull, after
+            // which an erasure destroys the whole object (`docs/reference/sensitive-content.md`).
+            let mut outputs = Output::value_variants().to_vec();
+            outputs.retain(|output| *output != Output::MispFeed);
+            self.check_outputs_and_record_faults(&outputs)?;
         } else if disturbance.allows_origin_actions_meanwhile() {
             self.check_outputs_and_record_faults(Output::QUICK)?;
         }

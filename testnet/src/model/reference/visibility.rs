@@ -1,7 +1,7 @@
 //! Who must and who must not see each marker.
 
 use super::state::{Admission, Content, FalsePositive, ObjectState, SharedFeed, Situation, Text};
-use super::version::Reader;
+use super::version::{Label, Reader, Version};
 use crate::model::marker::Marker;
 use crate::model::step::{Disturbance, Member};
 
@@ -97,10 +97,25 @@ impl ObjectState {
         let latest = self.current.values.get(&marker).or(self.current.dropped.get(&marker)).unwrap_or(earlier);
 
         let was_allowed = fallback.version.allows(reader, earlier.label, situation.now);
-        if !was_allowed || !self.current.allows(reader, latest.label, situation.now) {
+        if !was_allowed || !self.is_allowed_as_far_as_known(reader, latest.label, situation) {
             return Visibility::MustNot;
         }
         Visibility::must_if_promised_else_may(fallback.is_promised)
+    }
+
+    /// Whether the current version allows a label. The log tells a hub of a stricter marking, but only a new version
+    /// tells it that it is no longer a recipient (`docs/reference/publishing.md`).
+    fn is_allowed_as_far_as_known(&self, reader: Reader, label: Label, situation: &Situation) -> bool {
+        if self.current.allows(reader, label, situation.now) {
+            return true;
+        }
+        if situation.can_admit_from_origin(reader.member) {
+            return false;
+        }
+
+        let Some(fallback) = &self.fallback else { return false };
+        let known = Version { to: fallback.version.to.clone(), only: fallback.version.only, ..self.current.clone() };
+        known.allows(reader, label, situation.now)
     }
 
     fn decide_visibility_in_shared_feed(&self, marker: Marker, member: Member, situation: &Situation) -> Visibility {
@@ -168,7 +183,7 @@ impl ObjectState {
         if let Some(quoted) = text.quoted {
             let is_erased = [Member::At, reader.member].iter().any(|member| self.erased.contains(&(*member, quoted)));
             let value = self.current.values.get(&quoted).or(self.current.dropped.get(&quoted));
-            let is_allowed = value.is_some_and(|value| self.current.allows(reader, value.label, situation.now));
+            let is_allowed = value.is_some_and(|value| self.is_allowed_as_far_as_known(reader, value.label, situation));
             if self.is_withdrawn || is_erased || !is_allowed {
                 return Visibility::MustNot;
             }
