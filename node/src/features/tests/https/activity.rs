@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use axum::extract::ConnectInfo;
 use cresset_control::activity::report::build_report;
 use cresset_control::activity::types::ActivityQuery;
-use cresset_hub::sync::heartbeat::HeartbeatWriter;
+use cresset_hub::lifecycle::audit_bundle::log_waiting_statements;
 use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::log::events::has_event_block;
 use cresset_tasks::block_in_place;
@@ -60,7 +60,7 @@ impl Bench {
 
     fn seal_activity(&self) {
         let services = &self.alone.node.services;
-        block_in_place(|| HeartbeatWriter::new(services.sync.clone()).write_slot(services.log.now())).unwrap();
+        block_in_place(|| log_waiting_statements(&services.lifecycle)).unwrap();
     }
 }
 
