@@ -41,6 +41,11 @@ const NAMES: [&[&str]; 4] = [
         "encryption-*.wrapped",
         "pseudonyms.wrapped",
         "groups.wrapped",
+        "escrow.cbor",
+        "escrow-by-default",
+        "recovery-public-key.cbor",
+        "recovery-key-ids.cbor",
+        "new-token.cbor",
     ],
 ];
 
@@ -236,9 +241,14 @@ mod tests {
         let keys = KeyStoreConfig::File(FileConfig { directory: root.path().join("token") });
         let mut config = HubConfig::new(root.path().to_owned(), keys);
         config.configured_paths.push(root.path().join("national/key.pem"));
-        for name in
-            ["national/key.pem", "national/accounts.cbor", "fence/other.cbor", "fence/key.pem", "keys/log-1-begun"]
-        {
+        for name in [
+            "national/key.pem",
+            "national/accounts.cbor",
+            "fence/other.cbor",
+            "fence/key.pem",
+            "keys/escrow.cbor",
+            "keys/log-1-begun",
+        ] {
             let path = root.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "").unwrap();
@@ -246,6 +256,6 @@ mod tests {
         let disk = StorageBackend::Embedded;
         assert!(matches!(move_files(&config, &disk, &disk), Err(StorageError::NoFiles)));
         let names: Vec<_> = StateFileSet::load(&config, &disk).unwrap().0.into_keys().map(|(.., name)| name).collect();
-        assert_eq!(names, ["accounts.cbor", "log-1-begun"]);
+        assert_eq!(names, ["accounts.cbor", "escrow.cbor", "log-1-begun"]);
     }
 }
