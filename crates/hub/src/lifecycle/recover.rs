@@ -156,7 +156,7 @@ async fn wait_for_log(lifecycle: &LifecycleService, report_progress: &impl Fn(&s
     while !lifecycle.log.writer.status().gate_open {
         let message = status::current_signing_status(&lifecycle.log).to_string();
         if message != last_message {
-            report_progress(&message);
+            report_progress(message.strip_prefix("closed: ").unwrap_or(&message));
             last_message = message;
         }
         tokio::time::sleep(LOOK_PERIOD).await;

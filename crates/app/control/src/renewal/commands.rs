@@ -115,7 +115,11 @@ fn add_key_rows(table: &mut Table, answer: &KeyRenewalResponse, request: &KeyRen
         [one] => one.to_string(),
     };
     let wants_periods = request.keys.contains(&KeyKind::Encryption);
-    let encryption = if wants_periods { format!("periods {periods}") } else { "stay".to_owned() };
+    let encryption = match request.recovery_key {
+        Some(_) => format!("{} new; in use as soon as they are listed", answer.encryption_periods.len()),
+        None if wants_periods => format!("periods {periods}"),
+        None => "stay".to_owned(),
+    };
     table.add_row(["encryption keys", &encryption]);
     table.add_row(["TLS key", if answer.tls_key { "new; used once its certificate is installed" } else { "stays" }]);
     let authentication = if answer.authentication_key { "new; in use as soon as it is listed" } else { "stays" };
@@ -159,6 +163,11 @@ fn list_next_steps(answer: &KeyRenewalResponse, arguments: &RenewArguments) -> [
             "Tell the officers the digest over a second channel.",
             "They run `cresset-pki continue`. If they have not connected to a hub, repeat this command with --out FILE.",
             "This hub changes its keys when the roster lists them. A new TLS key also waits for its certificate.",
+        ],
+        Some(_) if arguments.recovery_key_out.is_some() && !answer.tls_key => [
+            "Send the request to the officers, and tell them the digest over a second channel.",
+            "They list the keys (`cresset-pki continue FILE`).",
+            "Run `cresset roster import` with their packet.",
         ],
         Some(_) if changes_roster => [
             "Send the request to the officers, and tell them the digest over a second channel.",

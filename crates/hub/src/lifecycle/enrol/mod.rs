@@ -142,9 +142,10 @@ impl EnrolError {
             Self::NotActive(_) | Self::Expired(_) => Some("ask the officers for a welcome file with the newest roster"),
             Self::DamagedPacket => Some("ask the sender for the file again"),
             Self::NotInPacket => Some("ask the issuing CA for the packet that its `cresset-pki continue` writes"),
-            Self::OtherRecoveryKey { .. } => {
-                Some("this file cannot recover the hub; find the one that was written with the hub's request")
-            }
+            Self::OtherRecoveryKey { .. } => Some(
+                "if this file is from `cresset renew --keys recovery`, keep it until the officers have signed; otherwise find the \
+                 hub's newest recovery file",
+            ),
             Self::Mismatch(_) => Some("the officers approved another request; send them the current one"),
             Self::Request(EnrolmentError::FromTheFuture) => Some("set the clock of this machine"),
             Self::Recovery(error) => Some(error.hint()),
