@@ -238,7 +238,7 @@ impl<'a> IngestBatch<'a> {
                     received.index,
                     InboxWaitReason::Opening,
                 )?;
-                reception.awaits = Some(InboxEntry { next_try: self.ingest.log.now(), ..later });
+                reception.awaits = Some(InboxEntry { next_try: self.ingest.log.confirmed_now(), ..later });
                 IngestOutcome::KeptFirst
             }
             DecryptionOutcome::Known | DecryptionOutcome::Erased => IngestOutcome::Known,

@@ -56,7 +56,7 @@ fn load_due_rows(
     ingest: &IngestService,
     queue: &EnvelopeQueue,
 ) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>, StoreError> {
-    let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
+    let mut due = ingest.store.queues.due_inbox(ingest.log.confirmed_now(), ROUND + queue.len())?;
     due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
     let snapshot = ingest.membership.snapshot();
     due.retain(|(log, index, _)| !is_blocked(&snapshot, log, *index));
@@ -332,5 +332,6 @@ pub(super) fn build_next_retry_entry(
 fn build_entry_with_backoff(ingest: &IngestService, attempts: u32, awaits: InboxWaitReason) -> InboxEntry {
     let attempts = attempts.saturating_add(1);
     let pause = 1u64.checked_shl(attempts).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
-    InboxEntry { awaits, attempts, next_try: UnixSeconds(ingest.log.now().0.saturating_add(pause)) }
+    // By a clock that is ahead, the retry would stay in the future after the clock is corrected.
+    InboxEntry { awaits, attempts, next_try: UnixSeconds(ingest.log.confirmed_now().0.saturating_add(pause)) }
 }

@@ -61,7 +61,8 @@ pub(super) fn evaluate_ingress_policy(
             // So far only the sender has signed this entry. Other hubs confirm it later.
             anchoring: Some(Anchoring::Signed),
         },
-        ..DecisionContext::new(ingest.log.now(), this_hub.country).with_direct_delivery(is_direct)
+        // A refusal is final, so a clock that is ahead must not make the object look expired.
+        ..DecisionContext::new(ingest.log.confirmed_now(), this_hub.country).with_direct_delivery(is_direct)
     };
 
     decide_strictest_admission(schema, &ingest.policy.current_engine(), view.units(), &principal, &context)
