@@ -355,8 +355,11 @@ fn classify_invalid_part(source: &Source, kind: PartKind, bytes: &[u8], error: P
             || format!("ignored an outdated part of {}: {}", files::quote_path(&source.path), sanitise_error(&error));
         return Ok(is_argument.then(warning));
     }
-    let is_left_over =
-        [PartKind::RENEWAL, PartKind::RECOVERY, PartKind::OFFICER_OFFER, PartKind::SIGNATURE].contains(&kind);
+    let is_left_over = match kind {
+        // A hub is down and waits, so the officer must learn why its request does not count.
+        PartKind::RECOVERY => read_creation_time(bytes).is_some_and(is_expired),
+        _ => [PartKind::RENEWAL, PartKind::OFFICER_OFFER, PartKind::SIGNATURE].contains(&kind),
+    };
     if is_left_over && !is_argument { Ok(None) } else { source.fail_or_warn(error).map(Some) }
 }
 

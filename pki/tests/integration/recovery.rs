@@ -133,6 +133,9 @@ fn a_bad_or_declined_request_goes_no_further() {
         says(&machines.expect("officer-3", &format!("continue ../bad-{number}"), 9).1, refusal);
     }
 
+    fs::copy(machines.consortium.path("bad-0"), machines.consortium.path("officer-3/exchange/bad")).unwrap();
+    says(&machines.expect("officer-3", "status", 0).0, "ignored exchange/bad: request of consortium");
+
     machines.write_recovery(&old, "forged", |_| {});
     says(&machines.consortium.run_as("officer-3", "continue ../forged", "no\n", 0).0, "Not proposed");
     machines.run("officer-3", "continue");
