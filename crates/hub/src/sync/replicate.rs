@@ -169,7 +169,7 @@ impl ReplicationTask {
             SyncEngineOutput::Commit(commit) => {
                 match cresset_tasks::block_in_place(|| self.commit_to_mirror(&commit)) {
                     Ok(()) => self.lanes.dispatch_envelopes(&commit).await,
-                    Err(error) => self.refuse_log_or_restart_engine(&commit.log, &error),
+                    Err(error) => self.refuse_log_or_restart_engine(&commit.log, &error).await,
                 }
             }
 
@@ -195,7 +195,7 @@ impl ReplicationTask {
         }
     }
 
-    fn refuse_log_or_restart_engine(&mut self, log: &LogId, error: &StoreError) {
+    async fn refuse_log_or_restart_engine(&mut self, log: &LogId, error: &StoreError) {
         // These errors must not restart the engine for every further leaf of that log.
         if matches!(error, StoreError::Inconsistent { what: BAD_GENESIS } | StoreError::Closed) {
             tracing::error!(%log, %error, "a log is permanently invalid; no more of its leaves are accepted");
@@ -205,6 +205,10 @@ impl ReplicationTask {
 
         // Memory is ahead of the disk now: start again from the disk.
         tracing::error!(%log, %error, "cannot store verified leaves");
+        if matches!(error, StoreError::DiskFull { .. }) {
+            // The new engine fetches the same leaves at once.
+            tokio::time::sleep(TICK).await;
+        }
         self.restart_engine();
     }
 
