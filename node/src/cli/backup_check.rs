@@ -183,7 +183,8 @@ fn render_report(report: &VerificationReport) -> String {
 
 fn describe_opening(opened: Option<&OpenedBackup>) -> String {
     let Some(OpenedBackup { name, objects, unreadable }) = opened else {
-        return "No object was decrypted: that needs a whole backup, and --token or --recovery-key.".to_owned();
+        return "Only digests were checked. With --token or --recovery-key, the newest whole backup is decrypted too."
+            .to_owned();
     };
     format!("Objects in {}: {objects} decrypted, {unreadable} unreadable.", escape_untrusted(name))
 }

@@ -230,9 +230,10 @@ fn suggest_remedy(error: &KeyStoreError) -> &'static str {
         KeyStoreError::LoginUnanswered => "log in to the token once by hand before anything else does",
         KeyStoreError::Pin(_) => "[keys] pin says where the PIN comes from; is it there and private to this user?",
         KeyStoreError::Module { .. } => "[keys] module must be the absolute path of a PKCS#11 module for this machine",
-        KeyStoreError::NoToken { .. } | KeyStoreError::AmbiguousToken { .. } => {
-            "[keys] token must match exactly one token"
+        KeyStoreError::NoToken { .. } => {
+            "[keys] token must match exactly one token. If it did before, the device is gone: leave a running hub running, and see docs/guides/emergencies.md"
         }
+        KeyStoreError::AmbiguousToken { .. } => "[keys] token must match exactly one token",
         KeyStoreError::BadProfile { .. } => "correct the profile; see docs/reference/token-profiles.md",
         KeyStoreError::Permissions { .. } => "give the directory mode 0700 and its files 0600",
         _ if error.is_transient() => "unlock the device, or wait until it has started; a running hub resumes by itself",
