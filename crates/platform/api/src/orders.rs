@@ -78,6 +78,9 @@ pub enum EmergencyStopRequest {
 pub struct EmergencyStopResponse {
     /// Blocked hubs.
     pub blocked: Vec<BlockedHub>,
+    /// The domains of the hubs in quarantine, which the end of a block does not lift.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quarantined: Vec<String>,
     /// Who stopped releases, if somebody did.
     pub stopped: Option<OperatorAttribution>,
     /// When a block or the stop is lifted: the updates that hubs have missed until then.
@@ -358,8 +361,10 @@ impl OperatorActionLog {
             }
             _ => None,
         });
+        let quarantined = snapshot.quarantines.iter().filter_map(|quarantine| snapshot.roster.hub(&quarantine.hub));
         EmergencyStopResponse {
             blocked: blocked.collect(),
+            quarantined: quarantined.map(|hub| hub.domain.clone()).collect(),
             stopped: snapshot.stopped.as_ref().map(to_operator_attribution),
             missed,
         }

@@ -99,7 +99,10 @@ fn render_emergency_stop(answer: &EmergencyStopResponse) -> String {
         None if answer.blocked.is_empty() => {
             text.push_str("Nothing is stopped: releases are enabled, and no hub is blocked.\n")
         }
-        None => text.push_str("Releases continue.\n"),
+        None => text.push_str("Releases to the other hubs continue.\n"),
+    }
+    for domain in &answer.quarantined {
+        text.push_str(&format!("{domain} stays in quarantine until `cresset peer quarantine {domain} --lift`.\n"));
     }
     text.extend(answer.missed.iter().map(|missed| format!("{}.\n", escape_untrusted(&missed.to_string()))));
     text

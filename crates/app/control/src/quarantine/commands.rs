@@ -77,8 +77,10 @@ fn render_imposed(answer: &QuarantineResponse) -> String {
 
 fn render_lifted(answer: &QuarantineResponse) -> String {
     let QuarantineResponse { country, domain, .. } = answer;
-    let mut text =
-        format!("The quarantine of {country} {domain} is lifted.\nNo longer set aside: {}.\n", describe_amount(answer));
+    let mut text = format!(
+        "The quarantine of {country} {domain} is lifted.\nNo longer set aside: {}, and any that waited unopened.\n",
+        describe_amount(answer)
+    );
     text.push_str(&render_waiting_destructions(answer));
     if !answer.receives {
         text.push_str(&format!("{country} is still blocked, suspended or no member; see `cresset peers`.\n"));
