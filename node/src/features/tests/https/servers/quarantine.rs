@@ -23,8 +23,10 @@ async fn assert_outputs_have(bench: &Bench, key: &str, servers: &mut [Peer], exp
         let text = json!(server.events).to_string();
         assert_eq!(find_breach_values(&text), expected, "{text}");
 
+        // An emptied event keeps one live comment, without which a server would skip it.
+        let is_live_indicator = |attribute: &&Value| attribute["deleted"] != true && attribute["to_ids"] == true;
         let attributes = server.events.values().flat_map(|event| event["Attribute"].as_array().unwrap());
-        assert_eq!(attributes.filter(|attribute| attribute["deleted"] != true).count(), expected.len(), "{text}");
+        assert_eq!(attributes.filter(is_live_indicator).count(), expected.len(), "{text}");
     }
 }
 
