@@ -129,6 +129,7 @@ impl SuppressionService {
             is_incomplete: Some(true),
         };
         if is_own && is_lost_version(&record) {
+            self.inherit_listed_identities(&mut entry);
             return Ok(Some(entry));
         }
         let Some(view) = self.catalog.open_if_readable(object)? else { return Ok(None) };
@@ -144,9 +145,22 @@ impl SuppressionService {
             && !view.is_full()
             && load_release_table(&self.catalog, &record)?.is_none_or(|table| !has_all_units(&record, &table));
         entry.is_incomplete = Some(is_incomplete);
+        if is_incomplete {
+            self.inherit_listed_identities(&mut entry);
+        }
 
         entry.compute_digests(&self.key, self.catalog.formats.schema(&record.format), view.units());
         Ok(Some(entry))
+    }
+
+    /// Starts an incomplete entry from the identities of the one that it replaces, which may date from before the loss.
+    fn inherit_listed_identities(&self, entry: &mut WithdrawnVersionDigests) {
+        let list = self.list.read();
+        if let Some(listed) = list.get(&version_entry_name(&entry.object, entry.version))
+            && let SuppressedContent::Withdrawn(known) = &listed.content
+        {
+            entry.identities.clone_from(&known.identities);
+        }
     }
 
     /// Whether a version has an entry that a withdrawal of this class must not replace.
@@ -157,9 +171,6 @@ impl SuppressionService {
         let SuppressedContent::Withdrawn(known) = &entry.content else { return true };
 
         // Any digests of the content are better than none.
-        if known.has_content_digests() && is_lost_version(record) {
-            return true;
-        }
         if !known.has_content_digests() && known.class == class {
             return is_lost_version(record);
         }
