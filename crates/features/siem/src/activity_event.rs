@@ -26,7 +26,7 @@ pub(crate) fn build_events(hub: &HubInfo, number: u64, record: &ActivityRecord) 
 
     let mut events = Vec::new();
     for (position, (action, details)) in describe_activity(hub, &record.activity).into_iter().enumerate() {
-        let id = format!("{number}-{position}");
+        let id = format!("{}-{number}-{position}", hub.id());
         let document = json!({
             "@timestamp": format_utc_time(record.first.0),
             "event": { "id": id, "dataset": "cresset.activity", "action": action, "end": format_utc_time(record.last.0) },

@@ -214,7 +214,11 @@ impl ActivityLog {
 
         // A write that fails may still have reached the store, so its numbers are not used again.
         *next_number = Some(number);
-        store.cursors.change_cursors_unsynced(changes)?;
+        if records.iter().any(must_survive_power_loss) {
+            store.cursors.change_cursors(changes)?;
+        } else {
+            store.cursors.change_cursors_unsynced(changes)?;
+        }
         self.written.fetch_add(records.len() as u64, Ordering::Relaxed);
         Ok(())
     }
@@ -238,4 +242,9 @@ impl ActivityLog {
         }
         Ok(changes)
     }
+}
+
+/// Orders and reads of TLP:RED are worth the wait for the disk.
+const fn must_survive_power_loss(record: &ActivityRecord) -> bool {
+    matches!(record.activity, Activity::Order { .. } | Activity::Access { action: AccessAction::Read, .. })
 }

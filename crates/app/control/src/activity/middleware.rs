@@ -135,12 +135,13 @@ impl Drop for PendingOrder {
             return;
         }
 
-        // Auditors must not count a backup that was not made.
+        // Auditors must not count a backup that was not made, but an unfinished export may have handed out data.
+        let unfinished_kind = if self.kind == ActionKind::Export { self.kind } else { ActionKind::OtherChange };
         let (kind, note) = match self.outcome {
             Outcome::Done => (self.kind, ""),
             Outcome::Refused => return,
-            Outcome::Failed => (ActionKind::OtherChange, " (failed)"),
-            Outcome::Unknown => (ActionKind::OtherChange, " (outcome unknown)"),
+            Outcome::Failed => (unfinished_kind, " (failed)"),
+            Outcome::Unknown => (unfinished_kind, " (outcome unknown)"),
         };
         let object = self.requester.first_written().map(|uuid| format!(" {}", uuid.hyphenated())).unwrap_or_default();
         self.activity.record_order(kind, self.user, format!("{}{object}{note}", self.text));

@@ -119,11 +119,13 @@ impl Authenticator {
         let Ok(Some(identity)) = identified else {
             return Err(self.count_failure_and_reject(info, identified.err()));
         };
-        self.hub.activity().record(info.to_actor(identity.account.id), Activity::Use { is_refused: false });
 
         if !self.requests.try_acquire(&identity.account.id) {
             return Err(rate_limit_error());
         }
+        // Under the rate limit, so that a client with many addresses cannot flood the record.
+        self.hub.activity().record(info.to_actor(identity.account.id), Activity::Use { is_refused: false });
+
         if let Some(route) = &info.route {
             self.check_route_access(&identity, &info.method, route)?;
         }
