@@ -13,7 +13,7 @@ use cresset_control::disk::backup::describe_noted_source_damage;
 use cresset_hub::activity::record_offline_action;
 use cresset_hub::lifecycle::enrol::recovery;
 use cresset_hub::state::data_dir::wrapping_key_name;
-use cresset_hub::state::escrow::EscrowedKeys;
+use cresset_hub::state::escrow::{EscrowSeal, EscrowedKeys};
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::verify_copy_in_backups;
@@ -152,6 +152,10 @@ fn open_keys(
 
     let recovery_file = recovery::read(file).map_err(NodeError::UnreadableRecoveryFile)?;
     let folder = StateDirectory::from(&arguments.directory.join(backup).join("keys"));
+    let wrapped_kek = std::fs::read(arguments.directory.join(backup).join("erase/kek")).ok();
+
+    // `recover` needs every secret, not only the one that opens the objects.
+    EscrowSeal::load_complete(&folder, wrapped_kek.as_deref())?;
     Ok(Some(Arc::new(EscrowedKeys::open(&folder, &recovery_file.pair)?)))
 }
 

@@ -42,7 +42,7 @@ impl DataDir {
     }
 
     pub(crate) fn make_escrow_the_default(&self) -> Result<(), DataDirError> {
-        self.keys.write(ESCROW_BY_DEFAULT, b"")
+        if self.keys.has_file(ESCROW_BY_DEFAULT)? { Ok(()) } else { self.keys.write(ESCROW_BY_DEFAULT, b"") }
     }
 
     /// The recovery key in force, and then those that this hub has asked for. `None` if it never asked for another.

@@ -6,6 +6,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
+use cresset_hub::lifecycle::enrol::recovery;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::intake::{self, IntakeError};
 use data_encoding::HEXLOWER;
@@ -44,6 +45,15 @@ pub fn read_expecting_kind(path: &Path, bytes_max: usize, wanted: FileKind) -> R
         }
         _ => Ok(bytes),
     }
+}
+
+/// Fails if the output file `path` holds a recovery key, of which there may be no other copy.
+pub fn refuse_overwriting_recovery_file(path: &Path) -> Result<(), CommandError> {
+    if path.is_file() && recovery::read(path).is_ok() {
+        let cause = "this is a recovery file, and writing to it would destroy its key";
+        return Err(CommandError::input_error(path, cause, "name another file for the output"));
+    }
+    Ok(())
 }
 
 /// Creates or overwrites a file.
@@ -90,6 +100,18 @@ pub fn file_intake_error(path: &Path, error: &IntakeError) -> CommandError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_recovery_file_is_refused_as_output() {
+        let directory = tempfile::tempdir().unwrap();
+        let request = directory.path().join("request");
+        write(&request, b"an earlier request").unwrap();
+        refuse_overwriting_recovery_file(&request).unwrap();
+
+        let key = directory.path().join("recovery.key");
+        recovery::read_or_create(&key).unwrap();
+        assert!(matches!(refuse_overwriting_recovery_file(&key), Err(CommandError::Input { .. })));
+    }
 
     #[test]
     fn an_overwritten_file_becomes_private() {

@@ -29,6 +29,8 @@ pub(super) fn request_welcome(
     path: &Path,
     output: Output,
 ) -> NodeCommandResult {
+    files::refuse_overwriting_recovery_file(path)?;
+
     let log = recovery.manifest.value();
     let request = build_certificate_request(keys, log.consortium, log.hub, system_clock()())?;
     files::write(path, &request.to_bytes())?;
@@ -51,6 +53,9 @@ pub(super) fn request_new_keys(
     supplement: Option<&Path>,
     output: Output,
 ) -> NodeCommandResult {
+    files::refuse_overwriting_recovery_file(path)?;
+    supplement.map(files::refuse_overwriting_recovery_file).transpose()?;
+
     if config.hub.former_keys.is_some() {
         return Err(NewTokenError::FormerKeys.into());
     }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
-use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::escrow::EscrowSeal;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
@@ -79,7 +80,7 @@ pub fn back_up(
 
     // Also save what was erased and what operators decided, which a restore must not undo.
     let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory);
-    shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(&name)));
+    shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(&name), now));
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let attachment_copy = attachment_copy?;
@@ -171,18 +172,36 @@ fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &P
 }
 
 /// Warns if the escrow in the folder `backup` is not as the operator has chosen.
-fn describe_escrow_problem(data_dir: &DataDir, backup: &Path) -> Option<String> {
+fn describe_escrow_problem(data_dir: &DataDir, backup: &Path, now: UnixSeconds) -> Option<String> {
     let wrapped_kek = std::fs::read(backup.join("erase/kek")).ok();
     let seal = EscrowSeal::load_complete(&StateDirectory::from(&backup.join("keys")), wrapped_kek.as_deref());
-    match (data_dir.load_escrow_choice().ok()?, seal) {
-        (Some(true), Err(error)) => Some(format!(
+    match (data_dir.load_escrow_choice(), seal) {
+        (Ok(Some(true)), Err(error)) => Some(format!(
             "this backup cannot replace a lost token: {error}. Keep the earlier backups, and run `cresset doctor`"
         )),
-        (Some(false), Ok(_)) => {
+        (Ok(Some(false)), Ok(_)) => {
             Some("the recovery file still opens this backup; escrow ends when the hub next starts".to_owned())
         }
+        (Ok(Some(true)), Ok(seal)) => match roster_lists_other_recovery_key(data_dir, &seal, now) {
+            Ok(false) => None,
+            Ok(true) => {
+                Some("the recovery key in the roster does not open this backup; run `cresset doctor`".to_owned())
+            }
+            Err(error) => Some(format!("cannot compare the escrow with the roster: {error}. Run `cresset doctor`")),
+        },
+        (Err(error), _) => Some(format!("cannot tell whether escrow is on: {error}. Run `cresset doctor`")),
         _ => None,
     }
+}
+
+fn roster_lists_other_recovery_key(
+    data_dir: &DataDir,
+    seal: &EscrowSeal,
+    now: UnixSeconds,
+) -> Result<bool, DataDirError> {
+    let roster = data_dir.load_roster_chain(now, &Verifier)?.effective();
+    let hub = data_dir.load_manifest()?.value().hub;
+    Ok(roster.hub(&hub).is_some_and(|entry| entry.recovery_key != *seal.recovery_key()))
 }
 
 /// Warns of what lies beside the backup `name`: one that seems newer, and old data keys.

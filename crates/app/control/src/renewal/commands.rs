@@ -53,6 +53,11 @@ pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, o
         return Err(CommandError::RecoveryOutMissing);
     }
 
+    // By now the new recovery file exists, so this protects it too.
+    for path in arguments.recovery_out.iter().chain(&arguments.out) {
+        files::refuse_overwriting_recovery_file(path)?;
+    }
+
     let recovery_key = recovery_file.as_ref().map(NewRecoveryFile::to_public_hex);
     let renewal = KeyRenewalRequest { keys, at_once: arguments.at_once, recovery_key };
     let answer: KeyRenewalResponse = client.post("/v1/renewal", &renewal)?;

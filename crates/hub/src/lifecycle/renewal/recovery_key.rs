@@ -72,6 +72,9 @@ fn try_update_escrow(lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         return Ok(EscrowSeal::remove(folder)?);
     }
 
+    // Only `escrow = false` may end it, not a configuration that omits the setting, such as a standby's.
+    data_dir.make_escrow_the_default()?;
+
     let recovery_key = match listed {
         Some(key) => key,
         None => EscrowSeal::load(folder).map_err(|_| RenewalError::ForeignRecoveryKey)?.recovery_key().clone(),
