@@ -304,6 +304,22 @@ impl Membership {
         Ok(result)
     }
 
+    /// Like [`Self::update_restrictions`], but the change applies only once it is stored.
+    pub(crate) fn relax_restrictions(
+        &self,
+        now: UnixSeconds,
+        update: impl FnOnce(&mut OperatorRestrictions),
+    ) -> Result<(), MembershipError> {
+        let mut state = self.state.lock();
+        let mut next = state.clone();
+        update(&mut next.restrictions);
+
+        let views = self.build_snapshots(&next, now)?;
+        self.data_dir.set_operator_restrictions(&next.restrictions)?;
+        self.install_state(&mut state, next, views);
+        Ok(())
+    }
+
     /// Ends expired suspensions, and drops those that no longer need to be passed on.
     pub(crate) fn expire_suspensions(&self, now: UnixSeconds) {
         // A slow write holds the lock. Try again on the next tick, without blocking the caller.

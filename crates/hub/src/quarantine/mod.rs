@@ -61,7 +61,13 @@ impl QuarantineService {
 
         let trusted = Vec::from_iter(cutoff::find_sizes_known_before(log, hub, since)?);
         let quarantine = HubQuarantine { hub: hub.id, since, trusted, order };
-        self.replace_quarantine(hub.id, Some(quarantine.clone()))?;
+        let stored = log
+            .membership
+            .update_restrictions(now, |restrictions| restrictions.set_quarantine(&hub.id, Some(quarantine.clone())));
+
+        // The quarantine applies even if it could not be stored.
+        self.announce_order(hub.id, PeerOrder::Quarantine);
+        stored.map_err(ServiceError::internal)?;
         Ok(quarantine)
     }
 
@@ -69,7 +75,13 @@ impl QuarantineService {
     pub fn lift(&self, quarantine: &HubQuarantine) -> Result<(), ServiceError> {
         // This comes first, because their deadlines may have passed.
         self.withdrawals.require_confirmation_of_pending_destructions(&quarantine.hub)?;
-        self.replace_quarantine(quarantine.hub, None)
+
+        let log = self.publisher.log();
+        log.membership
+            .relax_restrictions(log.now(), |restrictions| restrictions.set_quarantine(&quarantine.hub, None))
+            .map_err(ServiceError::internal)?;
+        self.announce_order(quarantine.hub, PeerOrder::LiftQuarantine);
+        Ok(())
     }
 
     /// Counts what a quarantine in force sets aside. It decrypts nothing.
@@ -77,18 +89,11 @@ impl QuarantineService {
         Ok(QuarantineEffects::measure(&self.publisher, &self.withdrawals, quarantine)?)
     }
 
-    fn replace_quarantine(&self, hub: HubId, quarantine: Option<HubQuarantine>) -> Result<(), ServiceError> {
-        let log = self.publisher.log();
-        let order = if quarantine.is_some() { PeerOrder::Quarantine } else { PeerOrder::LiftQuarantine };
-        let stored =
-            log.membership.update_restrictions(log.now(), |restrictions| restrictions.set_quarantine(&hub, quarantine));
-
-        // The change applies even if it could not be stored.
+    fn announce_order(&self, hub: HubId, order: PeerOrder) {
         self.publisher.catalog().announce_quarantine_change();
         self.publisher.benign().reload_declarations().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the declared sites again yet");
         });
-        log.log_event(HubEvent::PeerOrder { hub, order });
-        stored.map_err(ServiceError::internal)
+        self.publisher.log().log_event(HubEvent::PeerOrder { hub, order });
     }
 }

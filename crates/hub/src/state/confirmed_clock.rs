@@ -105,12 +105,14 @@ impl ConfirmedClock {
     }
 
     /// Whether a wait that began at `start` and ends at `end`, both by the wall clock, has really passed. Unlike a
-    /// comparison with [`Self::now`], this does not stall a wait that began after a jump.
+    /// comparison with [`Self::now`], this does not stall a wait that began after the first jump. A further jump does
+    /// not count as time waited.
     pub(crate) fn has_wait_ended(&self, start: UnixSeconds, end: UnixSeconds) -> bool {
         let (state, wall) = self.advance();
         let wait_s = end.0.saturating_sub(start.0);
-        let has_run_as_long = state.candidate.is_some_and(|candidate| candidate.waited_s >= wait_s);
-        end.0 <= state.confirmed_time(wall) || (end.0 <= wall && has_run_as_long)
+        let has_run_as_long =
+            state.candidate.is_some_and(|candidate| candidate.waited_s >= wait_s && end.0 <= candidate.time);
+        end.0 <= state.confirmed_time(wall) || has_run_as_long
     }
 
     /// Whether the wall clock has jumped, in either direction, to a time that is not confirmed.

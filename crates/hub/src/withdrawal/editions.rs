@@ -50,7 +50,7 @@ impl Withdrawals {
         Ok(pruned)
     }
 
-    /// Destroys a feed's outdated editions, unless it is under a legal hold or its hub is in quarantine.
+    /// Destroys a feed's outdated editions, unless it is under a legal hold or its hub may be compromised.
     /// `select_needed` gets the times at which the editions were
     /// stored, oldest edition first, and returns the positions of those that must stay.
     pub fn prune_editions(
@@ -65,7 +65,7 @@ impl Withdrawals {
         // An intruder's editions must not displace the last genuine one.
         let copies = self.load_edition_copies(feed)?;
         let snapshot = self.log.membership.snapshot();
-        if copies.iter().any(|copy| snapshot.quarantine_of(&copy.origin).is_some()) {
+        if copies.iter().any(|copy| copy.origin != self.log.me && snapshot.may_be_compromised(&copy.origin)) {
             return Ok(());
         }
 

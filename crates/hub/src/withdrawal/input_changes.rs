@@ -86,9 +86,10 @@ impl Withdrawals {
     /// Withdraws or hides a derived object if its input is stricter now, or no longer shared with this hub.
     fn apply_input_restriction(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<(), ServiceError> {
         if let Some(class) = self.withdrawal_class_for_restricted_input(dependent, raised)? {
-            // A hub in quarantine can have derived objects hidden, but not destroyed.
-            let is_quarantined = self.log.membership.snapshot().quarantine_of(&dependent.source.origin).is_some();
-            let class = if is_quarantined { Class::Error } else { class };
+            // A hub that may be compromised can have derived objects hidden, but not destroyed.
+            let origin = dependent.source.origin;
+            let is_distrusted = origin != self.log.me && self.log.membership.snapshot().may_be_compromised(&origin);
+            let class = if is_distrusted { Class::Error } else { class };
             self.withdraw_or_hide_dependent(dependent, class, INPUT_RESTRICTED)?;
         } else if self.is_annotated_object_now_unshared(dependent)? {
             self.withdraw_or_hide_dependent(dependent, Class::Error, INPUT_UNSHARED)?;

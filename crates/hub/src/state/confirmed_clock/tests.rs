@@ -61,4 +61,10 @@ async fn small_steps_add_up_to_a_jump_that_neither_shortens_nor_stalls_a_wait() 
     assert_eq!([before, after].map(has_ended), [false, false]);
     hub.pass(1);
     assert_eq!([before, after].map(has_ended), [true, true]);
+
+    let fresh = log.now();
+    hub.shift_wall_clock(7_200);
+    assert!(!has_ended(fresh));
+    hub.pass(360);
+    assert!(has_ended(fresh));
 }
