@@ -73,9 +73,11 @@ impl WithdrawalCase {
         update.cursors.push((rows::key_for_leaf(OPEN, &self.log, self.index), None));
     }
 
-    /// Whether the owner asks for the destruction of a copy that still exists, and nobody here has confirmed that.
+    /// Whether the owner asks for the destruction of a remaining copy or envelope, and nobody here has confirmed that.
     pub(super) fn is_unconfirmed_destruction(&self) -> bool {
-        self.object.is_some() && self.class.0 != Class::Error && self.destroyed.is_none() && !self.is_confirmed
+        // Without a copy, the envelope is all there is, and every class deletes it.
+        let destroys = self.object.is_none() || self.class.0 != Class::Error;
+        destroys && self.destroyed.is_none() && !self.is_confirmed
     }
 
     /// Whether nothing may be deleted until a person confirms it.

@@ -19,7 +19,7 @@ impl Withdrawals {
             && self.log.membership.snapshot().may_be_compromised(&case.origin)
     }
 
-    /// The cases in which `hub` has asked for the destruction of a copy that still exists, and nobody has confirmed that.
+    /// The cases in which `hub` has asked for the destruction of a remaining copy or envelope, and nobody has confirmed that.
     pub(crate) fn list_pending_destructions(&self, hub: &HubId) -> Result<Vec<WithdrawalCase>, StoreError> {
         let mut cases = self.list_open_cases()?;
         cases.retain(|case| case.origin == *hub && case.is_unconfirmed_destruction());
