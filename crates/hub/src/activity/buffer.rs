@@ -78,7 +78,8 @@ impl ActivityBuffer {
         });
         objects.shrink_to_fit();
 
-        if !objects.is_empty() && !(has_room && self.queue.try_extend_last_reads(&record)) {
+        let is_covered = objects.is_empty() || (has_room && self.queue.try_extend_last_reads(&record));
+        if !is_covered {
             self.queue.push_or_count_as_lost(record);
         }
     }
