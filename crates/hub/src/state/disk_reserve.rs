@@ -99,7 +99,7 @@ impl DiskReserve {
     /// Shortens the ballast until `wanted_bytes` are free, but not below `kept_bytes`.
     fn release_ballast(&self, wanted_bytes: u64, kept_bytes: u64) {
         let Ok(free) = self.free_bytes() else { return };
-        let Some(size) = plan_release(wanted_bytes.saturating_sub(free), self.ballast_bytes(), kept_bytes) else {
+        let Some(size) = plan_freeing(wanted_bytes.saturating_sub(free), self.ballast_bytes(), kept_bytes) else {
             return;
         };
         match self.open_ballast().and_then(|file| file.set_len(size).and_then(|()| file.sync_all())) {
@@ -137,7 +137,7 @@ pub fn measure_free_bytes(path: &Path) -> io::Result<u64> {
 }
 
 /// The size to shrink the ballast to, if any.
-fn plan_release(lacking: u64, ballast: u64, kept: u64) -> Option<u64> {
+fn plan_freeing(lacking: u64, ballast: u64, kept: u64) -> Option<u64> {
     if lacking == 0 || ballast <= kept {
         return None;
     }
@@ -159,11 +159,11 @@ mod tests {
 
     #[test]
     fn ballast_is_released_in_portions_and_the_last_only_for_a_start() {
-        assert_eq!(plan_release(0, 144 * MIB, 48 * MIB), None);
-        assert_eq!(plan_release(18 * MIB, 144 * MIB, 48 * MIB), Some(126 * MIB));
-        assert_eq!(plan_release(48 * MIB, 60 * MIB, 48 * MIB), Some(48 * MIB));
-        assert_eq!(plan_release(48 * MIB, 48 * MIB, 48 * MIB), None);
-        assert_eq!(plan_release(64 * MIB, 48 * MIB, 0), Some(0));
+        assert_eq!(plan_freeing(0, 144 * MIB, 48 * MIB), None);
+        assert_eq!(plan_freeing(18 * MIB, 144 * MIB, 48 * MIB), Some(126 * MIB));
+        assert_eq!(plan_freeing(48 * MIB, 60 * MIB, 48 * MIB), Some(48 * MIB));
+        assert_eq!(plan_freeing(48 * MIB, 48 * MIB, 48 * MIB), None);
+        assert_eq!(plan_freeing(64 * MIB, 48 * MIB, 0), Some(0));
     }
 
     #[test]
