@@ -67,7 +67,7 @@ pub(super) fn run_kill_test(plan: &Plan<'_>) -> Result<()> {
         for round in journal.rounds() {
             subject.check_nothing_lost(&mut replica, &round.heard, u64::MAX)?;
         }
-        stop_and_check_exported_heads(&mut subject, &replica, plan.directory)
+        stop_and_check_exported_heads(&mut subject, &mut replica, plan.directory)
     })?;
     story.print_text(&format_summary(journal.rounds(), &replica, heads, &story));
     Ok(())
@@ -130,13 +130,17 @@ fn kill_while_publishing(subject: &mut HubUnderTest, number: usize, moment: Kill
 }
 
 /// Number of signed heads that the hub keeps; an error if one of them has another root than the leaves give.
-fn stop_and_check_exported_heads(subject: &mut HubUnderTest, replica: &Replica, directory: &Path) -> Result<usize> {
+fn stop_and_check_exported_heads(subject: &mut HubUnderTest, replica: &mut Replica, directory: &Path) -> Result<usize> {
     let bundle = directory.join("kill-bundle");
     if bundle.exists() {
         std::fs::remove_dir_all(&bundle)?;
     }
     subject.hub().export_bundle(&bundle)?;
+
+    // An export logs the hub's pending events, so the log may have grown.
+    subject.with_connection(async |client| replica.fetch_and_check_leaves(client).await)?;
     subject.stop()?;
+
     let roots = audit::collect_checkpoint_roots(&[bundle])?;
     for ((_, size), roots) in &roots {
         roots.iter().try_for_each(|root| replica.check_root(*size, root))?;
