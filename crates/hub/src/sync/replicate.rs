@@ -205,10 +205,9 @@ impl ReplicationTask {
 
         // Memory is ahead of the disk now: start again from the disk.
         tracing::error!(%log, %error, "cannot store verified leaves");
-        if matches!(error, StoreError::DiskFull { .. }) {
-            // The new engine fetches the same leaves at once.
-            tokio::time::sleep(TICK).await;
-        }
+
+        // The new engine fetches the same leaves at once, and the database may refuse them again.
+        tokio::time::sleep(TICK).await;
         self.restart_engine();
     }
 
