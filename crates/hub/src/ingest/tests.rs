@@ -183,6 +183,12 @@ async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
     assert_eq!(pause_after_asking(), 2);
     alone.pass(2);
     assert_eq!(pause_after_asking(), 4);
+
+    // A retry that is set while the clock is ahead must not stay in the future.
+    alone.pass(4);
+    alone.shift_wall_clock(86_400);
+    let retry = inbox::build_next_retry_entry(ingest, &log, index, InboxWaitReason::Envelope).unwrap();
+    assert!(retry.next_try < ingest.log.now());
 }
 
 #[tokio::test(flavor = "multi_thread")]
