@@ -137,7 +137,7 @@ impl<'a> IngestBatch<'a> {
 
     /// The copy to store for other hubs. `None` for a direct delivery, and for an envelope that is stored already.
     fn prepare_relay_copy(&self, received: ReceivedEnvelope) -> Option<ForeignEnvelope> {
-        if !matches!(received.arrival, ArrivalRoute::Fetched | ArrivalRoute::Inline) {
+        if !matches!(received.arrival, ArrivalRoute::Fetched | ArrivalRoute::Inline | ArrivalRoute::Notice) {
             return None;
         }
 

@@ -1,5 +1,5 @@
 //! Objects of a hub that this hub's operators have blocked still arrive through other hubs. They wait in the inbox, unopened.
-//! So do those that a quarantine covers.
+//! So do those that a quarantine covers, except for the notices that `restrictions.rs` finds among them.
 //!
 //! Their rows stay due and are skipped, so lifting the block is enough to admit them. Withdrawals are read from the log, and do not wait.
 
@@ -24,6 +24,6 @@ pub(super) fn is_deferred_by_sender_block(ingest: &IngestService, received: &Rec
     // A key grant has no content, and the key that opens it may be retired before the block ends.
     // A direct delivery needs a session, so it came before the block. In a quarantine it is stored, and set aside.
     received.leaf.kind != LeafKind::KeyGrant
-        && received.arrival != ArrivalRoute::Delivered
+        && !matches!(received.arrival, ArrivalRoute::Delivered | ArrivalRoute::Notice)
         && is_blocked(&ingest.membership.snapshot(), &received.log, received.index)
 }

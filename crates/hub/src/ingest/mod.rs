@@ -16,6 +16,7 @@ mod origin;
 mod patch;
 mod payload;
 mod receive;
+mod restrictions;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -55,6 +56,7 @@ pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, mark_missing_env
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
 pub(crate) use receive::receive_envelopes;
+pub(crate) use restrictions::{WaitCause, apply_restrictions, find_waiting_envelope, is_key_missing};
 pub(crate) use upgrade::{defer_until_upgrade, requeue_deferred_envelopes, requeue_legacy_refusals_once};
 pub use waiting::{PatchFailure, WaitingPatch};
 
@@ -165,6 +167,8 @@ pub enum ArrivalRoute {
     Delivered,
     /// Read from this hub's store, where it waited for its key.
     Stored,
+    /// Taken from the inbox ahead of what waits there, because it was verified to be a notice that ends this hub's access.
+    Notice,
 }
 
 /// The result of handling an envelope.

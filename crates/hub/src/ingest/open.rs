@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use cresset_crypto::envelope::{OpenError, StanzaChoice, open_direct, open_for_audience, open_grant};
+use cresset_crypto::envelope::{OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaParams};
 use cresset_protocol::ids::{AudienceId, LeafIndex};
 use cresset_protocol::log::kinds::RecordKind;
@@ -11,6 +11,7 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::keys::AudienceKeyInfo;
+use cresset_provenance::large::CiphertextReader;
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
@@ -249,9 +250,22 @@ fn decrypt_direct(
     stanzas: &StanzaParams,
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
+    match decrypt_with_own_key(ingest, received, stanzas)? {
+        Some(opened) if is_private_contact_card(&received.leaf, &opened.opening) => parse_contact_card(opened),
+        Some(opened) => verify_payload_or_defer_patch(ingest, received, opened, None, tee),
+        None => Ok(DecryptionOutcome::NotForUs),
+    }
+}
+
+/// Decrypts the record of such an envelope, and leaves its payload unread. `None` if it is addressed to other hubs.
+pub(super) fn decrypt_with_own_key<'a>(
+    ingest: &IngestService,
+    received: &'a ReceivedEnvelope,
+    stanzas: &StanzaParams,
+) -> Result<Option<OpenedEnvelope<CiphertextReader<'a>>>, ReceiveError> {
     let roster = find_stanza_roster(ingest, stanzas)?;
     let Some(pair) = find_own_encryption_key(ingest, &roster, received.leaf.time)? else {
-        return Ok(DecryptionOutcome::NotForUs);
+        return Ok(None);
     };
     let hubs = active_hub_ids(&roster);
 
@@ -262,9 +276,8 @@ fn decrypt_direct(
     };
 
     match open_direct(&received.header, &received.leaf, received.body.reader(ingest)?, choice, &pair) {
-        Ok(opened) if is_private_contact_card(&received.leaf, &opened.opening) => parse_contact_card(opened),
-        Ok(opened) => verify_payload_or_defer_patch(ingest, received, opened, None, tee),
-        Err(OpenError::NotAddressed) => Ok(DecryptionOutcome::NotForUs),
+        Ok(opened) => Ok(Some(opened)),
+        Err(OpenError::NotAddressed) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }

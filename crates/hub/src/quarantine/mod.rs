@@ -6,7 +6,7 @@
 //! - `filter.rs` changes the store's rule for the current version, from which every read starts.
 //! - `access` hides a version that a caller names by its handle, and ends every `ReadCheckpoint`, so that caches and
 //!   connectors compare again.
-//! - `ingest` leaves new envelopes unopened, and `withdrawal` destroys nothing at that hub's request.
+//! - `ingest` lets new announced content wait, and `withdrawal` destroys nothing at that hub's request.
 //! - Sightings and duty contacts are stored apart from objects, and are filtered where they are loaded.
 
 mod cutoff;

@@ -23,7 +23,7 @@ use crate::sightings;
 use crate::sites::SiteDeclarationService;
 use crate::subject::DataSubjectService;
 use crate::supervisor::Supervisor;
-use crate::sync::{contacts, deliver, gate, patches, time_check, whole_views, withdrawals};
+use crate::sync::{contacts, deliver, gate, patches, time_check, waiting_versions, whole_views, withdrawals};
 use crate::withdrawal;
 
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
@@ -79,6 +79,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     tasks.spawn_restarting("start-up check", bind_task(sync, gate::poll_peers_about_own_log));
     tasks.spawn_restarting("direct deliveries", bind_task(sync, deliver::run_outbox_loop));
     tasks.spawn_restarting("patches", bind_task(sync, patches::run_patch_expansion));
+    tasks.spawn_restarting("waiting versions", bind_task(sync, waiting_versions::run_restriction_checks));
     tasks.spawn_restarting("whole views", bind_task(publisher, whole_views::serve));
     tasks.spawn_restarting("contacts", bind_task(sync, contacts::distribute_and_prune_cards));
 

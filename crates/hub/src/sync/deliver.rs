@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::Replicator;
-use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope};
+use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope, WaitCause};
 use crate::log::opening_backup;
 use crate::log::outbox::{self, NEVER, find_leaf_binding_header};
 
@@ -375,6 +375,17 @@ fn ingest_delivery(
 
     let body = delivery.envelope.into();
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
+    if sync.log.disk.is_full() {
+        if let Some(cause) = WaitCause::find(&sync.ingest, &log, index)
+            && let Err(error) = ingest::apply_restrictions(&sync.ingest, received, cause)
+        {
+            tracing::warn!(%log, %index, %error, "cannot check a waiting version for restrictions");
+        }
+
+        // The sender keeps it, and tries again.
+        return Err(RequestRejection::Busy);
+    }
+
     match ingest::receive_envelope(&sync.ingest, received) {
         Ok(IngestOutcome::Known) => Ok(DeliveryAck::Known),
         // This hub cannot process it yet. Without an acknowledgement the sender tries again, so that it arrives

@@ -17,6 +17,7 @@ pub mod serve;
 #[cfg(test)]
 mod tests;
 pub(crate) mod time_check;
+pub(crate) mod waiting_versions;
 pub(crate) mod whole_views;
 pub mod withdrawals;
 

@@ -96,10 +96,6 @@ impl Serve for StoreServer {
 
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
         let sync = self.replicator()?;
-        if sync.log.disk.is_full() {
-            // The sender keeps it, and tries again.
-            return Err(RequestRejection::Busy);
-        }
         deliver::verify_and_accept_delivery(sync, peer.hub, delivery)
     }
 

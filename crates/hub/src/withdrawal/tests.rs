@@ -5,6 +5,7 @@ mod quarantine;
 mod rebuilt;
 mod restored;
 mod superseded;
+mod waiting;
 
 use cresset_interop::Formats;
 use cresset_network::Receipt;

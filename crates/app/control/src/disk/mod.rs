@@ -139,7 +139,8 @@ impl StoreMaintenance {
                 )
             }
             None if self.log.disk.is_full() => {
-                "full: publishing and receiving wait until space is freed; reads, withdrawals and revocations go on"
+                "full: publishing and receiving wait until space is freed; reads, withdrawals and revocations go on; \
+                 an object whose new version waits is not served"
                     .to_owned()
             }
             None => match self.store.logs.gaps() {
