@@ -1,5 +1,4 @@
-//! What a hub serves while it sets another hub's new versions aside: in a quarantine (`docs/guides/quarantine.md`), or
-//! because its disk is full.
+//! What a hub serves while it sets another hub's new versions aside in a quarantine (`docs/guides/quarantine.md`).
 
 use super::state::{Fallback, ObjectState};
 use super::version::Label;

@@ -36,7 +36,7 @@ impl Situation {
         self.is_active(member) && !(is_blocked && member == Member::Lu)
     }
 
-    /// Whether a hub also opens the origin's new versions. If it only follows the log, it learns of restrictions.
+    /// Whether a hub also admits the origin's new versions. If they wait, it still learns of restrictions.
     pub(super) fn can_admit_from_origin(&self, member: Member) -> bool {
         let defers = matches!(self.disturbance, Some(Disturbance::QuarantineOrigin | Disturbance::FullDiskRecipient));
         self.can_receive_from_origin(member) && !(defers && member == Member::Lu)
@@ -53,7 +53,7 @@ impl Situation {
         is_suspect && matches!((member, sender), (Member::Lu, Member::At) | (Member::At, Member::Lu))
     }
 
-    /// Whether `member` serves what `sender` had sent before the disturbance, instead of its newest versions.
+    /// Whether `member` serves at most what `sender` had sent before the disturbance.
     pub(super) fn uses_fallback(&self, member: Member, sender: Member) -> bool {
         self.has_quarantined(member, sender) || (self.has_full_disk(member) && member != sender)
     }

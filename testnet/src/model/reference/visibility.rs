@@ -1,7 +1,7 @@
 //! Who must and who must not see each marker.
 
 use super::state::{Admission, Content, FalsePositive, ObjectState, SharedFeed, Situation, Text};
-use super::version::{Label, Reader, Version};
+use super::version::Reader;
 use crate::model::marker::Marker;
 use crate::model::step::{Disturbance, Member};
 
@@ -97,30 +97,16 @@ impl ObjectState {
         let latest = self.current.values.get(&marker).or(self.current.dropped.get(&marker)).unwrap_or(earlier);
 
         let was_allowed = fallback.version.allows(reader, earlier.label, situation.now);
-        if !was_allowed || !self.is_allowed_as_far_as_known(reader, latest.label, situation) {
+        if !was_allowed || !self.current.allows(reader, latest.label, situation.now) {
             return Visibility::MustNot;
         }
         Visibility::must_if_promised_else_may(fallback.is_promised)
     }
 
-    /// Whether the current version allows a label. The log tells a hub of a stricter marking, but only a new version
-    /// tells it that it is no longer a recipient (`docs/reference/publishing.md`).
-    fn is_allowed_as_far_as_known(&self, reader: Reader, label: Label, situation: &Situation) -> bool {
-        if self.current.allows(reader, label, situation.now) {
-            return true;
-        }
-        if situation.can_admit_from_origin(reader.member) {
-            return false;
-        }
-
-        let Some(fallback) = &self.fallback else { return false };
-        let known = Version { to: fallback.version.to.clone(), only: fallback.version.only, ..self.current.clone() };
-        known.allows(reader, label, situation.now)
-    }
-
     fn decide_visibility_in_shared_feed(&self, marker: Marker, member: Member, situation: &Situation) -> Visibility {
         let newest = decide_visibility_in_edition(&self.shared, marker, member);
-        if !situation.uses_fallback(member, self.object.other_recipient()) {
+        let is_unchanged = self.shared.values == self.earlier_shared.values;
+        if is_unchanged || !situation.uses_fallback(member, self.object.other_recipient()) {
             return newest;
         }
         let earlier = decide_visibility_in_edition(&self.earlier_shared, marker, member);
@@ -183,7 +169,7 @@ impl ObjectState {
         if let Some(quoted) = text.quoted {
             let is_erased = [Member::At, reader.member].iter().any(|member| self.erased.contains(&(*member, quoted)));
             let value = self.current.values.get(&quoted).or(self.current.dropped.get(&quoted));
-            let is_allowed = value.is_some_and(|value| self.is_allowed_as_far_as_known(reader, value.label, situation));
+            let is_allowed = value.is_some_and(|value| self.current.allows(reader, value.label, situation.now));
             if self.is_withdrawn || is_erased || !is_allowed {
                 return Visibility::MustNot;
             }
@@ -210,7 +196,7 @@ fn decide_visibility_in_edition(feed: &SharedFeed, marker: Marker, member: Membe
     Visibility::must_if_promised_else_may(feed.holders.contains(&member))
 }
 
-/// A quarantine leaves only the earlier version. A hub with a full disk may serve either one.
+/// A quarantine leaves only the earlier version. A hub with a full disk need serve neither, and never what the newest lacks.
 fn combine_with_fallback(newest: Visibility, earlier: Visibility, member: Member, situation: &Situation) -> Visibility {
-    if situation.has_full_disk(member) && newest != earlier { Visibility::May } else { earlier }
+    if situation.has_full_disk(member) { newest.min(Visibility::May) } else { earlier }
 }
