@@ -29,9 +29,12 @@ impl<'a> ReadOnlyLogs<'a> {
         self.0.logs.log_size(log)
     }
 
-    /// The newest signed tree head.
+    /// The newest signed tree head. `None` also if nothing of the log has arrived yet.
     pub fn head(self, log: &LogId) -> Result<Option<StoredHead>, StoreError> {
-        self.0.logs.head(log)
+        match self.0.logs.head(log) {
+            Err(StoreError::UnknownLog { .. }) => Ok(None),
+            head => head,
+        }
     }
 
     /// The Merkle tree.
