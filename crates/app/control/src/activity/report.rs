@@ -17,7 +17,10 @@ use super::types::{ActivityQuery, ActivityReport, BulkRead, Change, CredentialUs
 const OBJECTS_MAX: usize = 20_000;
 /// Lines in each of the other lists.
 const LINES_MAX: usize = 5_000;
-const ADDRESSES_PER_OBJECT_MAX: usize = 8;
+/// An object with more addresses is marked.
+const ADDRESSES_PER_OBJECT_MAX: usize = 5_000;
+/// A page ends early if its objects have more addresses together.
+const ADDRESSES_PER_PAGE_MAX: usize = 160_000;
 /// Gaps that the warnings name.
 const NAMED_GAPS_MAX: usize = 10;
 
@@ -65,6 +68,11 @@ pub fn list_warnings(report: &ActivityReport) -> Vec<String> {
     if report.omitted > 0 {
         warnings.push(format!("{} records do not fit into these lists; choose a shorter period", report.omitted));
     }
+    if report.objects.iter().any(|object| object.has_more_addresses) {
+        warnings.push(format!(
+            "objects marked `and more` have over {ADDRESSES_PER_OBJECT_MAX} addresses; assume that any address read them"
+        ));
+    }
     warnings
 }
 
@@ -90,6 +98,8 @@ struct Summary {
     limit: usize,
     /// The lowest `limit` UUIDs after `after`, and one more if there is a next page.
     objects: BTreeMap<ObjectUuid, ObjectTally>,
+    /// The addresses of all `objects`.
+    address_count: usize,
     uses: Lines,
     bulk_reads: Lines,
     changes: Lines,
@@ -109,7 +119,8 @@ struct ObjectTally {
     tlp: Option<Tlp>,
     version: Option<u64>,
     actions: Vec<&'static str>,
-    addresses: Vec<IpAddr>,
+    addresses: BTreeSet<IpAddr>,
+    has_more_addresses: bool,
     first: u64,
     last: u64,
 }
@@ -160,24 +171,35 @@ impl Summary {
         if Some(uuid) <= self.after {
             return None;
         }
-        self.objects.entry(uuid).or_insert_with(|| ObjectTally { first: record.first.0, ..ObjectTally::default() });
-        if self.objects.len() > self.limit + 1 {
-            self.objects.pop_last();
-        }
 
-        let tally = self.objects.get_mut(&uuid)?;
+        let new_tally = || ObjectTally { first: record.first.0, ..ObjectTally::default() };
+        let tally = self.objects.entry(uuid).or_insert_with(new_tally);
         tally.first = tally.first.min(record.first.0);
         tally.last = tally.last.max(record.last.0);
         if !tally.actions.contains(&action) {
             tally.actions.push(action);
         }
-        if let Some(address) = record.actor.address
-            && tally.addresses.len() < ADDRESSES_PER_OBJECT_MAX
-            && !tally.addresses.contains(&address)
-        {
-            tally.addresses.push(address);
+        if let Some(address) = record.actor.address {
+            if tally.addresses.len() < ADDRESSES_PER_OBJECT_MAX {
+                self.address_count += usize::from(tally.addresses.insert(address));
+            } else {
+                tally.has_more_addresses |= !tally.addresses.contains(&address);
+            }
         }
-        Some(tally)
+
+        self.trim_page();
+        self.objects.get_mut(&uuid)
+    }
+
+    /// Leaves the last objects to the next page, until this one is within its limits.
+    fn trim_page(&mut self) {
+        while self.objects.len() > self.limit + 1 || self.address_count > ADDRESSES_PER_PAGE_MAX {
+            let Some((_, dropped)) = self.objects.pop_last() else { return };
+            self.address_count -= dropped.addresses.len();
+
+            // The page now counts as full, so that a dropped object cannot return with only its later records.
+            self.limit = self.objects.len().saturating_sub(1);
+        }
     }
 
     fn into_report(mut self, context: &GatewayContext) -> ActivityReport {
@@ -226,6 +248,7 @@ impl ObjectTally {
             version: self.version,
             actions: BTreeSet::from_iter(self.actions.into_iter().map(str::to_owned)),
             addresses: self.addresses.iter().map(IpAddr::to_string).collect(),
+            has_more_addresses: self.has_more_addresses,
             first: self.first,
             last: self.last,
         }
@@ -249,5 +272,46 @@ fn push_line(report: &mut ActivityReport, record: ActivityRecord) {
         Activity::Order { text, .. } => report.changes.push(Change { what: text, is_order: true, when }),
         Activity::Gap(cause) => report.gaps.push(Gap { cause, when }),
         Activity::Reads(_) | Activity::Access { .. } | Activity::Write { .. } => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_hub::activity::{Actor, WriteAction};
+
+    use super::*;
+
+    fn add_write(summary: &mut Summary, object: u8, address: usize) {
+        let address = Some(IpAddr::from((address as u32).to_be_bytes()));
+        let actor = Actor { subject: Subject::User(1), credential: None, address };
+        let write = Activity::Write { action: WriteAction::Saved, object: ObjectUuid([object; 16]) };
+        summary.add(&ActivityRecord::new(UnixSeconds(1), actor, write));
+    }
+
+    #[test]
+    fn an_object_lists_all_its_addresses_or_says_that_there_are_more() {
+        let mut summary = Summary { limit: OBJECTS_MAX, ..Summary::default() };
+        for address in 0..=ADDRESSES_PER_OBJECT_MAX {
+            add_write(&mut summary, 1, address % ADDRESSES_PER_OBJECT_MAX);
+            add_write(&mut summary, 2, address);
+        }
+
+        let lists = summary.objects.values().map(|tally| (tally.addresses.len(), tally.has_more_addresses));
+        assert_eq!(Vec::from_iter(lists), [(ADDRESSES_PER_OBJECT_MAX, false), (ADDRESSES_PER_OBJECT_MAX, true)]);
+    }
+
+    #[test]
+    fn many_addresses_shorten_the_page_and_not_their_lists() {
+        let mut summary =
+            Summary { limit: OBJECTS_MAX, address_count: ADDRESSES_PER_PAGE_MAX - 35, ..Summary::default() };
+        for address in 0..10 {
+            for object in 0..6 {
+                add_write(&mut summary, object, address);
+            }
+        }
+
+        let lists = summary.objects.iter().map(|(uuid, tally)| (uuid.0[0], tally.addresses.len()));
+        assert_eq!(Vec::from_iter(lists), [(0, 10), (1, 10), (2, 10)]);
+        assert_eq!(summary.limit, 2, "the third object shows that there is a next page");
     }
 }

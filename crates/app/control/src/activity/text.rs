@@ -52,7 +52,8 @@ fn render_objects(objects: &[ObjectActivity]) -> String {
         for object in &objects {
             let label = object.tlp.as_deref().unwrap_or("-");
             let first = format_utc_time(object.first);
-            table.add_row([&object.uuid, label, &join(&object.actions), &first, &join(&object.addresses)]);
+            let addresses = join(&object.addresses) + if object.has_more_addresses { " and more" } else { "" };
+            table.add_row([&object.uuid, label, &join(&object.actions), &first, &addresses]);
         }
 
         let origin = if origin.is_empty() { "an unknown hub" } else { origin };

@@ -93,8 +93,10 @@ pub struct ObjectActivity {
     pub version: Option<u64>,
     /// `read`, `downloaded`, `saved`, `published` and `withdrew`.
     pub actions: BTreeSet<String>,
-    /// The first few addresses from which that was done.
+    /// The addresses from which that was done.
     pub addresses: BTreeSet<String>,
+    /// Whether there are too many addresses to list them all.
+    pub has_more_addresses: bool,
     /// The time of the first record.
     pub first: u64,
     /// The time of the last record.
