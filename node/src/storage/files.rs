@@ -32,7 +32,7 @@ const NAMES: [&[&str]; 4] = [
         "leaving.cbor",
     ],
     &["accounts.cbor", "account-changes.cbor", "revoked-accounts.cbor", "local-tags.cbor", CERTIFICATE, "key.pem"],
-    &["erased-objects.cbor"],
+    &["erased-objects.cbor", "activity-complete"],
     &[
         MANIFEST,
         "manifest-*.cbor",

@@ -62,8 +62,24 @@ async fn a_stop_loses_nothing_and_an_interruption_is_a_gap() {
     assert!(matches!(&orders[1].activity, Activity::Order { text, .. } if text == "backup /mnt"), "{orders:?}");
 
     // A start without a stop before it.
-    activity.record_start(false);
+    activity.record_start(hub.services.log.data_dir.fence_folder(), false);
     assert_eq!(list(activity, RecordIndex::Gaps)[0].activity, Activity::Gap(GapCause::Interruption));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_that_could_write_nothing_is_a_gap() {
+    let hub = TestHub::start(|_| ()).await;
+    let without_store = hub.services.log.activity.clone();
+    let fence = hub.services.log.data_dir.fence_folder().clone();
+
+    let run_without_store = || {
+        without_store.record_start(&fence, false);
+        assert!(without_store.close(&fence).unwrap_err().to_string().contains("stopped hub"));
+    };
+    let hub = hub.restart_after(run_without_store).await;
+
+    let gaps = list(&hub.services.log.activity, RecordIndex::Gaps);
+    assert_eq!(Vec::from_iter(gaps.into_iter().map(|gap| gap.activity)), [Activity::Gap(GapCause::Interruption)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_network::transport::Clock;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::StoreError;
 use cresset_tasks::block_in_place;
@@ -13,19 +14,25 @@ use super::offline::FILE_SUFFIX;
 use super::record::{ActivityRecord, GapCause};
 use super::rows::{self, RECORDS};
 use super::service::ActivityLog;
+use crate::state::data_dir::DataDirError;
 use crate::state::folder::StateDirectory;
 
-/// Exists from a start until the buffer is written at the stop.
-const RUNNING: &str = "activity/running";
+/// A file that holds [`COMPLETE`] from a stop that wrote every record until the next start.
+const STOP_MARKER: &str = "activity-complete";
+const COMPLETE: &[u8] = b"yes";
 const FLUSH_PERIOD: Duration = Duration::from_secs(1);
 const EXPIRY_PERIOD: Duration = Duration::from_secs(60);
 const OFFLINE_FILE_BYTES_MAX: usize = 64 << 10;
 
 impl ActivityLog {
     /// Records the start, and what happened since the last run. Never fails, because a hub must start on a full disk.
-    pub(crate) fn record_start(&self, was_restored: bool) {
-        if let Err(error) = self.detect_interruption(was_restored) {
+    pub(crate) fn record_start(&self, fence: &StateDirectory, was_restored: bool) {
+        let is_complete = !was_restored && fence.read(STOP_MARKER, COMPLETE.len()).is_ok_and(|mark| mark == COMPLETE);
+        if let Err(error) = clear_stop_marker(fence) {
             tracing::warn!(%error, "the activity record may not show whether this run ends in order");
+        }
+        if !is_complete {
+            self.record_interruption();
         }
         self.import_offline_actions();
 
@@ -33,26 +40,30 @@ impl ActivityLog {
         self.write_or_enqueue(ActivityRecord::from_process_action(self.now(), ActionKind::Start, text));
     }
 
-    /// Records a gap if the last run did not end in order, and marks this one as running.
-    fn detect_interruption(&self, was_restored: bool) -> Result<(), StoreError> {
-        let store = self.rows.store()?;
-        let was_interrupted = was_restored || store.cursors.cursor(RUNNING)?.is_some();
+    /// Records a gap from the newest record until now, unless the record only begins.
+    fn record_interruption(&self) {
+        // If that record cannot be read, the gap may have begun at any time.
+        let Some(since) = self.load_newest_record_time().unwrap_or(Some(UnixSeconds(0))) else { return };
+        let now = self.now();
+        self.write_or_enqueue(ActivityRecord::from_gap(since.min(now), now, GapCause::Interruption));
+    }
 
-        if was_interrupted && let Some(number) = rows::load_numbers_below(&store, RECORDS, u64::MAX, 1)?.pop() {
-            let now = self.now();
-            let newest = rows::load_record(&store, &rows::format_name(RECORDS, number))?;
-            let since = newest.map(|record| record.last).unwrap_or_default().min(now);
-            self.write_or_enqueue(ActivityRecord::from_gap(since, now, GapCause::Interruption));
-        }
-        store.cursors.set_cursor(RUNNING, &[])
+    fn load_newest_record_time(&self) -> Result<Option<UnixSeconds>, StoreError> {
+        let store = self.rows.store()?;
+        let Some(number) = rows::load_numbers_below(&store, RECORDS, u64::MAX, 1)?.pop() else { return Ok(None) };
+        let newest = rows::load_record(&store, &rows::format_name(RECORDS, number))?;
+        Ok(Some(newest.map(|record| record.last).unwrap_or_default()))
     }
 
     /// Writes everything that is in memory, and marks the run as ended in order.
-    pub(crate) fn close(&self) -> Result<(), StoreError> {
+    pub(crate) fn close(&self, fence: &StateDirectory) -> Result<(), Box<dyn Error + Send + Sync>> {
         self.flush()?;
         self.buffer.lock().queue_all_series();
         self.flush()?;
-        self.rows.store()?.cursors.change_cursors([(RUNNING.to_owned(), None)])
+
+        // This write is synced, and so makes the records durable before the marker is.
+        self.rows.store()?.try_writing()?;
+        Ok(fence.write(STOP_MARKER, COMPLETE)?)
     }
 
     /// Takes in the actions of commands that ran without the hub. After a failure, their files stay for the next call.
@@ -114,4 +125,9 @@ impl ActivityLog {
             tokio::time::sleep(EXPIRY_PERIOD).await;
         }
     }
+}
+
+/// Deleting works on a full disk. But in PostgreSQL, which has just stored the writer's lease, it would rewrite a table.
+fn clear_stop_marker(fence: &StateDirectory) -> Result<(), DataDirError> {
+    if fence.is_in_postgres() { fence.write(STOP_MARKER, &[]) } else { fence.remove(STOP_MARKER) }
 }

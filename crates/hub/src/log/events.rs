@@ -12,22 +12,22 @@ use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
 use super::LocalLog;
+use super::event_spool::write_event_file;
 use crate::state::data_dir::DataDirError;
-use crate::state::folder::{StateDirectory, create_private_directory};
 
 /// The prefix of the queue's cursors, which end in ascending numbers.
 const QUEUE: &str = "slot-events/";
-/// The prefix of the files, beside the fence, that hold a restore until the hub runs again.
-const RESTORE_FILES: &str = "unlogged-restore-";
 
 /// Held while an event gets its number.
 static NUMBERING: Mutex<()> = Mutex::new(());
 
 impl LocalLog {
-    /// Queues an event that has just happened. A failure is only logged, so that a full disk cannot prevent an emergency action.
+    /// Queues an event that has just happened, now or later: a full disk must not prevent an emergency action.
     pub fn log_event(&self, event: HubEvent) {
-        if let Err(error) = queue_event(&self.store, self.now(), event.clone()) {
-            tracing::error!(?event, %error, "cannot record an event for the auditors");
+        let now = self.now();
+        if let Err(error) = queue_event(&self.store, now, event.clone()) {
+            tracing::warn!(?event, %error, "an event for the auditors waits until the database can write");
+            self.spooled_events.push(DatedEvent::new(now, event));
         }
     }
 }
@@ -48,16 +48,13 @@ pub fn queue_event(store: &Store, at: UnixSeconds, event: HubEvent) -> Result<()
 
 /// Records the restore of the backup that was made at `backup`. It goes into a file, because a restore does not open the database.
 pub fn record_restore(fence_dir: &Path, at: UnixSeconds, backup: UnixSeconds) -> Result<(), DataDirError> {
-    create_private_directory(fence_dir)?;
-
-    let event = DatedEvent::new(at, HubEvent::Restore { backup });
-    StateDirectory::from(fence_dir).write(&format!("{RESTORE_FILES}{}", at.0), &codec::encode(&event))
+    write_event_file(fence_dir, &DatedEvent::new(at, HubEvent::Restore { backup }))
 }
 
 /// Queues what waits elsewhere for the next slot leaf. What fails is tried again before the leaf after it.
 pub fn collect_due_events(log: &LocalLog) {
-    if let Err(error) = queue_recorded_restores(log) {
-        tracing::warn!(%error, "cannot log a restore for the auditors yet");
+    if let Err(error) = log.spooled_events.drain(|dated| queue_event(&log.store, dated.at, dated.event)) {
+        tracing::warn!(%error, "cannot log an event for the auditors yet");
     }
 
     log.activity.import_offline_actions();
@@ -65,18 +62,6 @@ pub fn collect_due_events(log: &LocalLog) {
     if let Err(error) = log.activity.seal(now, |event| queue_event(&log.store, now, event)) {
         tracing::warn!(%error, "cannot seal the activity record yet");
     }
-}
-
-fn queue_recorded_restores(log: &LocalLog) -> Result<(), Box<dyn std::error::Error>> {
-    let folder = StateDirectory::from(log.data_dir.fence_dir());
-    for name in folder.list_file_names()?.iter().filter(|name| name.starts_with(RESTORE_FILES)) {
-        match DatedEvent::from_bytes(&folder.read(name, SLOT_EVENTS_BYTES)?) {
-            Some(restore) => queue_event(&log.store, restore.at, restore.event)?,
-            None => tracing::error!(file = %name, "the record of a restore is damaged, and is not logged"),
-        }
-        folder.remove(name)?;
-    }
-    Ok(())
 }
 
 /// The oldest queued events that fit into one slot leaf.

@@ -4,6 +4,7 @@ pub mod anchoring;
 pub mod audiences;
 pub mod departure;
 pub mod erasures;
+pub(crate) mod event_spool;
 pub mod events;
 pub mod halt;
 pub mod log_keys;
@@ -32,6 +33,7 @@ use tokio::sync::Notify;
 
 use self::audiences::AudienceKeyManager;
 use self::departure::DepartureState;
+use self::event_spool::EventSpool;
 use self::read_only::ReadOnlyLogs;
 use self::records::LeafMaker;
 use self::status::LogState;
@@ -61,6 +63,7 @@ pub struct LocalLog {
     pub(crate) store: Arc<Store>,
     /// Who read, wrote and changed what. Its digests go into this log.
     pub activity: Arc<ActivityLog>,
+    pub(crate) spooled_events: EventSpool,
     /// Roster and groups.
     pub membership: Arc<Membership>,
     /// The data directory.

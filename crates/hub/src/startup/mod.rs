@@ -131,7 +131,7 @@ impl HubServices {
 
         // Even a backup in the first moment has the escrow.
         recovery_key::update_escrow(&services.lifecycle);
-        log.activity.record_start(was_restored);
+        log.activity.record_start(log.data_dir.fence_folder(), was_restored);
 
         // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
@@ -216,9 +216,11 @@ impl HubServices {
     pub async fn stop(mut self) {
         let store = Arc::downgrade(&self.log.store);
         self.tasks.shutdown().await;
-        if let Err(error) = cresset_tasks::block_in_place(|| self.log.activity.close()) {
+        if let Err(error) = cresset_tasks::block_in_place(|| self.log.activity.close(self.log.data_dir.fence_folder()))
+        {
             tracing::error!(%error, "cannot write the last activity records; the next start records the gap");
         }
+        cresset_tasks::block_in_place(|| self.log.spooled_events.save());
         cresset_tasks::block_in_place(|| self.log.confirmed_clock.save(&self.store));
         drop(self);
 

@@ -29,6 +29,7 @@ use crate::lifecycle::LifecycleService;
 use crate::log::LocalLog;
 use crate::log::audiences::AudienceKeyManager;
 use crate::log::departure::DepartureState;
+use crate::log::event_spool::EventSpool;
 use crate::log::status::LogState;
 use crate::log::urgency::UrgentWorkTracker;
 use crate::membership::first_contact::FirstContactCheck;
@@ -174,6 +175,7 @@ fn build_local_log(
     Ok(Arc::new(LocalLog {
         writer,
         activity,
+        spooled_events: EventSpool::new(config.fence_dir()),
         me,
         consortium: membership.snapshot().consortium(),
         id,

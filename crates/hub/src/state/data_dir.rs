@@ -55,6 +55,7 @@ pub struct DataDir {
     pub(super) keys: StateDirectory,
     software_keys: SoftwareKeys,
     fence_dir: PathBuf,
+    fence: StateDirectory,
     /// `[storage] escrow`.
     pub(super) configured_escrow: Option<bool>,
 }
@@ -81,6 +82,7 @@ impl DataDir {
             keys: backend.keys_directory(config),
             software_keys: SoftwareKeys::new(config),
             fence_dir: config.fence_dir(),
+            fence: backend.fence_directory(config),
             configured_escrow: config.storage.escrow,
         }
     }
@@ -93,6 +95,11 @@ impl DataDir {
     /// The directory of the anti-rollback fence and the journal on this machine.
     pub fn fence_dir(&self) -> &Path {
         &self.fence_dir
+    }
+
+    /// The folder of the files beside the fence that a standby needs too.
+    pub(crate) const fn fence_folder(&self) -> &StateDirectory {
+        &self.fence
     }
 
     /// The folder of the wrapped secrets and their escrow.
