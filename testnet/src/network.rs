@@ -26,6 +26,7 @@ pub(crate) struct Network<'a> {
     topology: &'a Topology,
     daemons: Vec<Option<Daemon>>,
     lifetime: DaemonLifetime,
+    deadline_min: Duration,
 }
 
 /// What ended the wait for a hub before its deadline.
@@ -52,7 +53,18 @@ impl<'a> Network<'a> {
     /// A network in which no hub runs yet.
     pub(crate) fn new_stopped(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Self {
         let daemons = topology.hubs.iter().map(|_| None).collect();
-        Self { programs: vec![programs; topology.hubs.len()], topology, daemons, lifetime }
+        Self {
+            programs: vec![programs; topology.hubs.len()],
+            topology,
+            daemons,
+            lifetime,
+            deadline_min: Duration::ZERO,
+        }
+    }
+
+    /// Gives every [`Self::wait_for`] at least this long, as hubs with large stores need.
+    pub(crate) fn extend_deadlines(&mut self, deadline_min: Duration) {
+        self.deadline_min = deadline_min;
     }
 
     /// Starts all hubs before any has answered, and waits for them.
@@ -179,6 +191,7 @@ impl<'a> Network<'a> {
         mut condition: impl FnMut(Hub<'a>) -> Result<Option<T>>,
     ) -> Result<T> {
         let hub = self.hub(n);
+        let deadline = deadline.max(self.deadline_min);
         let daemon = &mut self.daemons[n];
 
         // Stop polling as soon as the daemon has ended, instead of waiting for the deadline.

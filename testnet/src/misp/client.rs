@@ -58,6 +58,11 @@ impl Client {
         Ok(Self { url: format!("https://127.0.0.1:{}", hub.site.national_port), key: added.key, http, tls })
     }
 
+    /// A client of another account, which shares this one's connections.
+    pub(crate) fn clone_with_key(&self, key: &str) -> Self {
+        Self { url: self.url.clone(), key: key.to_owned(), http: self.http.clone(), tls: self.tls.clone() }
+    }
+
     /// The same account on new connections.
     pub(crate) fn clone_with_new_connections(&self) -> Result<Self> {
         let http = Http::builder().use_preconfigured_tls(self.tls.clone()).no_proxy().build()?;

@@ -19,6 +19,10 @@ pub(super) const RECIPIENT: usize = 1;
 pub(super) const BLOCK_LIST: &str = "feeds/blocklist/text";
 /// For work on all events.
 pub(super) const DEADLINE: Duration = Duration::from_secs(1_800);
+/// For receiving all events, without which no stage can run.
+const FILL_DEADLINE: Duration = Duration::from_secs(7_200);
+/// For a hub with all events to start, and to connect.
+pub(super) const START_DEADLINE: Duration = Duration::from_secs(600);
 const MEMORY_MIB_MAX: f64 = 256.0;
 
 pub(super) struct Pool<'a> {
@@ -46,7 +50,9 @@ impl<'a> Pool<'a> {
         topology: &'a Topology,
         events: usize,
     ) -> Result<Self> {
-        Ok(Self { story, runtime, network: Network::start_connected(programs, topology)?, events, figures: Vec::new() })
+        let mut network = Network::start_connected(programs, topology)?;
+        network.extend_deadlines(START_DEADLINE);
+        Ok(Self { story, runtime, network, events, figures: Vec::new() })
     }
 
     /// Publishes while the recipient is stopped, so that the time of receiving includes no wait for the origin.
@@ -58,7 +64,7 @@ impl<'a> Pool<'a> {
         self.network.start_stopped_hub(RECIPIENT)?;
         let began = Instant::now();
         let count = self.events as u64;
-        self.network.wait_for(RECIPIENT, "all events", DEADLINE, |hub| {
+        self.network.wait_for(RECIPIENT, "all events", FILL_DEADLINE, |hub| {
             let received = figures::read_received_object_count(hub.site)?.unwrap_or(0);
             ensure!(received >= count, "{received} of {count} events came");
             Ok(Some(()))
@@ -71,7 +77,7 @@ impl<'a> Pool<'a> {
 
         // This work would otherwise fall into the later measurements.
         for n in [ORIGIN, RECIPIENT] {
-            self.network.wait_for(n, "all extracts", DEADLINE, |hub| {
+            self.network.wait_for(n, "all extracts", FILL_DEADLINE, |hub| {
                 Ok((figures::read_pending_extraction_count(hub.site)? == Some(0)).then_some(()))
             })?;
         }

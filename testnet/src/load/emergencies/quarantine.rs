@@ -19,25 +19,35 @@ pub(super) fn measure_quarantine(pool: &mut Pool<'_>, delivery: Delivery) -> Res
     let client = Client::create_account(&hub, "firewall.example", "--kind organisation")?;
     check_block_list(pool, &client, pool.events)?;
 
+    // The next stage needs the hubs connected, so the quarantine is lifted even after a failure.
+    let measured = time_and_check_order(pool, &client, delivery);
+    let began = Instant::now();
+    let lifted = hub.run_cli(&["peer", "quarantine", origin, "--lift", "--reason", "benchmark"], &[0]);
+    measured.and(lifted)?;
+
+    check_block_list(pool, &client, pool.events)?;
+    pool.report(Figure::new("  lifted, and in the block list", began.elapsed().as_secs_f64(), " s"));
+    pool.report_peak_memory(RECIPIENT)
+}
+
+fn time_and_check_order(pool: &mut Pool<'_>, client: &Client, delivery: Delivery) -> Result<()> {
+    let hub = pool.network.hub(RECIPIENT);
+    let origin = pool.network.hub(ORIGIN).site.country.as_str();
+
     let since = delivery.since.to_string();
     let cpu_before = pool.read_cpu_seconds(RECIPIENT)?;
     let began = Instant::now();
     let order: Value = hub.run_json(&["peer", "quarantine", origin, "--since", &since, "--reason", "benchmark"])?;
     pool.report(compare_with_receiving("quarantine, in force", began.elapsed().as_secs_f64(), delivery.seconds));
 
-    check_block_list(pool, &client, 0)?;
+    check_block_list(pool, client, 0)?;
     pool.report(compare_with_receiving("  and in the block list", began.elapsed().as_secs_f64(), delivery.seconds));
     let cpu_seconds = pool.read_cpu_seconds(RECIPIENT)? - cpu_before;
     pool.report(compare_with_receiving("  processor time", cpu_seconds, delivery.cpu_seconds));
 
     ensure!(order["objects"] == pool.events, "the command counts {} objects", order["objects"]);
     ensure!(hub.count_search_hits(&events::first_attribute_value(0))? == 0, "a search finds a quarantined event");
-
-    let began = Instant::now();
-    hub.run_cli(&["peer", "quarantine", origin, "--lift", "--reason", "benchmark"], &[0])?;
-    check_block_list(pool, &client, pool.events)?;
-    pool.report(Figure::new("  lifted, and in the block list", began.elapsed().as_secs_f64(), " s"));
-    pool.report_peak_memory(RECIPIENT)
+    Ok(())
 }
 
 fn compare_with_receiving(name: &str, seconds: f64, receiving_seconds: f64) -> Figure {
