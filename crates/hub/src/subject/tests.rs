@@ -240,6 +240,27 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_content_of_a_lost_earlier_version_does_not_pass_as_a_correction() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    let uuid = publish(owner, "misp", &event(1_780_000_000, "tlp:green", NAME)).await;
+    let earlier = owner.catalog.current_version(&uuid).unwrap().live().unwrap();
+    publish(owner, "misp", &event(1_780_000_100, "tlp:green", "a customer")).await;
+
+    // A restore leaves such a record of a version that no peer gives back.
+    owner.log.store.remove_redundant_copy(&earlier.object).unwrap();
+    owner.log.store.put_lost_version(earlier).unwrap();
+    withdraw(owner, uuid, Class::PersonalData);
+
+    let again = event(1_780_000_200, "tlp:green", NAME);
+    let message = refusal(owner, "misp", &again).await;
+    assert!(message.contains("a restore has lost the copy"), "{message}");
+
+    assert!(block_in_place(|| owner.withdrawals.allow_republishing(&uuid)).unwrap());
+    assert_eq!(publish(owner, "misp", &again).await, uuid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
     let (hub, peer) = two_hubs().await;
     let owner = &hub.services;

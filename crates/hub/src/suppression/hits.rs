@@ -62,9 +62,9 @@ impl ScreenedObject<'_> {
         withdrawn.is_own && withdrawn.object == self.object.uuid
     }
 
-    /// Whether only content that a restore has lost could tell if this is a correction or the withdrawn version again.
-    pub(super) fn needs_lost_content_of(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
-        if withdrawn.is_incomplete != Some(true) || !self.is_own_withdrawn_object(withdrawn) {
+    /// Whether only content that a restore has lost could tell a correction of `withdrawn` from a withdrawn version.
+    pub(super) fn needs_lost_content_of(&self, withdrawn: &WithdrawnVersionDigests, list: &SuppressionIndex) -> bool {
+        if !withdrawn.is_newest || !self.is_own_withdrawn_object(withdrawn) {
             return false;
         }
 
@@ -72,7 +72,9 @@ impl ScreenedObject<'_> {
         if withdrawn.has_listed_value == Some(true) {
             return false;
         }
-        !self.has_source_version || withdrawn.is_personal_data_withdrawal()
+
+        let is_compared_by_content = !self.has_source_version || withdrawn.is_personal_data_withdrawal();
+        is_compared_by_content && list.has_incomplete_version(&withdrawn.object)
     }
 
     /// Whether this is a feed, and something else was withdrawn for personal data.

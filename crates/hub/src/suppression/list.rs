@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::leaf::WithdrawReason;
 
-use super::entry::{SuppressedContent, SuppressionEntry, WithdrawnVersionDigests};
+use super::entry::{SuppressedContent, SuppressionEntry, WithdrawnVersionDigests, object_entry_prefix};
 use super::key::{KeyedDigest, SuppressionKey};
 use super::matcher::SubjectValueMatcher;
 
@@ -61,6 +61,15 @@ impl SuppressionIndex {
     pub(super) fn entries_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &SuppressionEntry> {
         let named = self.positions.range(prefix.to_owned()..).take_while(move |(name, _)| name.starts_with(prefix));
         named.filter_map(|(_, position)| self.entries.get(*position))
+    }
+
+    /// Whether a restore had lost some or all of any listed version of an object.
+    pub(super) fn has_incomplete_version(&self, object: &ObjectUuid) -> bool {
+        let prefix = object_entry_prefix(object);
+        self.entries_with_prefix(&prefix).any(|entry| match &entry.content {
+            SuppressedContent::Withdrawn(withdrawn) => withdrawn.is_incomplete == Some(true),
+            _ => false,
+        })
     }
 
     pub(super) fn has_withdrawn_version_digests(&self) -> bool {

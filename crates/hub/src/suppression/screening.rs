@@ -218,7 +218,7 @@ impl SuppressionScreener<'_> {
                 let cause = SuppressionCause::Withdrawn { object: withdrawn.object, version: withdrawn.version };
                 return Ok(Some((cause, returned.unit)));
             }
-            if screened.needs_lost_content_of(withdrawn) && !self.has_own_replacement(withdrawn)? {
+            if screened.needs_lost_content_of(withdrawn, &list) && !self.has_own_replacement(withdrawn)? {
                 return Ok(Some((SuppressionCause::WithdrawnAndLost { object: withdrawn.object }, None)));
             }
         }

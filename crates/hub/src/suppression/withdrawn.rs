@@ -29,19 +29,15 @@ pub(crate) fn build_pending_rows<'r>(
 ) -> Vec<(String, Option<Vec<u8>>)> {
     // Skip copies that were never served: no client can send them back, and their ids may belong to somebody else.
     let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
-    let (mut copies, unreadable): (Vec<_>, Vec<_>) =
-        withdrawn.filter(|(record, _)| was_served(record)).partition(|(record, _)| record.data_key.is_some());
+    let mut copies: Vec<_> = withdrawn.filter(|(record, _)| was_served(record)).collect();
+
+    // A version that a restore has lost still gets an entry, for its UUID.
+    copies.retain(|(record, _)| record.data_key.is_some() || is_lost_version(record));
 
     // Of several views of one version, the fullest is written last.
     copies.sort_by_key(|(record, _)| (record.object.version, record.units));
-    let newest: BTreeMap<_, _> = copies.iter().map(|(record, _)| (record.object.uuid, record.object.version)).collect();
-
-    // A later version that a restore has lost still gets an entry, for its UUID.
-    for (record, class) in unreadable {
-        if is_lost_version(record) && newest.get(&record.object.uuid) < Some(&record.object.version) {
-            copies.push((record, class));
-        }
-    }
+    let readable = copies.iter().filter(|(record, _)| record.data_key.is_some());
+    let newest: BTreeMap<_, _> = readable.map(|(record, _)| (record.object.uuid, record.object.version)).collect();
 
     let row = |(record, class): (&ObjectRecord, WithdrawReason)| {
         let ObjectRef { uuid, version, .. } = record.object;

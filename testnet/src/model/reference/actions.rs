@@ -78,6 +78,7 @@ impl ObjectState {
             is_record_lost: false,
             admission: Admission::Admitted,
             is_file_forgotten: false,
+            may_have_lost_version: false,
             left_out: BTreeSet::new(),
             texts: BTreeMap::new(),
             case_name: None,
@@ -175,7 +176,7 @@ impl ObjectState {
             version.to = [Member::Lu, Member::Ee].into();
         }
 
-        let corrects_lost_version = self.is_withdrawn && self.is_file_forgotten;
+        let corrects_lost_version = self.is_withdrawn && self.may_have_lost_version;
         self.is_record_lost &= version.time == self.current.time;
         self.is_file_forgotten &= version.time == self.current.time;
         self.last_file = version.clone();

@@ -113,6 +113,7 @@ fn needs_release_by_origin(action: Action) -> bool {
 fn relax_expectations_after_restore(state: &mut ObjectState, member: Member, backup_time: i64) {
     make_unshared_version_optional(state, member, backup_time);
     state.is_file_forgotten |= member == Member::At && state.sent_at > backup_time;
+    state.may_have_lost_version |= state.is_file_forgotten;
 
     // Only the partner writes draft comments and reports false positives.
     if member == state.object.partner {

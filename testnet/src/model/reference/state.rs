@@ -130,6 +130,8 @@ pub(in crate::model) struct ObjectState {
     pub(super) admission: Admission,
     /// Whether the origin has lost the digest of its last file, so that the same file may become the next version.
     pub(super) is_file_forgotten: bool,
+    /// Whether the origin may have lost the content of any version, current or earlier.
+    pub(super) may_have_lost_version: bool,
     /// What the correction of a withdrawn version has dropped. Hubs may refuse it (`docs/guides/withdraw.md`).
     pub(super) left_out: BTreeSet<Marker>,
     pub(super) texts: BTreeMap<Marker, Text>,
