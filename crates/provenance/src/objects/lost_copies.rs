@@ -23,10 +23,19 @@ impl Objects {
     pub(crate) fn delete_replaced_records(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
         for record in self.catalog.object_records(&object.uuid)? {
             let is_same_version = record.object.log == object.log && record.object.version == object.version;
-            if is_same_version && (record.object.index == object.index || self.has_lost_payload(&record)?) {
-                delete_record_and_derived_rows(batch, &self.logs.object_key(&record.object)?, &record)?;
-                self.keys.record_read_outcome(EncryptedItem::Object(record.object), &Ok(()));
+            let is_same_leaf = record.object.index == object.index;
+            let is_replaced = is_same_version && (is_same_leaf || self.has_lost_payload(&record)?);
+            if !is_replaced {
+                continue;
             }
+
+            // A payload outlasts its lost key, and the new copy overwrites only the one at its own leaf.
+            let key = self.logs.object_key(&record.object)?;
+            if !is_same_leaf {
+                batch.delete_stored_bytes(Cf::Payload, &key)?;
+            }
+            delete_record_and_derived_rows(batch, &key, &record)?;
+            self.keys.record_read_outcome(EncryptedItem::Object(record.object), &Ok(()));
         }
         Ok(())
     }
@@ -119,6 +128,20 @@ mod tests {
         assert_eq!(remedy(&[LeafKind::Publish, LeafKind::Heads]).2, RepairAction::Receive);
         assert_eq!(remedy(&[LeafKind::Private, LeafKind::Publish]).2, RepairAction::Backup);
         assert_eq!(remedy(&[]).2, RepairAction::Backup);
+    }
+
+    #[test]
+    fn a_payload_that_no_key_opens_is_deleted_with_its_record() {
+        let (_dir, store, _) = remedy(&[LeafKind::Publish]);
+        let lost = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap().remove(0);
+        let key = store.logs.object_key(&lost.object).unwrap();
+        let mut batch = store.db.new_batch();
+        batch.put(Cf::Payload, &key, [0; 40]);
+        batch.commit().unwrap();
+
+        store.receive(vec![own_object(1)]).unwrap();
+        assert!(store.objects.object(&lost.object).unwrap().is_none());
+        assert!(!store.db.has_stored_bytes(Cf::Payload, &key).unwrap());
     }
 
     #[test]
