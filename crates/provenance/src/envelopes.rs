@@ -101,6 +101,26 @@ impl Envelopes {
         batch.commit_unsynced()
     }
 
+    /// Removes another hub's envelope from the disk. Unlike an erased one, it can be fetched again.
+    pub fn discard_foreign_envelope(&self, header: &HeaderDigest) -> Result<()> {
+        let commit = self.db.lock_commit();
+        let Some(EnvelopeStatus { holding: EnvelopeRetention::Foreign, expires, .. }) = self.status(header)? else {
+            return Ok(());
+        };
+
+        let mut batch = self.db.new_batch();
+        if let Some(expires) = expires {
+            batch.delete(Cf::EnvelopeExpiry, Key::from_number(expires.0).append(header.as_bytes()));
+        }
+        batch.delete_stored_bytes(Cf::Envelope, header)?;
+        batch.delete(Cf::EnvelopeMeta, header);
+        batch.commit()?;
+        drop(commit);
+
+        self.db.compact(Cf::Envelope, header.as_bytes());
+        Ok(())
+    }
+
     /// Stores another hub's encrypted backup of the private records of `log`. `bytes` holds the header and the envelope.
     pub fn keep_backup(&self, log: &LogId, header: &HeaderDigest, bytes: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();

@@ -12,7 +12,7 @@ use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::decrypted::DecryptionOutcome;
+use super::decrypted::{DecryptionOutcome, ErasedValues};
 use super::keys::{self, AudienceKeys};
 use super::open;
 use super::{
@@ -57,16 +57,23 @@ impl<'a> IngestBatch<'a> {
         // since.
         let opened = opened.and_then(|opened| self.update_stale_decryption_outcome(&received, opened));
         let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
+        let has_erased_value =
+            matches!(&opened, Ok(DecryptionOutcome::View(view)) if view.erased != ErasedValues::Absent);
 
         // Act on the content, and schedule another attempt if that could not be finished.
         let mut reception = ProcessedLeaf::nothing(received.log, received.index);
         let outcome = opened.and_then(|opened| self.dispatch_decryption_outcome(&received, opened, &mut reception));
         self.schedule_retry_and_deduplicate_receipt(&received, &outcome, &mut reception)?;
 
+        // An erased value must not wait on the disk for a retry. The inbox fetches the envelope again.
+        if has_erased_value && reception.destroyed.is_none() {
+            self.ingest.store.envelopes.discard_foreign_envelope(&received.digest())?;
+        }
+
         // Other hubs may fetch the envelope from here, unless its content is erased, classified or damaged.
         self.pending_bytes += received.body.len();
         let is_damaged = matches!(&outcome, Err(error) if error.is_damaged_copy());
-        if !is_erased && !is_damaged && reception.destroyed.is_none() {
+        if !is_erased && !has_erased_value && !is_damaged && reception.destroyed.is_none() {
             reception.envelope = self.prepare_relay_copy(received);
         } else {
             // Discard its bytes before the write.
@@ -186,6 +193,11 @@ impl<'a> IngestBatch<'a> {
             // Only the differences from an earlier version. A background task rebuilds the whole and submits it.
             DecryptionOutcome::Patch(waiting, _) => {
                 waiting.save_and_notify_if_absent(self.ingest)?;
+
+                // It may have been discarded for an erased value, which only its expansion shows.
+                if received.arrival == ArrivalRoute::Fetched {
+                    waiting.mark_stored_row_due(&self.ingest.store)?;
+                }
                 IngestOutcome::Postponed
             }
 

@@ -16,6 +16,7 @@ use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
 use super::*;
+use crate::review::CASES_PER_LOG_MAX;
 use crate::startup::fixture::{TestHub, view_of};
 
 /// An event with this title in an envelope for all, as Estonia's hub would publish it if it had no detectors.
@@ -202,6 +203,41 @@ async fn a_value_that_is_erased_while_a_batch_is_being_opened_is_not_stored() {
     ingest.suppressions.suppress_value("Kim Sample", true).unwrap();
     let taken: Vec<IngestOutcome> = admit_and_commit(ingest, opened).into_iter().map(Result::unwrap).collect();
     assert_eq!(taken, [IngestOutcome::Refused, IngestOutcome::Admitted]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_envelope_with_an_erased_value_is_not_kept_for_its_retry() {
+    const EVENT: &[u8] = br#"{"Event":{"uuid":"00000000-0000-4000-8000-000000000001","info":"Lures","timestamp":"1",
+        "Tag":[{"name":"tlp:green"}],"Attribute":[
+        {"uuid":"00000000-0000-4000-8000-000000000002","type":"domain","category":"Network activity","value":"kept.example"},
+        {"uuid":"00000000-0000-4000-8000-000000000003","type":"domain","category":"Network activity","value":"lure.example",
+         "comment":"Kim Sample"}]}}"#;
+
+    let alone = TestHub::start(|config| config.review.units_max = 1).await;
+    let ingest = &alone.services.ingest;
+    let received = published_with(ingest, 1, "Lures", |share, payload| (*share, *payload) = view_of(EVENT));
+    let digest = received.digest();
+    let is_stored = || ingest.store.envelopes.envelope(&digest).unwrap().is_some();
+    let receive_with_full_queue = || {
+        let decrypted = receive::DecryptedSlice::decrypt_and_verify(ingest, vec![copy(ingest, &received)]);
+        let mut batch = IngestBatch::new(ingest);
+        batch.in_review = Some(BTreeMap::from([(received.log, CASES_PER_LOG_MAX)]));
+        let outcome = decrypted.decide_admission(&mut batch).remove(0);
+        assert!(matches!(outcome, Err(ReceiveError::ReviewFull)), "{outcome:?}");
+        batch.commit().unwrap();
+    };
+
+    receive_with_full_queue();
+    assert!(is_stored());
+
+    ingest.suppressions.suppress_value("Kim Sample", true).unwrap();
+    receive_with_full_queue();
+    assert!(!is_stored());
+    assert!(ingest.store.queues.inbox_entry(&received.log, received.index).unwrap().is_some());
+
+    // The rest of the object is not lost.
+    assert_eq!(receive_envelope(ingest, received).unwrap(), IngestOutcome::Held);
+    assert!(!is_stored());
 }
 
 fn admit_and_commit(

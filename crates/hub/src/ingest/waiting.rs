@@ -78,6 +78,14 @@ impl WaitingPatch {
         Ok(())
     }
 
+    /// Ends the pause after this patch's last failed attempt, if there was one.
+    pub(super) fn mark_stored_row_due(&self, store: &Store) -> Result<(), StoreError> {
+        let Some(mut stored) = Self::load_rows(store, &self.row_name(), "", 1)?.pop() else { return Ok(()) };
+        let Some(failure) = &mut stored.failure else { return Ok(()) };
+        failure.next_try = UnixSeconds(0);
+        stored.save(store)
+    }
+
     fn row_name(&self) -> String {
         format!("{WAITING}{}/{:016x}", self.object.log, self.object.index.0)
     }
