@@ -148,7 +148,7 @@ impl PatchExpander {
             for waiting in page {
                 // A patch that has failed waits for its retry time, unless this pass has just completed another
                 // version of the same object, which may be the missing base.
-                let is_due = waiting.failure.as_ref().is_none_or(|failure| failure.next_try <= sync.log.now());
+                let is_due = waiting.failure.as_ref().is_none_or(|failure| is_retry_due(failure, sync.log.now()));
                 if !is_due && !progress.advanced.contains(&waiting.object.uuid) {
                     continue;
                 }
@@ -282,6 +282,11 @@ async fn fetch_whole_view(sync: &Replicator, request: &ViewRequest) -> Result<Ze
         };
     }
     Err(failure)
+}
+
+/// Whether the pause after a failure is over. One that exceeds the longest pause was set by a clock that was ahead.
+fn is_retry_due(failure: &PatchFailure, now: UnixSeconds) -> bool {
+    failure.next_try <= now || failure.next_try.0 - now.0 > LONG_PAUSE_S_MAX
 }
 
 /// Seconds since the first failure.

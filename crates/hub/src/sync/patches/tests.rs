@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cresset_interop::Formats;
 use cresset_network::{RequestRejection, ViewHandler, ViewRequest};
-use cresset_protocol::ids::HeaderDigest;
+use cresset_protocol::ids::{HeaderDigest, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::roster::{RosterBody, VersionRange};
 use cresset_protocol::object::patch::PatchTarget;
@@ -14,7 +14,7 @@ use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
 
-use super::GRACE_S;
+use super::{AttemptError, GRACE_S, LONG_PAUSE_S_MAX, build_failure_with_backoff, is_retry_due};
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::withdrawal::Class;
@@ -222,4 +222,15 @@ async fn a_whole_view_goes_only_to_a_recipient_or_the_origin_and_not_after_a_wit
     pair.relay();
     assert_eq!(at.publisher.whole_view(ee.log.me, &request).err(), refused);
     assert_eq!(ee.publisher.whole_view(at.log.me, &request).err(), refused);
+}
+
+#[test]
+fn a_patch_that_failed_during_a_clock_jump_is_due_once_the_clock_is_corrected() {
+    let right = UnixSeconds(1_780_000_000);
+    let ahead = UnixSeconds(right.0 + 40 * SECONDS_PER_DAY);
+    let failure = build_failure_with_backoff(&AttemptError::Refused, LONG_PAUSE_S_MAX, ahead);
+
+    assert!(!is_retry_due(&failure, ahead));
+    assert!(is_retry_due(&failure, failure.next_try));
+    assert!(is_retry_due(&failure, right));
 }
