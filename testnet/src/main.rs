@@ -22,6 +22,7 @@ mod founding;
 mod full_disk;
 mod full_size;
 mod hub;
+mod leaks;
 mod load;
 mod logged;
 mod matching;

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use crate::attachment::{BUSY, CANARY, MIB, SparseTestFile, find_listed_attachment, wait_for_manifest};
 use crate::eventually::poll_until_some;
 use crate::hub::NOT_FOUND;
+use crate::leaks::find_files_containing_text;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::process::{Programs, run_expecting_exit_codes as run_program};
@@ -209,11 +210,11 @@ impl AttachmentScenario<'_> {
         check_attachment_file_is_absent(&outsider.site.data_directory(), &self.id)?;
 
         ensure!(
-            !find_files_with_canary(&self.recording.path)?.is_empty(),
+            !find_files_containing_text(CANARY, &self.recording.path)?.is_empty(),
             "the canary is missing from the original file"
         );
         for hub in self.network.hubs() {
-            let files = find_files_with_canary(&hub.site.directory)?;
+            let files = find_files_containing_text(CANARY, &hub.site.directory)?;
             ensure!(files.is_empty(), "plaintext is in {files}");
         }
         Ok(())
@@ -270,7 +271,7 @@ impl AttachmentScenario<'_> {
         let (url, offset) = progress.trim().split_once(' ').context("the client printed no offset")?;
 
         // The file contains a marker, the canary, which must not be readable on the hub's disk.
-        let files = find_files_with_canary(&origin.site.directory)?;
+        let files = find_files_containing_text(CANARY, &origin.site.directory)?;
         ensure!(files.is_empty(), "plaintext of an unfinished upload is in {files}");
 
         // Crash the hub, and send the second half.
@@ -329,15 +330,14 @@ impl AttachmentScenario<'_> {
 
 /// Fails if a data or backup directory has a file of the attachment.
 fn check_attachment_file_is_absent(directory: &Path, id: &str) -> Result<()> {
-    for entry in std::fs::read_dir(directory.join("attachments")).into_iter().flatten() {
+    let folder = directory.join("attachments");
+    if !folder.try_exists()? {
+        return Ok(());
+    }
+
+    for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
         ensure!(path.file_stem() != Some(OsStr::new(id)), "`{}` exists", path.display());
     }
     Ok(())
-}
-
-/// Lists the files that contain the canary, one per line. `grep` exits with 2 if a running database replaces a file.
-fn find_files_with_canary(path: &Path) -> Result<String> {
-    let found = run_program(Command::new("grep").env("LC_ALL", "C").args(["-rlsF", CANARY]).arg(path), &[0, 1, 2])?;
-    Ok(String::from_utf8_lossy(&found.stdout).into_owned())
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::members::check_no_file_contains;
 use crate::fixture;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
+use crate::leaks::check_no_file_contains;
 use crate::network::Network;
 use crate::process::{Programs, capture_output, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;

@@ -10,6 +10,7 @@ use crate::audit;
 use crate::fixture;
 use crate::founding::{self, TestPkiAdmin, keyholder_file};
 use crate::hub::Hub;
+use crate::leaks::check_no_file_contains;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
 use crate::process::{Programs, run_expecting_exit_codes as run_program};
@@ -358,26 +359,4 @@ impl MembersScenario<'_, '_> {
         run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
         Ok(opened_bundle)
     }
-}
-
-/// Fails if any file below a directory holds these bytes.
-pub(super) fn check_no_file_contains(directory: &Path, canary: &[u8], searched: &mut usize) -> Result<()> {
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        let kind = entry.file_type()?;
-        if kind.is_dir() {
-            check_no_file_contains(&entry.path(), canary, searched)?;
-        } else if kind.is_file() {
-            // A running database replaces its files.
-            let Ok(bytes) = std::fs::read(entry.path()) else { continue };
-            ensure!(
-                !bytes.windows(canary.len()).any(|window| window == canary),
-                "`{}` holds `{}` in the clear",
-                entry.path().display(),
-                String::from_utf8_lossy(canary)
-            );
-            *searched += 1;
-        }
-    }
-    Ok(())
 }

@@ -9,8 +9,8 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::members::check_no_file_contains;
 use crate::hub::{Hub, NOT_FOUND};
+use crate::leaks::check_no_file_contains;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::preload::ShiftedClock;

@@ -4,7 +4,6 @@ mod indicators;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -14,8 +13,9 @@ use self::indicators::Indicator;
 use crate::consortium::{self, Consortium, DEADLINE};
 use crate::eventually::poll_until_some;
 use crate::hub::{Hub, NOT_FOUND};
+use crate::leaks::find_files_containing_needles;
 use crate::matching::{self, Query};
-use crate::process::{Programs, run_expecting_exit_codes as run_program};
+use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::{audit, withdrawal};
 
@@ -375,14 +375,6 @@ fn check_queried_values_not_stored(hub: Hub<'_>, needles: &Path, unheld: &str) -
     ensure!(files.is_empty(), "{name} has an asked value in {files}");
     ensure!(count_occurrences(hub, unheld)? == 0, "`subject find` finds an asked value at {name}");
     Ok(())
-}
-
-/// Lists the files under `path` that contain a line of the file `needles`.
-fn find_files_containing_needles(needles: &Path, path: &Path) -> Result<String> {
-    let mut grep = Command::new("grep");
-    // A running hub replaces files, which grep reports with 2.
-    let output = run_program(grep.env("LC_ALL", "C").args(["-rlsFf"]).arg(needles).arg(path), &[0, 1, 2])?;
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Counts the objects and queue items in which `cresset subject find` finds a value.
