@@ -150,7 +150,37 @@ impl Drop for PendingOrder {
 
 #[cfg(test)]
 mod tests {
+    use cresset_hub::activity::{Activity, RecordIndex};
+    use cresset_hub::startup::fixture::TestHub;
+    use cresset_protocol::ids::UnixSeconds;
+
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_unfinished_export_counts_as_one_but_an_unfinished_backup_does_not() {
+        let hub = TestHub::start(|_| ()).await;
+        let activity = &hub.services.log.activity;
+        for kind in [ActionKind::Export, ActionKind::Backup] {
+            let requester = Requester::new(Subject::User(4_711).into(), String::new());
+            drop(PendingOrder {
+                activity: activity.clone(),
+                requester,
+                user: 4_711,
+                kind,
+                text: String::new(),
+                outcome: Outcome::Unknown,
+            });
+        }
+
+        let mut kinds = Vec::new();
+        let unreadable = activity.visit(RecordIndex::Subject(Subject::User(4_711)), UnixSeconds(0), &mut |record| {
+            if let Activity::Order { kind, .. } = record.activity {
+                kinds.push(kind);
+            }
+            std::ops::ControlFlow::Continue(())
+        });
+        assert_eq!((unreadable.unwrap(), kinds), (0, vec![ActionKind::Export, ActionKind::OtherChange]));
+    }
 
     #[test]
     fn an_unlisted_route_is_a_change_whatever_its_query_says() {

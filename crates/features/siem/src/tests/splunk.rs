@@ -149,5 +149,6 @@ async fn the_activity_record_waits_through_a_refusal_and_resumes_after_a_restart
     assert_eq!(events.len(), 1);
     let event = &events[0]["event"];
     assert!(event["event"]["action"] == "red-read" && event["user"]["id"] == "uid:7", "{event}");
+    assert!(event["event"]["id"].as_str().unwrap().starts_with(&hub.context.hub.id().to_string()), "{event}");
     assert!(!event.to_string().contains(&uuid(1)), "{event}");
 }
