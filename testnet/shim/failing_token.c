@@ -8,6 +8,7 @@
  *   locked    a NetHSM after a restart: its slot lacks CKF_TOKEN_PRESENT, and a login gets CKR_USER_TYPE_INVALID
  *   new-pin   a NetHSM with another password: the login is lost, and a new one gets the same code
  *   crowded   a YubiHSM without a free session: the login is lost, and a new one gets CKR_SESSION_COUNT
+ *   bad-login the login is lost, and each new one counts as failed and crashes the process
  *   no-search C_FindObjectsInit fails
  *   flip      one bit of each signature is wrong
  *   sessions  once: every session is closed
@@ -99,6 +100,7 @@ static rv stumble(ulong_t session)
     if (!strcmp(word, "away")) return DEVICE_REMOVED;
     if (session && !strcmp(word, "locked")) return DEVICE_ERROR;
     if (session && (!strcmp(word, "new-pin") || !strcmp(word, "crowded"))) return USER_NOT_LOGGED_IN;
+    if (session && !strcmp(word, "bad-login")) return USER_NOT_LOGGED_IN;
     if (once(word, "sessions")) close_all_sessions();
     if (session && once(word, "logout")) CALL(LOGOUT, session, 0, 0, 0, 0, 0, 0, 0);
     if (once(word, "crash")) crash();
@@ -151,6 +153,10 @@ static rv login(ulong_t session, ulong_t user, unsigned char *pin, ulong_t len)
     char word[16];
     fault(word);
     if (once(word, "crash-pin")) crash();
+    if (!strcmp(word, "bad-login")) {
+        count_failed_login();
+        crash();
+    }
     if (!strcmp(word, "crowded")) return SESSION_COUNT;
     if (!strcmp(word, "locked") || !strcmp(word, "new-pin")) return count_failed_login();
     return answer ? answer : CALL(LOGIN, session, user, (ulong_t)pin, len, 0, 0, 0, 0);

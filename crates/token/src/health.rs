@@ -45,7 +45,7 @@ fn describe_outage(error: &KeyStoreError) -> Option<&'static str> {
             Some("the token rejected the PIN: correct it and restart the hub")
         }
         KeyStoreError::LoginUnanswered => {
-            Some("a login got no response and the token reports a failed attempt: log in to it once by hand")
+            Some("a login got no response: log in to the token once by hand, and restart the hub")
         }
         _ if error.is_transient() => Some("the token is temporarily unavailable"),
         _ => None,

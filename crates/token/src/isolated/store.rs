@@ -25,8 +25,6 @@ use crate::signature_check;
 
 /// Attempts per call, each with a new process after a crash. Most crashes are transient, and calls are safe to repeat.
 const ATTEMPTS: usize = 2;
-/// Pause after two unanswered logins in a row. PKCS#11 cannot report whether they counted, and a hung HSM may recover slowly.
-const LOGIN_PAUSE: Duration = Duration::from_secs(300);
 
 /// A token whose module runs in a process of its own, which is started anew when it crashes or hangs.
 pub struct IsolatedKeyStore {
@@ -49,6 +47,8 @@ struct SignerState {
     is_pin_withheld: bool,
     /// Never cleared: a rejected PIN is not submitted again.
     is_pin_refused: bool,
+    /// Never cleared: a new signer was lost during its login, as the one before it may have been.
+    is_login_abandoned: bool,
 }
 
 impl IsolatedKeyStore {
@@ -133,6 +133,9 @@ impl IsolatedKeyStore {
         if state.is_pin_refused {
             return Err(KeyStoreError::PinRefused);
         }
+        if state.is_login_abandoned {
+            return Err(KeyStoreError::LoginUnanswered);
+        }
 
         if let Some(signer) = state.signer.as_ref().filter(|signer| !signer.has_ended()) {
             return Ok(signer.clone());
@@ -210,7 +213,7 @@ impl SignerState {
     fn record_start_failure(&mut self, fault: &SignerStartError) -> KeyStoreError {
         // Log only the first failure of a series.
         if !self.backoff.last_attempt_failed() {
-            tracing::error!(?fault, "the token's module cannot be started again; trying every few seconds");
+            tracing::error!(?fault, "the token's module cannot be started again");
         }
 
         // Note if we chose not to send the PIN because an earlier login went unanswered, so that the error can say
@@ -223,28 +226,19 @@ impl SignerState {
                 self.is_pin_refused = true;
                 return KeyStoreError::PinRefused;
             }
-            SignerStartError::LostWithPin => self.record_unanswered_login_and_pause(),
+
+            // Two tries may be used up now. Many tokens lock at the third, and not all report their count.
+            SignerStartError::LostWithPin => {
+                tracing::error!("the token's module crashed or hung during a login; the PIN is not submitted again");
+                self.is_login_abandoned = true;
+                return KeyStoreError::LoginUnanswered;
+            }
 
             // Nothing suggests that a try of the PIN was used up.
             _ => self.backoff.start_pause(Instant::now()),
         };
 
         self.unavailable_error(retry_after)
-    }
-
-    /// Pauses after a login that got no response, and returns the length of the pause.
-    fn record_unanswered_login_and_pause(&mut self) -> Duration {
-        if self.last_login == LastLogin::Answered {
-            self.last_login = LastLogin::Unanswered;
-            return self.backoff.start_pause(Instant::now());
-        }
-
-        // The second in a row. Each may count towards locking the token, so wait much longer.
-        tracing::error!(
-            pause_s = LOGIN_PAUSE.as_secs(),
-            "the token does not respond to logins; pausing login attempts"
-        );
-        self.backoff.pause_for(Instant::now(), LOGIN_PAUSE)
     }
 
     fn unavailable_error(&self, retry_after: Duration) -> KeyStoreError {

@@ -31,11 +31,6 @@ impl Backoff {
         pause
     }
 
-    pub(crate) fn pause_for(&mut self, now: Instant, pause: Duration) -> Duration {
-        self.last_pause = Some((now + pause, PAUSE_MAX));
-        pause
-    }
-
     /// Whether the last attempt failed. Used to avoid repeating log messages.
     pub(crate) fn last_attempt_failed(&self) -> bool {
         self.last_pause.is_some()

@@ -117,7 +117,13 @@ impl Pkcs11KeyStore {
         let check = || {
             let (profile, _) = detect_profile_and_capabilities(&entered, config)?;
             WrappingSecret::read(config, &profile)?;
-            let token = entered.pkcs11().get_token_info(find_token_slot(&entered, &config.token)?)?;
+            let slot = find_token_slot(&entered, &config.token)?;
+
+            // A module may first reach its device for a session. If that hangs while the device restarts, it must do so
+            // now, when trying again is safe. An error recurs before the login, and is reported there.
+            drop(entered.pkcs11().open_rw_session(slot));
+
+            let token = entered.pkcs11().get_token_info(slot)?;
             if token.user_pin_locked() || token.user_pin_final_try() {
                 return Err(AttemptError::Final(KeyStoreError::PinLocked));
             }

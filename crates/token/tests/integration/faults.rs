@@ -161,6 +161,22 @@ fn a_changed_pin_costs_one_try_however_many_sessions_log_in() {
 }
 
 #[test]
+fn a_module_that_crashes_at_each_login_gets_the_pin_only_twice() {
+    let Some(module) = softhsm() else { return };
+    let faults = Faults::before(module);
+    let store = isolated(&faults.token());
+    store.generate_p384(&name("tls")).unwrap();
+
+    faults.begin("bad-login");
+    for _ in 0..3 {
+        let result = store.sign_p384(&name("tls"), b"message");
+        assert!(matches!(result, Err(KeyStoreError::LoginUnanswered)), "{result:?}");
+    }
+    assert_eq!(faults.count_failed_logins(), 2);
+    assert!(store.trouble().unwrap().contains("restart the hub"));
+}
+
+#[test]
 fn a_locked_or_crowded_token_is_not_taken_for_a_wrong_pin_at_the_start() {
     let Some(module) = softhsm() else { return };
     let faults = Faults::before(module);
