@@ -11,6 +11,7 @@
 
 mod data_keys;
 mod manifest;
+mod order;
 mod prune;
 mod restore;
 mod rows;
@@ -95,6 +96,11 @@ impl Store {
         let manifest = BackupManifest { layout, schema: SCHEMA_VERSION, identity, head, created, files: writer.files };
         manifest.write(&writer.folder)?;
         sync_folder(directory)?;
+
+        // An old folder that is read-only must not prevent new backups.
+        if let Err(error) = order::mark_later_names_superseded(directory, name) {
+            tracing::warn!(%error, "an older backup with a later name may be taken for the newest");
+        }
         Ok(BackupOutcome { manifest, new_bytes: writer.new_bytes })
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::ids::ConsortiumId;
 use thiserror::Error;
 
+use super::order::list_backups_newest_last;
 use super::{BackedUpFile, BackupManifest, LAYOUT_OF_ROWS, data_keys, rows};
 use crate::erasure::RESTORED;
 use crate::error::StoreError;
@@ -60,14 +61,12 @@ pub enum RestoreError {
     Store(#[from] StoreError),
 }
 
-/// The newest backup in a directory, by name, with its manifest.
+/// The name and manifest of the backup that was made last, even if a wrong clock gave another one a later name.
 ///
 /// # Errors
 /// [`RestoreError::Absent`].
 pub fn latest(directory: &Path) -> Result<(String, BackupManifest), RestoreError> {
-    let folders = fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut names: Vec<String> = folders.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    names.sort();
+    let names = list_backups_newest_last(directory).unwrap_or_default();
     let read = |name: String| BackupManifest::read(&directory.join(&name)).map(|manifest| (name, manifest));
     let newest = names.into_iter().rev().find_map(read);
     newest.ok_or_else(|| RestoreError::Absent { directory: directory.to_owned() })

@@ -6,7 +6,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::data_keys::list_needed_segments;
-use super::manifest::{self, BackedUpFile, BackupManifest, StoredManifest, list_backup_names};
+use super::manifest::{self, BackedUpFile, BackupManifest, StoredManifest};
+use super::order::list_backups_newest_last;
 use super::restore::{RestoreError, is_valid_backup_file_path};
 use crate::db::decode_row;
 use crate::error::{Result, StoreError};
@@ -41,7 +42,7 @@ pub struct DecryptionCounts {
     pub unreadable: u64,
 }
 
-/// Checks every backup in `directory`, in the order of their names. A file that they share is read once.
+/// Checks every backup in `directory`, the newest last. A file that they share is read once.
 ///
 /// # Errors
 /// If the directory cannot be listed, has no backup, or would be refused by a restore.
@@ -49,7 +50,7 @@ pub fn verify_all_backups(directory: &Path) -> Result<Vec<BackupCheck>, RestoreE
     if directory.join("fence").exists() {
         return Err(RestoreError::Fence { directory: directory.to_owned() });
     }
-    let names = list_backup_names(directory)?;
+    let names = list_backups_newest_last(directory)?;
     if names.is_empty() {
         return Err(RestoreError::Absent { directory: directory.to_owned() });
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cresset_protocol::ids::UnixSeconds;
-use cresset_provenance::backup::{RestoreError, prune_backups, verify_all_backups, verify_backup};
+use cresset_provenance::backup::{RestoreError, latest, prune_backups, verify_all_backups, verify_backup};
 use cresset_provenance::queues::{NewQueueEntry, Queue};
 use cresset_provenance::{Store, StoreError};
 use cresset_test_support::files_under;
@@ -86,6 +86,16 @@ fn pruning_takes_only_old_and_interrupted_backups_and_unused_files() {
     assert_eq!(backups.prune(5, u64::MAX).unwrap(), [name(3)]);
     assert_eq!((unused.exists(), foreign.exists()), (false, true));
     assert_eq!((verify_all_backups(directory).unwrap().len(), backups.faults()), (3, Vec::new()));
+}
+
+#[test]
+fn the_backup_made_last_is_the_newest_whatever_the_clock_said() {
+    let backups = Backups::made_at(&[2]);
+    for time in [900, 3, 1, 4] {
+        backups.add(time);
+        assert_eq!(latest(&backups.directory).unwrap().0, name(time));
+        assert_eq!(verify_all_backups(&backups.directory).unwrap().pop().unwrap().name, name(time));
+    }
 }
 
 #[test]
