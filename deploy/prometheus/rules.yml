@@ -125,7 +125,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "No good backup in the last two days."
+          summary: "No good backup in the last two days, or a verification failed."
           description: "Enable cresset-backup.timer, or read `journalctl -u cresset-backup`."
       - alert: CressetMetricsUnreadable
         expr: cresset_unreadable_metrics > 0

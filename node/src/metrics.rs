@@ -206,7 +206,7 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
     gauge("last_backup_timestamp_seconds", "POSIX time of the last good `cresset backup`; 0 for none", last_backup);
     gauge(
         "backup_overdue",
-        "Whether the last good backup is missing, older than two days or dated in the future",
+        "Whether the last good backup is missing, older than two days or dated in the future, or a verification failed",
         u64::from(figures.backup_overdue),
     );
 

@@ -9,7 +9,10 @@ use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::files::to_absolute_path;
 use cresset_api::{CommandError, ExitCode, Output};
 use cresset_control::disk;
-use cresset_control::disk::backup::{back_up, build_backup_response, describe_lost_journal, list_restore_warnings};
+use cresset_control::disk::backup::{
+    back_up, build_backup_response, describe_lost_journal, describe_noted_source_damage, list_restore_warnings,
+};
+use cresset_control::disk::backup_inventory::BackupInventory;
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
 use cresset_gateway::accounts::merge_backup_revocations;
 use cresset_hub::activity::record_offline_action;
@@ -79,15 +82,9 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
     let response: BackupResponse = match client.upload_stream("/v1/backup", QueryStringBuilder::default(), request) {
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_running_as_root(config)?;
-            let store = open_store(&config.hub)?;
-            let made = back_up(
-                &store,
-                &DataDir::new(&config.hub),
-                &config.attachments_dir(),
-                &directory,
-                system_clock()(),
-                arguments.keep,
-            )?;
+            let (store, data_dir) = open_store_and_data_dir(&config.hub)?;
+            let made =
+                back_up(&store, &data_dir, &config.attachments_dir(), &directory, system_clock()(), arguments.keep)?;
             record_offline_action(&config.hub, ActionKind::Backup, format!("backup {}", directory.display()));
             made
         }
@@ -96,17 +93,19 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
 
     output.print(&response, disk::text::render_backup_summary);
     let has_pruning_failed = arguments.keep.is_some() && response.pruned.is_none();
-    Ok(if has_pruning_failed { ExitCode::Failure } else { ExitCode::Ok })
+    Ok(if response.faulty || has_pruning_failed { ExitCode::Failure } else { ExitCode::Ok })
 }
 
-fn open_store(hub: &HubConfig) -> Result<Store, NodeError> {
+fn open_store_and_data_dir(hub: &HubConfig) -> Result<(Store, DataDir), NodeError> {
     if hub.storage.backend == BackendKind::Embedded {
-        return Ok(Store::open(&hub.database_dir(), &StoreOptions::default())?);
+        return Ok((Store::open(&hub.database_dir(), &StoreOptions::default())?, DataDir::new(hub)));
     }
     let lease = storage::acquire_lease(hub)?;
+    let backend = StorageBackend::Writer(lease.clone());
+
     // Load the keys from the database, because the hub may last have run on another machine.
-    StandbyKeySync::restore(&StorageBackend::Writer(lease.clone()), hub)?;
-    Ok(Store::open_postgres(&lease, &hub.database_dir())?)
+    StandbyKeySync::restore(&backend, hub)?;
+    Ok((Store::open_postgres(&lease, &hub.database_dir())?, DataDir::from_backend(&backend, hub)))
 }
 
 /// Runs `cresset restore`: verifies the named backup, or else the newest, and installs it as the hub's data.
@@ -133,6 +132,7 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     let mut warnings = restore_keys_and_security_state(&config.hub, &data_dir, &directory, &staged)?;
     let restored = staged.commit()?;
     warnings.extend(list_restore_warnings(&restored, &config.hub.data_dir));
+    warnings.extend(describe_noted_source_damage(&directory, &name));
     warnings.extend(restore_attachments(config, &directory));
     if let Err(error) = record_restore(data_dir.fence_dir(), system_clock()(), restored.manifest.created) {
         warnings.push(format!("audit reports will not show this restore; tell your auditor: {error}"));
@@ -208,7 +208,7 @@ fn restore_keys_and_security_state(
 
     // Accounts that were disabled between this backup and the newest stay disabled.
     let (newest_name, _) = latest(backups)?;
-    let newest = backups.join(newest_name).join("national");
+    let newest = backups.join(&newest_name).join("national");
     if let Err(error) = merge_backup_revocations(&StateDirectory::from(&newest), &StateDirectory::from(&fence_dir)) {
         warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
     }
@@ -218,6 +218,11 @@ fn restore_keys_and_security_state(
         warnings.push(format!(
             "values that were erased after this backup may be published again; erase them again: {error}"
         ));
+    }
+
+    // The merges have reported damaged entries, but cannot notice missing ones.
+    if let Ok(inventory) = BackupInventory::measure(backups) {
+        warnings.extend(inventory.list_losses_since(&backups.join(newest_name)));
     }
     Ok(warnings)
 }

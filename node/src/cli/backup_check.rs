@@ -10,13 +10,13 @@ use cresset_api::files::to_absolute_path;
 use cresset_api::output::{format_byte_size, join_abridged, pluralise_count};
 use cresset_api::{CommandError, ExitCode, Output, Table};
 use cresset_control::disk::backup::describe_noted_source_damage;
+use cresset_control::disk::backup_inventory::BackupInventory;
+use cresset_control::status::backups::VerificationStage;
 use cresset_hub::activity::record_offline_action;
 use cresset_hub::lifecycle::enrol::recovery;
 use cresset_hub::state::data_dir::wrapping_key_name;
 use cresset_hub::state::escrow::{EscrowSeal, EscrowedKeys};
 use cresset_hub::state::folder::StateDirectory;
-use cresset_hub::state::journal;
-use cresset_hub::suppression::verify_copy_in_backups;
 use cresset_hub::text::escape_untrusted;
 use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::backup::{BackupCheck, DecryptionCounts, restore, verify_all_backups};
@@ -59,21 +59,40 @@ struct OpenedBackup {
     unreadable: u64,
 }
 
+/// What the checks that need no key have found.
+struct DigestFindings {
+    checks: Vec<BackupCheck>,
+    shared_faults: Vec<String>,
+}
+
+impl DigestFindings {
+    fn is_whole(&self) -> bool {
+        self.shared_faults.is_empty() && self.checks.iter().all(|check| check.faults.is_empty())
+    }
+}
+
 /// Checks all backups of a directory, and succeeds only if all are whole. Only `--token` needs the configuration.
 pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
     let directory = to_absolute_path(&arguments.directory)?;
-    let mut checks = verify_all_backups(&directory)?;
-    for check in &mut checks {
-        check.faults.extend(describe_noted_source_damage(&directory, &check.name));
+    // Off site there is no hub to tell.
+    let config = Config::load(config_file).ok();
+
+    let findings = check_digests(&directory);
+    let has_passed = findings.as_ref().is_ok_and(DigestFindings::is_whole);
+    record_for_monitoring(config.as_ref(), VerificationStage::Digests, has_passed);
+    let mut findings = findings?;
+
+    let mut opened = None;
+    let has_key = arguments.token || arguments.recovery_key.is_some();
+    if has_key && let Some(newest) = findings.checks.iter_mut().rfind(|check| check.faults.is_empty()) {
+        let outcome = open_objects_if_asked(config_file, arguments, newest);
+        let has_passed = outcome.is_ok() && newest.faults.is_empty();
+        record_for_monitoring(config.as_ref(), VerificationStage::Decryption, has_passed);
+        opened = outcome?;
     }
-    let shared_faults = list_shared_faults(&directory)?;
 
-    let opened = match checks.iter_mut().rfind(|check| check.faults.is_empty()) {
-        Some(newest) => open_objects_if_asked(config_file, arguments, newest)?,
-        None => None,
-    };
-
-    let whole = checks.iter().all(|check| check.faults.is_empty()) && shared_faults.is_empty();
+    let whole = findings.is_whole();
+    let DigestFindings { checks, shared_faults } = findings;
     let backups = checks
         .into_iter()
         .map(|BackupCheck { name, files, bytes, faults, .. }| CheckedBackup { name, files, bytes, faults })
@@ -81,8 +100,7 @@ pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, ou
     let report =
         VerificationReport { directory: directory.display().to_string(), whole, backups, shared_faults, opened };
 
-    // Off site there is no hub to tell.
-    if let Ok(config) = Config::load(config_file) {
+    if let Some(config) = config {
         let (kind, note) = if whole { (ActionKind::BackupCheck, "") } else { (ActionKind::OtherChange, " (failed)") };
         record_offline_action(&config.hub, kind, format!("backup --verify {}{note}", report.directory));
     }
@@ -91,11 +109,30 @@ pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, ou
     Ok(if whole { ExitCode::Ok } else { ExitCode::Integrity })
 }
 
-fn list_shared_faults(directory: &Path) -> Result<Vec<String>, NodeError> {
-    let mut faults = cresset_attachments::backup::find_damaged_copies(directory)?;
-    faults.extend(journal::verify_backup(directory).err().map(|error| error.to_string()));
-    faults.extend(verify_copy_in_backups(directory).err().map(|error| error.to_string()));
-    Ok(faults)
+fn check_digests(directory: &Path) -> Result<DigestFindings, NodeError> {
+    let mut checks = verify_all_backups(directory)?;
+    let inventory = BackupInventory::measure(directory);
+    for check in &mut checks {
+        check.faults.extend(describe_noted_source_damage(directory, &check.name));
+        if let Ok(inventory) = &inventory {
+            check.faults.extend(inventory.list_losses_since(&directory.join(&check.name)));
+        }
+    }
+
+    let mut shared_faults = cresset_attachments::backup::find_damaged_copies(directory)?;
+    shared_faults.extend(inventory.err().map(|error| error.to_string()));
+    Ok(DigestFindings { checks, shared_faults })
+}
+
+/// Leaves the result of a stage where `status`, `doctor` and the metrics of this machine's hub find it.
+fn record_for_monitoring(config: Option<&Config>, stage: VerificationStage, has_passed: bool) {
+    let Some(config) = config else { return };
+    let fence_dir = config.hub.fence_dir();
+
+    let recorded = if has_passed { stage.record_success(&fence_dir) } else { stage.record_failure(&fence_dir) };
+    if let Err(error) = recorded {
+        tracing::warn!(%error, directory = %fence_dir.display(), "the hub's status will not show this result");
+    }
 }
 
 /// If the arguments name a key, restores the backup into a temporary directory and decrypts everything in it. What

@@ -96,6 +96,9 @@ fn test_start(network: &mut Network<'_>, token: &FailingToken) -> Result<()> {
 fn test_verification(network: &mut Network<'_>) -> Result<()> {
     let hub = network.hub(AUSTRIA);
     wait_for_command_output(network, AUSTRIA, "status", 0, "no good backup")?;
+
+    // This gives the journal an entry.
+    hub.run_text(&["benign", "add", "benign.example", "--reason", "ours"])?;
     let backup = run_backup_command(&hub, &[], 0)?;
     ensure!(backup["new_bytes"].as_u64() <= backup["bytes"].as_u64(), "more is new than there is: {backup}");
     wait_for_flag(network, "cresset_backup_overdue", false)?;
@@ -108,9 +111,14 @@ fn test_verification(network: &mut Network<'_>) -> Result<()> {
 
     let name = backup["name"].as_str().context("the backup has no name")?;
     std::fs::write(hub.site.directory.join("backups").join(name).join("db/CURRENT"), "damaged")?;
+    std::fs::remove_dir_all(hub.site.directory.join("backups/journal"))?;
     let report = run_backup_command(&hub, &["--verify"], 9)?;
-    ensure!(report.to_string().contains("db/CURRENT is damaged"), "the file is not named: {report}");
-    Ok(())
+    for fault in ["db/CURRENT is damaged", "journal/ lacks entries"] {
+        ensure!(report.to_string().contains(fault), "`{fault}` is not reported: {report}");
+    }
+
+    wait_for_flag(network, "cresset_backup_overdue", true)?;
+    wait_for_command_output(network, AUSTRIA, "status", 0, "verification of the backups failed")
 }
 
 fn test_pruning(network: &mut Network<'_>, clock: &ShiftedClock) -> Result<()> {
@@ -120,6 +128,7 @@ fn test_pruning(network: &mut Network<'_>, clock: &ShiftedClock) -> Result<()> {
         Ok(backup["pruned"]["deleted"][0].is_string().then_some(()))
     })?;
     run_backup_command(&hub, &["--verify"], 0)?;
+    wait_for_flag(network, "cresset_backup_overdue", false)?;
 
     clock.set_offset_days(40)?;
     wait_for_flag(network, "cresset_backup_overdue", true)?;
@@ -144,6 +153,8 @@ fn test_damaged_database(hub: &Hub<'_>) -> Result<()> {
     std::fs::remove_file(&table)?;
     std::fs::write(&table, content)?;
 
+    let backup = run_backup_command(hub, &[], 1)?;
+    ensure!(backup["faulty"] == true, "a damaged backup is called good: {backup}");
     let backup = run_backup_command(hub, &["--keep", "0"], 1)?;
     ensure!(backup["pruned"].is_null(), "a damaged backup replaced others: {backup}");
     let report = run_backup_command(hub, &["--verify"], 9)?;

@@ -148,6 +148,7 @@ impl ControlServices {
         let disk = StoreMaintenance {
             store: store(),
             log: log(),
+            lifecycle: lifecycle(),
             attachments: attachments.clone(),
             inspection: Arc::default(),
         };

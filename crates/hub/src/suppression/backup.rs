@@ -22,14 +22,18 @@ pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceErr
 pub fn merge_from_backups(directory: &Path, fence_dir: &Path) -> Result<(), DataDirError> {
     let (entries, _) = SuppressionFile::new(directory).read();
     merge_entries(&SuppressionFile::new(fence_dir), entries)?;
-    verify_copy_in_backups(directory)
+    count_entries_in_backups(directory).map(drop)
 }
 
-/// Checks that a backup directory's list can be read to its end.
-pub fn verify_copy_in_backups(directory: &Path) -> Result<(), DataDirError> {
+/// Counts the entries of a backup directory's list. Fails if it cannot be read to its end.
+pub fn count_entries_in_backups(directory: &Path) -> Result<usize, DataDirError> {
     let copy = SuppressionFile::new(directory);
-    let (_, is_intact) = copy.read();
-    if is_intact { Ok(()) } else { Err(DataDirError::Damaged { path: copy.path(), what: "a suppression list" }) }
+    let (entries, is_intact) = copy.read();
+    if is_intact {
+        Ok(entries.len())
+    } else {
+        Err(DataDirError::Damaged { path: copy.path(), what: "a suppression list" })
+    }
 }
 
 /// Merges entries into a journal, keeping the newer of two with the same name.

@@ -32,7 +32,7 @@ use crate::catalog::{Catalog, Cursor};
 use crate::error::ServiceError;
 use crate::log::LocalLog;
 
-pub use backup::{copy_to_backups, merge_from_backups, verify_copy_in_backups};
+pub use backup::{copy_to_backups, count_entries_in_backups, merge_from_backups};
 pub use cause::{SuppressionCause, SuppressionMatch};
 pub(crate) use key::SuppressionKey;
 pub use matcher::SubjectValueMatcher;

@@ -32,3 +32,16 @@ pub(super) fn list_further_warnings(status: &StatusResponse, findings: &[Finding
     }
     further
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unanswered_question_is_a_failed_check() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("absent.sock");
+        let found = fetch_for_check::<()>(&ControlClient::new(&socket), "peers", "/v1/peers").unwrap_err();
+        assert!(found.verdict == TokenCheckStatus::Fail && found.finding.starts_with("not checked"), "{found:?}");
+    }
+}

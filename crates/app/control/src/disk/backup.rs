@@ -16,6 +16,7 @@ use cresset_provenance::backup::{
 };
 use cresset_provenance::{Store, StoreError};
 
+use super::backup_inventory::BackupInventory;
 use super::backup_pruning::prune_or_warn;
 use super::types::BackupResponse;
 
@@ -79,7 +80,7 @@ pub fn back_up(
     let attachment_copy = cresset_attachments::backup::back_up_and_prune(store, attachments, directory);
 
     // Also save what was erased and what operators decided, which a restore must not undo.
-    let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory);
+    let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory, &name);
     shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(&name), now));
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
@@ -109,6 +110,7 @@ pub fn back_up(
     warnings.extend(list_directory_warnings(directory, &name)?);
 
     Ok(BackupResponse {
+        faulty: !is_good,
         warnings,
         pruned,
         files: check.files + attachment_copy.files,
@@ -145,7 +147,10 @@ fn describe_unreadable_content(store: &Store, manifest: &BackupManifest) -> Opti
     if !manifest.has_data_keys() {
         return Some("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
     }
-    let loss = unreadable::describe_unreadable_counts(store.unreadable())?;
+
+    // What could not be read earlier may have been received again, or deleted.
+    let counts = store.recheck_unreadable().unwrap_or_else(|_| store.unreadable());
+    let loss = unreadable::describe_unreadable_counts(counts)?;
     Some(format!("{loss}, in this backup too; keep the earlier backups"))
 }
 
@@ -159,14 +164,17 @@ fn describe_database_damage(store: &Store) -> Option<String> {
 }
 
 /// Copies erasures and operator actions, so that they also survive the restore of an earlier backup in this
-/// directory. Returns a warning for each failure.
-fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &Path) -> Vec<String> {
+/// directory, and notes their extent in the backup `name`. Returns a warning for each failure.
+fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &Path, name: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Err(error) = copy_to_backups(store, directory) {
         warnings.push(format!("restoring an earlier backup could bring back data that was erased since: {error}"));
     }
     if let Err(error) = journal::back_up(data_dir.fence_dir(), directory) {
         warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
+    }
+    if let Err(error) = BackupInventory::measure(directory).and_then(|found| found.write(&directory.join(name))) {
+        warnings.push(format!("the copies of erasures and operator actions cannot be verified: {error}"));
     }
     warnings
 }
@@ -211,7 +219,7 @@ fn list_directory_warnings(directory: &Path, name: &str) -> Result<Vec<String>, 
         && last != name
     {
         warnings.push(format!(
-            "`cresset restore` would take {last} for the newest backup. Check the clock; if it is right now, delete that folder"
+            "`cresset restore` would take {last} for the newest backup. Make that folder writable, or move it away"
         ));
     }
     for path in other_key_copies(directory, name)? {
@@ -319,6 +327,7 @@ pub fn build_backup_response(
         bytes: manifest.files.iter().map(|file| file.bytes).sum(),
         new_bytes,
         signed_size: manifest.head.map_or(0, |head| head.size.0),
+        faulty: false,
         warnings: Vec::new(),
         rolled_back: Vec::new(),
         pruned: None,

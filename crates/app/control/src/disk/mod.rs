@@ -1,6 +1,7 @@
 //! Checking the store, and backing it up.
 
 pub mod backup;
+pub mod backup_inventory;
 mod backup_pruning;
 pub mod inspection;
 pub mod text;
@@ -16,6 +17,8 @@ use axum::{Json, Router};
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, require_absolute_path, run_blocking};
 use cresset_attachments::AttachmentService;
 use cresset_hub::catalog::unreadable;
+use cresset_hub::lifecycle::LifecycleService;
+use cresset_hub::lifecycle::renewal::update_escrow_if_token_works;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::events::collect_due_events;
 use cresset_provenance::unreadable::UnreadableCounts;
@@ -30,6 +33,7 @@ use self::types::{BackupRequest, BackupResponse, DiskState, FsckResponse, FsckSt
 pub struct StoreMaintenance {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
+    pub(super) lifecycle: Arc<LifecycleService>,
     pub(super) attachments: Arc<AttachmentService>,
     /// The state of the running or most recent check.
     pub(super) inspection: Arc<Mutex<FsckState>>,
@@ -67,10 +71,12 @@ async fn handle_start_fsck(State(control): State<StoreMaintenance>) -> Json<Fsck
 }
 
 async fn handle_backup(State(control): State<StoreMaintenance>, body: Body) -> ApiResult<BackupResponse> {
-    let StoreMaintenance { store, log, attachments, .. } = control;
+    let StoreMaintenance { store, log, lifecycle, attachments, .. } = control;
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let directory = require_absolute_path(&request.directory)?;
     let task = run_blocking(move || {
+        update_escrow_if_token_works(&lifecycle);
+
         // Unsealed activity records would be sealed again after a restore, and auditors would count them twice.
         collect_due_events(&log);
         Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now(), request.keep_s)?)

@@ -84,6 +84,16 @@ fn format_leaf_range(finding: &FsckFinding) -> String {
 
 /// Renders the result of a backup.
 pub fn render_backup_summary(answer: &BackupResponse) -> String {
+    if answer.faulty {
+        return format!(
+            "The backup in {}/{} is written, but it is not good. Keep it and the earlier ones, correct the following, \
+             and back up again.\n{}",
+            escape_untrusted(&answer.directory),
+            escape_untrusted(&answer.name),
+            format_warning_lines(&answer.warnings)
+        );
+    }
+
     let pruning = answer.pruned.as_ref().map(render_pruning).unwrap_or_default();
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n{pruning}\

@@ -117,6 +117,9 @@ pub struct BackupResponse {
     pub new_bytes: u64,
     /// Size of this hub's log at its last signed checkpoint.
     pub signed_size: u64,
+    /// Whether the new backup cannot be relied on. The warnings say why.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub faulty: bool,
     /// What the backup lacks, or what the restore did not bring back.
     #[serde(default)]
     pub warnings: Vec<String>,

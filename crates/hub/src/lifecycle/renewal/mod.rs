@@ -55,6 +55,14 @@ pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>) {
     }
 }
 
+/// Updates the escrow ahead of the next round, so that a backup right after a change of keys has it. Does nothing while
+/// the token fails, because a backup must not wait for that.
+pub fn update_escrow_if_token_works(lifecycle: &LifecycleService) {
+    if lifecycle.keys.trouble().is_none() {
+        recovery_key::update_escrow(lifecycle);
+    }
+}
+
 /// Applies the roster in force, unless it is `applied_roster`. A failure is retried in the next round.
 fn apply_roster_keys_if_changed(
     lifecycle: &LifecycleService,

@@ -115,10 +115,10 @@ pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
     JournalDirectory::from_parent(fence_dir).copy_newer_entries_to(&JournalDirectory::from_parent(backups), &[])
 }
 
-/// Checks each entry of the journal's copy in a backup directory against its checksum.
-pub fn verify_backup(backups: &Path) -> Result<(), DataDirError> {
+/// The revision of each entry of the journal's copy in a backup directory. Fails if one does not match its checksum.
+pub fn list_backup_revisions(backups: &Path) -> Result<Vec<u64>, DataDirError> {
     let copy = JournalDirectory::from_parent(backups);
-    copy.list_entry_ids()?.iter().try_for_each(|id| copy.read(id).map(drop))
+    copy.list_entry_ids()?.iter().map(|id| copy.read(id).map(|entry| entry.revision)).collect()
 }
 
 /// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.

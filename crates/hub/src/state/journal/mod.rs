@@ -28,7 +28,7 @@ use self::items::{FILES, ROWS, is_journaled_item};
 use super::error::DataDirError;
 use super::folder::{StateDirectory, create_private_directory};
 
-pub use directory::{back_up, is_journal_current_and_intact, mark_outdated, merge_from_backup, verify_backup};
+pub use directory::{back_up, is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
 
 /// Prefix of the rows with each item's revision.
 const REVISION: &str = "journal/";

@@ -163,6 +163,9 @@ async fn operators_are_on_record_with_their_reads_of_red_their_changes_and_their
     bench.control_get("/v1/objects").await;
     bench.control("POST", "/v1/search", json!({ "values": [value(2), value(3)] })).await;
 
+    let sealed_end = || bench.alone.node.services.store.cursors.cursor("activity/sealed-end").unwrap();
+    let sealed_before = sealed_end();
+
     let auditor = bench.account(AccountKind::Auditor, &[]);
     let log = bench.get(&auditor, "/access-log").await.unwrap();
     assert_eq!(pluck(&log["entries"], "account"), Value::from(vec!["uid:1001"; 4]));
@@ -171,6 +174,7 @@ async fn operators_are_on_record_with_their_reads_of_red_their_changes_and_their
 
     let backups = bench.folder.path().join("backups");
     bench.control("POST", "/v1/backup", json!({ "directory": backups })).await;
+    assert_ne!(sealed_end(), sealed_before, "a restore would seal these records a second time");
     bench.control_get("/v1/accounts/export").await;
     bench.control("POST", "/v1/brake", json!({ "order": "stop", "reason": "a test" })).await;
 
