@@ -1,8 +1,9 @@
 //! Configuration: one TOML file, every key documented, unknown keys refused.
 
+mod error;
 mod paths;
+mod validation;
 
-use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,18 +18,17 @@ use cresset_hub::config::{
     ActivityConfig, CertificateConfig, HubConfig, HubNetworkConfig, LogConfig, PolicyConfig, PublishConfig,
     ReviewConfig, StorageConfig, WithdrawalConfig,
 };
-use cresset_hub::review::quality::{LoadWarningListsError, QualityChecks};
+use cresset_hub::review::quality::QualityChecks;
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
-use cresset_policy::detectors::{
-    Detectors, InternalAssetError, InternalAssets, NationalSources, NetworkTable, NetworkTableError,
-};
+use cresset_policy::detectors::{Detectors, InternalAssets, NationalSources, NetworkTable};
 use cresset_token::pin::PromptSource;
 use cresset_token::{KeyStoreConfig, PinSource};
 
 use serde::Deserialize;
-use thiserror::Error;
 
 use crate::timestamps::{AuthorityClient, TimestampConfig};
+
+pub(crate) use error::ConfigError;
 
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 
@@ -217,16 +217,6 @@ impl Default for MetricsConfig {
 }
 
 impl Config {
-    /// Checks that the console and the API identify users in the same way.
-    pub(crate) fn check_same_oidc_provider(&self) -> Result<(), cresset_console::OpenError> {
-        if let (Some(console), Some(api)) = (&self.console.oidc, &self.national.oidc)
-            && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
-        {
-            return Err(cresset_console::OpenError::TwoProviders);
-        }
-        Ok(())
-    }
-
     /// Reads and validates the configuration file, and resolves the relative paths in it.
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
         let text =
@@ -243,59 +233,6 @@ impl Config {
 
         config.validate(path)?;
         Ok(config)
-    }
-
-    /// Checks what parsing alone cannot. `path` names the file in errors.
-    fn validate(&self, path: &Path) -> Result<(), ConfigError> {
-        cresset_notify::validate(&self.notify)?;
-        self.check_unique_names(path)?;
-        exploited::check_sources(&self.exploited).map_err(ConfigError::Exploited)?;
-        reference::check_sources(&self.reference).map_err(ConfigError::Reference)?;
-        ListSourceConfig::check_all(&self.list).map_err(ConfigError::List)?;
-        cresset_siem::validate_names_and_indexes(&self.siem)
-            .map_err(|(name, source)| ConfigError::Siem { name, source })?;
-        cresset_transfer::validate_import_configs(
-            &self.transfer_in,
-            self.transfer_out.iter().map(|out| &out.directory),
-        )?;
-
-        if let Some(former) = &self.hub.former_keys
-            && former.overlaps(&self.hub.keys)
-        {
-            return Err(ConfigError::SameKeys { path: path.to_owned() });
-        }
-        Ok(())
-    }
-
-    /// Refuses two connectors of one kind with the same name. MISP servers and feeds count as one kind.
-    fn check_unique_names(&self, path: &Path) -> Result<(), ConfigError> {
-        if let Some(name) = self.find_duplicate_misp_connector() {
-            return Err(ConfigError::SameName { path: path.to_owned(), name });
-        }
-        if let Some(name) = find_repeated_name(self.csaf.iter().map(|source| &source.name)) {
-            return Err(ConfigError::SameName { path: path.to_owned(), name });
-        }
-        if let Some(name) = find_repeated_name(self.taxii.iter().map(|source| &source.name)) {
-            return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name });
-        }
-        Ok(())
-    }
-
-    /// Returns the name of the first MISP server or feed that has the name or the id of an earlier one.
-    fn find_duplicate_misp_connector(&self) -> Option<String> {
-        let servers = self.misp.iter().map(|server| (&server.name, &server.id));
-        let feeds = self.feed.iter().map(|feed| (&feed.name, &feed.id));
-
-        let mut names = BTreeSet::new();
-        let mut ids = BTreeSet::new();
-        for (name, id) in servers.chain(feeds) {
-            // Connectors with the same id would share their sync state, and confuse each other's events.
-            let id = id.as_ref().unwrap_or(name);
-            if !names.insert(name) || !ids.insert(id) {
-                return Some(name.clone());
-            }
-        }
-        None
     }
 
     /// A systemd credential exists only inside the service. A person who runs `enrol` or `doctor` types the PIN instead.
@@ -319,12 +256,6 @@ impl Config {
 
     pub(crate) fn build_timestamp_client(&self) -> Result<Option<AuthorityClient>, ConfigError> {
         self.timestamps.as_ref().map(TimestampConfig::build_client).transpose().map_err(ConfigError::Timestamps)
-    }
-
-    pub(crate) fn validate_siem_configs(&self) -> Result<(), ConfigError> {
-        self.siem.iter().try_for_each(|siem| {
-            cresset_siem::validate_config(siem).map_err(|source| ConfigError::Siem { name: siem.name.clone(), source })
-        })
     }
 
     /// Accounts, certificate and local tags of the gateways.
@@ -353,58 +284,9 @@ impl Config {
     }
 }
 
-/// Returns the first name that occurs a second time.
-fn find_repeated_name<'a>(mut names: impl Iterator<Item = &'a String>) -> Option<String> {
-    let mut seen = BTreeSet::new();
-    names.find(|name| !seen.insert(*name)).cloned()
-}
-
 fn load_network_table(path: &Path) -> Result<NetworkTable, ConfigError> {
     let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     NetworkTable::parse(&text).map_err(|source| ConfigError::Networks { path: path.to_owned(), source })
-}
-
-#[derive(Debug, Error)]
-pub(crate) enum ConfigError {
-    #[error("the warning lists of [publish] cannot be used")]
-    Warninglists(#[source] LoadWarningListsError),
-    #[error(transparent)]
-    Notify(#[from] cresset_notify::ConfigError),
-    #[error(transparent)]
-    Proxy(#[from] cresset_network::proxy::ProxyError),
-    #[error("[timestamps] cannot be used")]
-    Timestamps(#[source] cresset_gateway::outbound::OutboundError),
-    #[error("{0}")]
-    Exploited(String),
-    #[error("{0}")]
-    Reference(String),
-    #[error("{0}")]
-    List(String),
-    #[error("[[siem]] `{name}` cannot be used")]
-    Siem { name: String, source: cresset_siem::SiemError },
-    #[error(transparent)]
-    Lake(#[from] cresset_lake::ConfigError),
-    #[error(transparent)]
-    TransferOut(#[from] cresset_transfer::export::ConfigError),
-    #[error(transparent)]
-    TransferIn(#[from] cresset_transfer::ImportConfigError),
-    #[error("cannot read `{}`", path.display())]
-    Read { path: PathBuf, source: std::io::Error },
-    #[error("`{}` is not a valid configuration", path.display())]
-    Parse { path: PathBuf, source: Box<toml::de::Error> },
-    #[error("`{}` names the same token or `software_keys` in [keys] and [former_keys]", path.display())]
-    SameKeys { path: PathBuf },
-    #[error("`{}` uses the name `{name}` for two [[taxii]] entries", path.display())]
-    SameTaxiiName { path: PathBuf, name: String },
-    #[error("`{}` uses the name `{name}` for two [[misp]], [[feed]] or [[csaf]] entries", path.display())]
-    SameName { path: PathBuf, name: String },
-    #[error("[{first}] and [{second}] both listen on port {port}")]
-    SamePort { first: &'static str, second: &'static str, port: u16 },
-    /// `[policy]` contains an invalid network or domain.
-    #[error(transparent)]
-    Internal(#[from] InternalAssetError),
-    #[error("`{}` is not a valid network table", path.display())]
-    Networks { path: PathBuf, source: NetworkTableError },
 }
 
 #[cfg(test)]
