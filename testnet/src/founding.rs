@@ -138,6 +138,18 @@ pub(crate) fn change_roster(
     version: u64,
     options: &[&str],
 ) -> Result<PathBuf> {
+    change_roster_with_signing_options(programs, topology, consortium, version, options, &[])
+}
+
+/// Like [`change_roster`], with further options for `roster sign`.
+pub(crate) fn change_roster_with_signing_options(
+    programs: &Programs,
+    topology: &Topology,
+    consortium: &str,
+    version: u64,
+    options: &[&str],
+    signing_options: &[&str],
+) -> Result<PathBuf> {
     let office = TestPkiAdmin { programs, topology };
     let body = topology.root.join(format!("roster-{version}.body.cbor"));
     let mut next = programs.command("cresset-pki");
@@ -147,7 +159,7 @@ pub(crate) fn change_roster(
         &topology.officers[0],
         office.add_roster_arguments(&mut next, version - 1, consortium),
     )?;
-    office.sign_and_assemble_roster(&body, version, consortium)?;
+    office.sign_with_options_and_assemble_roster(&body, version, consortium, signing_options)?;
     Ok(office.roster_path(version))
 }
 

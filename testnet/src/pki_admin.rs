@@ -233,6 +233,17 @@ impl TestPkiAdmin<'_> {
 
     /// Has a quorum of officers sign `body`, and appends it to the roster chain.
     pub(crate) fn sign_and_assemble_roster(&self, body: &Path, version: u64, consortium: &str) -> Result<()> {
+        self.sign_with_options_and_assemble_roster(body, version, consortium, &[])
+    }
+
+    /// Like [`Self::sign_and_assemble_roster`], with further `options` for `roster sign`.
+    pub(crate) fn sign_with_options_and_assemble_roster(
+        &self,
+        body: &Path,
+        version: u64,
+        consortium: &str,
+        options: &[&str],
+    ) -> Result<()> {
         let before = version - 1;
         let mut assemble = self.programs.command("cresset-pki");
         assemble.args(["roster", "assemble"]).arg(body).arg("--out").arg(self.roster_path(version));
@@ -240,7 +251,7 @@ impl TestPkiAdmin<'_> {
             let signature = self.topology.root.join(format!("roster-{version}.signature-{}.cbor", n + 1));
             let mut sign = self.programs.command("cresset-pki");
             sign.args(["roster", "sign", "--yes"]).arg(body).arg("--officer").arg(keyholder_file(officer));
-            sign.arg("--out").arg(&signature);
+            sign.args(options).arg("--out").arg(&signature);
             self.run_with_holder_token(officer, self.add_roster_arguments(&mut sign, before, consortium))?;
             assemble.arg("--signature").arg(&signature);
         }

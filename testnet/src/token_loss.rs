@@ -1,10 +1,11 @@
 //! The loss of a hub's token, and the steps of `docs/guides/lose-a-token.md` that bring the hub back.
 
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use serde_json::Value;
 
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
@@ -59,11 +60,20 @@ pub(crate) fn recover_on_new_token(
     let supplement = hub.site.directory.join(format!("new-token-{version}.supplement"));
 
     let mut begin = build_recover_command(hub);
-    begin.args(["--new-token", "--request"]).arg(&request).arg("--recovery-out").arg(&supplement);
-    let request_time = run_and_measure(&mut begin, &[0])?;
+    begin.args(["--json", "--new-token", "--request"]).arg(&request).arg("--recovery-out").arg(&supplement);
+    let (output, request_time) = run_and_measure(&mut begin, &[0])?;
+    let report: Value = serde_json::from_slice(&output.stdout)?;
+    let digest = report["digest"].as_str().context("`recover` printed no digest")?;
 
     let option = format!("--recovery={}", request.display());
-    let roster = founding::change_roster(hub.programs, topology, consortium, version, &[option.as_str()])?;
+    let roster = founding::change_roster_with_signing_options(
+        hub.programs,
+        topology,
+        consortium,
+        version,
+        &[option.as_str()],
+        &["--recovery-digest", digest],
+    )?;
     founding::reissue_welcome_bundle(hub.programs, topology, consortium, version, hub.site, &request)?;
     for peer in network.running_hubs() {
         network.hub(peer).import_roster(&roster)?;
@@ -75,8 +85,8 @@ pub(crate) fn recover_on_new_token(
         finish.arg("--supplement").arg(earlier);
     }
     // Pending: the private openings of the last minutes are in no backup.
-    let hub_time = request_time + run_and_measure(&mut finish, &[0, PENDING])?;
-    Ok(TokenRecovery { hub_time, supplement })
+    let (_, finish_time) = run_and_measure(&mut finish, &[0, PENDING])?;
+    Ok(TokenRecovery { hub_time: request_time + finish_time, supplement })
 }
 
 fn build_recover_command(hub: Hub<'_>) -> Command {
@@ -85,8 +95,8 @@ fn build_recover_command(hub: Hub<'_>) -> Command {
     command
 }
 
-fn run_and_measure(command: &mut Command, accepted: &[i32]) -> Result<Duration> {
+fn run_and_measure(command: &mut Command, accepted: &[i32]) -> Result<(Output, Duration)> {
     let began = Instant::now();
-    run_expecting_exit_codes(command, accepted)?;
-    Ok(began.elapsed())
+    let output = run_expecting_exit_codes(command, accepted)?;
+    Ok((output, began.elapsed()))
 }

@@ -213,6 +213,10 @@ pub(crate) enum PkiError {
     Recovery(#[from] RecoveryRequestError),
     #[error("a version that recovers {0} cannot also apply another request of that hub")]
     RivalRequests(String),
+    #[error("the takeover of {0} needs its recovery digest; nothing was signed")]
+    TakeoverNotConfirmed(String),
+    #[error("no takeover in this proposal has the recovery digest `{0}`; nothing was signed")]
+    OtherRecoveryDigest(String),
     #[error("the roster does not list the keys of this recovery request for {0}")]
     RecoveryNotListed(String),
     #[error(transparent)]
@@ -278,6 +282,8 @@ impl PkiError {
             | Self::IdFromExchange
             | Self::NoChange
             | Self::RivalRequests(_)
+            | Self::TakeoverNotConfirmed(_)
+            | Self::OtherRecoveryDigest(_)
             | Self::NoWorkdir
             | Self::ForeignWorkdir
             | Self::OtherWorkdir(_)
@@ -366,6 +372,12 @@ impl PkiError {
     fn signing_hint(&self) -> Option<&'static str> {
         match self {
             Self::NotConfirmed => Some("answer `yes` at a terminal; in a script, pass --yes"),
+            Self::TakeoverNotConfirmed(_) => {
+                Some("call the hub's operator, and pass the digest that they read to you as --recovery-digest")
+            }
+            Self::OtherRecoveryDigest(_) => {
+                Some("check all 64 digits; if they are what the hub's operator read out, warn the other officers")
+            }
             Self::OthersSuspension { .. } => Some("a quorum can replace that officer's keys"),
             Self::Approval(ApprovalError::Quorum { .. }) => {
                 Some("in a working directory, `cresset-pki status` shows whose approval is missing")

@@ -129,6 +129,9 @@ pub(crate) struct SignArguments {
     /// Too few officers are left: sign as an officer of the proposed version.
     #[arg(long)]
     pub(crate) rescue: bool,
+    /// The digest that the operator of a hub with a new token read to you. With --yes, each takeover needs one.
+    #[arg(long, value_name = "HEX")]
+    pub(crate) recovery_digest: Vec<String>,
     /// Do not ask for confirmation.
     #[arg(long)]
     pub(crate) yes: bool,

@@ -1,5 +1,6 @@
 //! Gives a member new keys without a signature of its old ones, and tells every signer so.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use cresset_crypto::Verifier;
@@ -89,6 +90,26 @@ pub(crate) fn extend_signing_question(question: &str, previous: &VerifiedRoster,
         "Sign only if you have called {}, and its operator read you the recovery digest.\n{question}",
         domains.join(" and ")
     )
+}
+
+/// Fails unless `given` has exactly the recovery digests of the hubs that `body` takes over.
+pub(super) fn check_takeover_digests(given: &[String], previous: &VerifiedRoster, body: &RosterBody) -> Result<()> {
+    let mut unmatched: BTreeSet<String> = given.iter().map(|digest| digest.to_ascii_lowercase()).collect();
+    let mut unconfirmed = Vec::new();
+    for (old, new) in list_takeovers(previous, body) {
+        let digest = takeover_digest(&previous.consortium(), old, new);
+        if !unmatched.remove(&HEXLOWER.encode(&digest)) {
+            unconfirmed.push(old.domain.as_str());
+        }
+    }
+
+    if let Some(digest) = unmatched.pop_first() {
+        return Err(PkiError::OtherRecoveryDigest(digest));
+    }
+    if !unconfirmed.is_empty() {
+        return Err(PkiError::TakeoverNotConfirmed(unconfirmed.join(" and ")));
+    }
+    Ok(())
 }
 
 /// Asks the connected hubs whether those that `body` takes over still sign, and prints the result.

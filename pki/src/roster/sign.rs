@@ -85,6 +85,11 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
     let bytes = packet::read_proposed_roster_body(&arguments.body)?;
     let ReviewedProposal { body, digest, changes, groups } =
         check_and_print_proposal(&chain, &holder, &bytes, arguments.rescue)?;
+
+    // `--yes` skips the question about the digest, which is all that shows who takes over a hub.
+    if arguments.yes || !arguments.recovery_digest.is_empty() {
+        recovery::check_takeover_digests(&arguments.recovery_digest, &chain.effective(), &body)?;
+    }
     let question = recovery::extend_signing_question("Sign this version?", &chain.effective(), &body);
     consent::require_confirmation(&question, arguments.yes)?;
 

@@ -159,7 +159,19 @@ fn the_digest_follows_from_the_proposal_and_covers_each_added_key() {
     let body: RosterBody = codec::decode(&bytes, bytes.len()).unwrap();
     assert_eq!(&body.hubs[0].encryption_key_at(body.issued).unwrap().key, new.encryption.public());
     let digest = request.body().digest();
-    says(&machines.expect("officer-3", "roster sign ../body --yes", 0).1, &HEXLOWER.encode(&digest));
+
+    let sign = "roster sign ../body --yes -o ../signature";
+    let right = format!("--recovery-digest {}", HEXLOWER.encode(&digest));
+    let wrong = format!("--recovery-digest {}", HEXLOWER.encode(&[0; 32]));
+    for (command, refusal) in [
+        (sign.to_owned(), "at.hub.example needs its recovery digest"),
+        (format!("{sign} {wrong}"), "no takeover in this proposal has"),
+        (format!("{sign} {right} {wrong}"), "no takeover in this proposal has"),
+    ] {
+        says(&machines.expect("officer-3", &command, 2).1, refusal);
+    }
+    assert!(!machines.consortium.path("signature").exists());
+    says(&machines.expect("officer-3", &format!("{sign} {right}"), 0).1, &HEXLOWER.encode(&digest));
 
     let changes: [fn(&mut HubEntry); 3] = [
         |hub| hub.tls_keys.push(SpkiDigest([255; 32])),
