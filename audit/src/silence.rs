@@ -6,52 +6,47 @@ use minicbor::{Decode, Encode};
 /// A log is stale if its newest checkpoint is more than this many seconds older than the bundle.
 pub const STALE_SECONDS: u64 = 30 * 60;
 
-/// Follows the times of a log's leaves.
-#[derive(Clone, Debug, Default, Encode, Decode)]
-pub(crate) struct SilenceDetector {
+/// The clock jumps of a log, and its silences without those that only a wrong clock made.
+///
+/// The watcher stores it. Up to release 0.4.0, it stored only `latest`.
+#[derive(Clone, Default, Encode, Decode)]
+pub(crate) struct LogTimeline {
+    /// The time that the log has reached.
     #[n(0)]
     latest: Option<u64>,
-}
-
-impl SilenceDetector {
-    /// Takes the next leaf, and returns the start and end of the silence before it, if there is one.
-    pub(crate) fn record_leaf_and_detect_inactivity(&mut self, leaf: &Leaf) -> Option<(u64, u64)> {
-        let time = leaf.time.0;
-        let before = self.latest.unwrap_or(time);
-        // Queued leaves may be out of order. The periodic HEADS leaves are not, so they also undo a date in the future.
-        self.latest = Some(if leaf.kind == LeafKind::Heads { time } else { time.max(before) });
-        (time.saturating_sub(before) > STALE_SECONDS).then_some((before, time))
-    }
-}
-
-/// The silences of a whole log, without those that only a wrong clock made.
-#[derive(Default)]
-pub(crate) struct LogTimeline {
-    detector: SilenceDetector,
     /// The start and end of each silence.
+    #[cbor(n(1), default)]
     pub(crate) silences: Vec<(u64, u64)>,
     /// Each time to which the log went back, with the time that it had reached.
+    #[cbor(n(2), default)]
     pub(crate) clock_jumps: Vec<(u64, u64)>,
     /// The last jump, if it undid no jump ahead. The clock may then be behind, and its correction is no silence.
+    #[n(3)]
     open_jump: Option<(u64, u64)>,
 }
 
 impl LogTimeline {
     pub(crate) fn record_leaf(&mut self, leaf: &Leaf) {
-        if leaf.kind == LeafKind::Heads {
-            self.record_clock_reading(leaf.time.0);
+        let time = leaf.time.0;
+        // Queued leaves may be out of order. The periodic HEADS leaves are not, so they also undo a date in the future.
+        let is_in_order = leaf.kind == LeafKind::Heads;
+        if is_in_order {
+            self.record_clock_reading(time);
         }
-        if let Some((from, until)) = self.detector.record_leaf_and_detect_inactivity(leaf) {
-            self.record_gap(from, until);
+
+        let before = self.latest.unwrap_or(time);
+        self.latest = Some(if is_in_order { time } else { time.max(before) });
+        if time.saturating_sub(before) > STALE_SECONDS {
+            self.record_gap(before, time);
         }
     }
 
     /// Takes the time of a leaf that has not waited in a queue. If that is long before the latest, the clock has gone back.
     pub(crate) fn record_clock_reading(&mut self, time: u64) {
-        let Some(reached) = self.detector.latest.filter(|latest| latest.saturating_sub(time) > STALE_SECONDS) else {
+        let Some(reached) = self.latest.filter(|latest| latest.saturating_sub(time) > STALE_SECONDS) else {
             return;
         };
-        self.detector.latest = Some(time);
+        self.latest = Some(time);
         self.clock_jumps.push((time, reached));
 
         // Going back into the last silence shows that it was shorter by as much.
@@ -74,5 +69,19 @@ impl LogTimeline {
         if until.saturating_sub(from) > STALE_SECONDS {
             self.silences.push((from, until));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_state_of_an_earlier_watcher_opens() {
+        let with_time: LogTimeline = minicbor::decode(&[0x81, 0x07]).unwrap();
+        assert_eq!(with_time.latest, Some(7));
+
+        let empty: LogTimeline = minicbor::decode(&[0x80]).unwrap();
+        assert_eq!(empty.latest, None);
     }
 }

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from .bundle import Bundle
 from .growing_log import Found, GrowingLog
-from .notices import STALE_SECONDS, silences
+from .notices import STALE_SECONDS, Timeline
 from .replay import policy_bundles
 from .roster_rules import ACTIVE
 from .rosters import CLOCK_SKEW_SECONDS_MAX, Chain
@@ -106,14 +106,23 @@ class Series:
         yield from self.found
         yield from (("waiting", str(file), what) for file, what in self.waiting.items())
         for log in self.logs.values():
-            for start, end in silences(entry.leaf for entry in log.entries):
-                yield "past-silence", log.origin, f"it logged nothing from Unix time {start} until {end}"
+            yield from self._silences_and_jumps(log)
         if all(self.now - time > max_age for time in self.exports.values()):
             yield "overdue", "all hubs", "there is no recent signed bundle"
         if self.chain.in_force and self.chain.in_force[-1].body.expires <= self.now:
             yield "expired-roster", "roster", "the newest roster has expired"
         for hub in self.chain.hubs:
             yield from self._conditions(hub, max_age)
+
+    def _silences_and_jumps(self, log: GrowingLog) -> Iterator[tuple[str, str, str]]:
+        timeline = Timeline(log)
+        for start, end in timeline.silences:
+            if end - self.now > STALE_SECONDS:
+                yield "clock-jump", log.origin, f"its dates jump ahead from Unix time {start} to {end}"
+            else:
+                yield "past-silence", log.origin, f"it logged nothing from Unix time {start} until {end}"
+        for back_to, reached in timeline.jumps:
+            yield "clock-jump", log.origin, f"its dates reach Unix time {reached}, and then go back to {back_to}"
 
     def _conditions(self, hub: Hub, max_age: int) -> Iterator[tuple[str, str, str]]:
         log = self.logs.get(hub.logs[-1].id)

@@ -1,10 +1,10 @@
 """What a report states without changing the verdict: silences, clock jumps, expired rosters and suspensions (10.5)."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass
 
-from .leaf import Kind, Leaf
+from .leaf import Kind
 from .replica import Replica
 from .request import Request
 from .rosters import Chain
@@ -24,24 +24,16 @@ class Notice:
         return self.members | {"from": self.start, "until": self.end}
 
 
-def silences(leaves: Iterable[Leaf]) -> Iterator[tuple[int, int]]:
-    latest: int | None = None
-    for leaf in leaves:
-        if latest is not None and leaf.time - latest > STALE_SECONDS:
-            yield latest, leaf.time
-        latest = leaf.time if latest is None or leaf.kind == Kind.HEADS else max(latest, leaf.time)
-
-
 class Timeline:
     """The clock jumps of a whole log, and the silences that no jump explains."""
 
-    def __init__(self, log: Replica) -> None:
+    def __init__(self, log: Replica, readings: Container[int] = ()) -> None:
+        """`readings` are the slot leaves which say that the clock went back."""
         self.silences: list[tuple[int, int]] = []
         self.jumps: list[tuple[int, int]] = []
         self._open_jump: tuple[int, int] | None = None
 
-        readings = log.records.events.slots_after_jumps_back()
-        latest = log.entries[0].leaf.time
+        latest = log.entries[0].leaf.time if log.entries else 0
         for entry in log.entries:
             time = entry.leaf.time
             is_heads = entry.leaf.kind == Kind.HEADS
@@ -72,7 +64,7 @@ class Timeline:
 
 
 def of_times(log: Replica) -> Iterator[Notice]:
-    timeline = Timeline(log)
+    timeline = Timeline(log, log.records.events.slots_after_jumps_back())
     for start, end in timeline.silences:
         yield Notice(start, end, f"{log.origin} logged nothing", {"kind": "silence", "origin": log.origin})
     for start, end in timeline.jumps:

@@ -15,6 +15,7 @@ use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_inta
 use super::leaves::LogReader;
 use super::logs::{FORK, NewFindings};
 use super::state::{FindingKind, Prerequisite, SeenFile, WatchFinding, WatchState};
+use super::timeline::TimelineReporter;
 use super::tree::StoredTree;
 use super::{decisions, logs};
 use crate::archive::TarBundle;
@@ -146,7 +147,13 @@ impl Intake<'_> {
             signature.map(|signature| signature.time),
             &mut self.findings,
         )?;
+
+        let reported_silences = log.timeline.silences.clone();
         logs::verify_and_append_new_leaves(reader, log, &tree, &mut self.findings)?;
+        let reporter = TimelineReporter { origin: &reader.entry.origin, now: self.now, reported_silences };
+        reporter.remove_corrected_findings(&log.timeline, &mut self.state.findings);
+        reporter.report_changes_and_trim(&mut log.timeline, &mut self.findings);
+
         if signature.is_some_and(|signature| signature.format_scope_options().is_none()) {
             decisions::check_private_records(reader, log, &tree, &mut self.findings)?;
         }

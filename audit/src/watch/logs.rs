@@ -14,9 +14,8 @@ use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_inta
 use super::leaves::LogReader;
 use super::state::{FindingKind, Prerequisite, SizeAt, WatchedLog};
 use super::tree::{StoredTree, frontier_nodes};
-use crate::formatting::{format_duration, format_error, format_rfc3339};
+use crate::formatting::format_error;
 use crate::membership::{find_log_entry, verify_fork_evidence};
-use crate::silence::STALE_SECONDS;
 use crate::tiles::ReplayedTree;
 
 /// How long after its time stamp a checkpoint may still be with the token, and so be absent from an honest export.
@@ -168,29 +167,13 @@ fn check_and_apply_public_entries(
             .clone()
             .check(&reader.bundle.manifest().consortium, &reader.listed.log)
             .map_err(wrap_as_invalid_intake_error)?;
-        if let Some((from, until)) = log.silence.record_leaf_and_detect_inactivity(&entry.leaf) {
-            let message = describe_past_silence(from, until, reader.bundle.manifest().created.0);
-            findings.push((FindingKind::PastSilence, reader.entry.origin.clone(), message));
-        }
+        log.timeline.record_leaf(&entry.leaf);
         apply_public_record(reader, log, index, &entry, findings);
     }
 
     // Heads of invented logs are never compared, so they would stay in the state for ever.
     log.heads.retain(|id, _| find_log_entry(reader.chain, id).is_some());
     Ok(())
-}
-
-/// Describes a period in which a log did not grow. One that ends long after the export never passed.
-fn describe_past_silence(from: u64, until: u64, exported: u64) -> String {
-    let length = format_duration(until - from);
-    if until.saturating_sub(exported) > STALE_SECONDS {
-        return format!(
-            "a clock jump: its dates go from {} to {} ({length})",
-            format_rfc3339(from),
-            format_rfc3339(until)
-        );
-    }
-    format!("it logged nothing from {} until {} ({length})", format_rfc3339(from), format_rfc3339(until))
 }
 
 /// Superseded keys must not extend a log, because a thief of those keys can backdate a checkpoint.

@@ -10,6 +10,7 @@ mod leaves;
 mod logs;
 mod state;
 mod status;
+mod timeline;
 mod tree;
 mod watcher;
 

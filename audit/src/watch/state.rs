@@ -7,7 +7,7 @@ use cresset_protocol::log::heads::LogHead;
 use minicbor::{Decode, Encode};
 
 use crate::finding::FINDINGS_MAX;
-use crate::silence::SilenceDetector;
+use crate::silence::LogTimeline;
 
 #[derive(Default, Encode, Decode)]
 pub(super) struct WatchState {
@@ -44,7 +44,7 @@ pub(super) struct WatchedLog {
     #[n(5)]
     pub(super) confirms: BTreeMap<LogId, u64>,
     #[n(6)]
-    pub(super) silence: SilenceDetector,
+    pub(super) timeline: LogTimeline,
     #[n(7)]
     pub(super) is_closed: bool,
     #[n(8)]
@@ -112,6 +112,8 @@ pub(super) enum FindingKind {
     NotReplayed,
     #[n(4)]
     PastSilence,
+    #[n(9)]
+    ClockJump,
     // The remaining kinds describe the present. They are never stored, and end with their cause.
     #[n(5)]
     Waiting,

@@ -16,7 +16,7 @@ use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 
 /// Each kind's name, and the verdict whose exit code it gives. Worst first.
-const KINDS: [(FindingKind, &str, Option<Verdict>); 9] = [
+const KINDS: [(FindingKind, &str, Option<Verdict>); 10] = [
     (FindingKind::Invalid, "invalid", Some(Verdict::Invalid)),
     (FindingKind::Fork, "fork", Some(Verdict::Diverged)),
     (FindingKind::Rollback, "rollback", Some(Verdict::Diverged)),
@@ -26,6 +26,7 @@ const KINDS: [(FindingKind, &str, Option<Verdict>); 9] = [
     (FindingKind::Overdue, "overdue", Some(Verdict::Stale)),
     (FindingKind::ExpiredRoster, "expired-roster", None),
     (FindingKind::PastSilence, "past-silence", None),
+    (FindingKind::ClockJump, "clock-jump", None),
 ];
 
 /// The auditor's clock, and what to report.

@@ -195,6 +195,34 @@ fn silence_fails_while_it_lasts_and_is_remembered_afterwards() {
 }
 
 #[test]
+fn a_clock_jump_is_no_silence_and_hides_none() {
+    let mut fixture = WatchFixture::start();
+    let list_kinds = |fixture: &WatchFixture| -> Vec<String> {
+        let status = fixture.run("--json").expect(0, &[]).json();
+        let findings = status["findings"].as_array().unwrap().iter();
+        let of_austria = findings.filter(|finding| finding["subject"] == "hub.at.example/prov/1");
+        of_austria.map(|finding| finding["kind"].as_str().unwrap().to_owned()).collect()
+    };
+
+    let now = fixture.traffic.now;
+    let roster = fixture.traffic.story.roster();
+    fixture.pass(40 * 86_400);
+    fixture.traffic.story.logs[AT].heads(&[], &roster);
+    fixture.traffic.set_clocks(now + 20);
+    fixture.traffic.story.logs[AT].checkpoint();
+    fixture.deliver("2", &fixture.traffic.export(AT));
+    fixture.check(0, &["its dates jump ahead"]);
+    assert_eq!(list_kinds(&fixture), ["clock-jump"]);
+
+    // The next leaf shows how much time has really passed.
+    fixture.pass(7_200);
+    fixture.traffic.heartbeat();
+    fixture.deliver("3", &fixture.traffic.export(AT));
+    fixture.check(0, &["and then go back to"]);
+    assert_eq!(list_kinds(&fixture), ["past-silence", "clock-jump"]);
+}
+
+#[test]
 fn withheld_records_and_wrong_decisions_are_found() {
     let mut fixture = WatchFixture::start();
     fixture.traffic.story.logs[AT].noise(2);
