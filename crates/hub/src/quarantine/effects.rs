@@ -29,7 +29,7 @@ pub struct QuarantineEffects {
     pub not_reverted: Vec<ObjectUuid>,
     /// This hub's served objects that are derived from a version in quarantine.
     pub derived: BTreeSet<ObjectUuid>,
-    /// The number of withdrawn objects whose destruction waits for a person.
+    /// The number of withdrawn objects and unopened envelopes whose destruction waits for a person.
     pub awaiting_confirmation: u64,
 }
 
@@ -67,7 +67,8 @@ impl QuarantineEffects {
 
         let pending = withdrawals.list_pending_destructions(&quarantine.hub)?;
         let withdrawn = BTreeSet::from_iter(pending.iter().filter_map(|case| case.object).map(|copy| copy.uuid));
-        effects.awaiting_confirmation = withdrawn.len() as u64;
+        let envelopes = withdrawals.count_kept_envelopes()?.remove(&quarantine.hub).unwrap_or(0);
+        effects.awaiting_confirmation = withdrawn.len() as u64 + envelopes;
         Ok(effects)
     }
 

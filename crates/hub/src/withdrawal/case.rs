@@ -133,6 +133,12 @@ impl Withdrawals {
 
     /// The status of the copy in a withdrawal case.
     pub fn receipt_for_case(&self, case: &WithdrawalCase) -> Result<Receipt, StoreError> {
+        // The content can still be read from a kept envelope.
+        let lacks_copy = case.object.is_none() || case.destroyed.is_some();
+        if lacks_copy && self.keeps_envelope(case)? {
+            return Ok(Receipt::AwaitsPerson);
+        }
+
         let Some(object) = &case.object else { return Ok(Receipt::NoCopy) };
         if let Some(at) = case.destroyed {
             return Ok(Receipt::Destroyed(at));

@@ -377,27 +377,19 @@ impl Withdrawals {
         for case in cases {
             let receipt = self.receipt_for_case(&case)?;
 
-            let keeps_envelope = self.plan_envelope_deletion(&case, &mut plan)?;
+            let keeps_envelope = self.keeps_envelope(&case)?;
+            if !keeps_envelope {
+                plan.envelopes.extend(self.find_envelope_digest(&case)?);
+            }
 
             // A case without a copy stays open for as long as its envelope is kept.
             let readable_copy = case.load_copy(&self.store)?.filter(|copy| copy.data_key.is_some());
-            if keeps_envelope && matches!(receipt, Receipt::NoCopy) {
+            if keeps_envelope && readable_copy.is_none() {
                 continue;
             }
             plan.add_case(case, receipt, readable_copy, now);
         }
         Ok(plan)
-    }
-
-    /// Adds a case's envelope to `plan`, unless it must be kept until a person confirms. Returns whether it is kept.
-    fn plan_envelope_deletion(&self, case: &WithdrawalCase, plan: &mut DestructionPlan) -> Result<bool, StoreError> {
-        let Some(envelope) = self.find_envelope_digest(case)? else { return Ok(false) };
-        if self.is_destruction_paused(case) && self.store.envelopes.holds_envelope(&envelope)? {
-            return Ok(true);
-        }
-
-        plan.envelopes.push(envelope);
-        Ok(false)
     }
 
     /// Destroys copies and closes their cases. A case stays open if a legal hold was placed meanwhile.
@@ -419,7 +411,7 @@ impl Withdrawals {
     }
 
     /// The envelope of a withdrawn leaf. A local copy is stored at its RELEASE leaf, which has none.
-    fn find_envelope_digest(&self, case: &WithdrawalCase) -> Result<Option<HeaderDigest>, StoreError> {
+    pub(super) fn find_envelope_digest(&self, case: &WithdrawalCase) -> Result<Option<HeaderDigest>, StoreError> {
         let entry = self.store.logs.entry(&case.log, case.index)?;
         Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
     }

@@ -1,5 +1,7 @@
 //! A hub whose key may be stolen can still have its objects hidden, but not destroyed (`protocol-spec/13-withdrawal.md`, 13.4).
 
+use std::collections::BTreeMap;
+
 use cresset_protocol::ids::HubId;
 use cresset_provenance::StoreError;
 use cresset_provenance::withdrawal::WithdrawalBatch;
@@ -17,6 +19,26 @@ impl Withdrawals {
         case.origin != self.log.me
             && case.is_unconfirmed_destruction()
             && self.log.membership.snapshot().may_be_compromised(&case.origin)
+    }
+
+    /// Whether the envelope of a case is here, and stays until a person confirms its destruction.
+    pub(super) fn keeps_envelope(&self, case: &WithdrawalCase) -> Result<bool, StoreError> {
+        if !self.is_destruction_paused(case) {
+            return Ok(false);
+        }
+        let Some(envelope) = self.find_envelope_digest(case)? else { return Ok(false) };
+        self.store.envelopes.holds_envelope(&envelope)
+    }
+
+    /// Counts, for each other hub, the unopened envelopes that it has withdrawn and that wait for a person.
+    pub fn count_kept_envelopes(&self) -> Result<BTreeMap<HubId, u64>, StoreError> {
+        let mut counts = BTreeMap::<HubId, u64>::new();
+        for case in self.list_open_cases()? {
+            if case.object.is_none() && case.origin != self.log.me && self.keeps_envelope(&case)? {
+                *counts.entry(case.origin).or_default() += 1;
+            }
+        }
+        Ok(counts)
     }
 
     /// The cases in which `hub` has asked for the destruction of a remaining copy or envelope, and nobody has confirmed that.

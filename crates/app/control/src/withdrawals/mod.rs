@@ -46,7 +46,7 @@ pub struct WithdrawalListQuery {
 /// Counts of withdrawals that need an operator's attention.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WithdrawalBacklog {
-    /// Objects here that are destroyed only if a person confirms it.
+    /// Objects and unopened envelopes here that are destroyed only if a person confirms it.
     pub awaiting_confirmation: u64,
     /// Own withdrawals that a recipient has not honoured in time.
     pub overdue: u64,
@@ -202,7 +202,7 @@ impl WithdrawalService {
             // Read the records again, now with the receipts that were just fetched.
             let own = self.reload_own_withdrawals(&records)?;
             let foreign = cases.into_iter().filter(|case| case.origin != self.log.me);
-            Ok(WithdrawalsResponse::new(own, omitted, self.merge_cases_by_object(foreign)?, limit))
+            self.add_kept_envelopes(WithdrawalsResponse::new(own, omitted, self.merge_cases_by_object(foreign)?, limit))
         })
     }
 
@@ -254,7 +254,17 @@ impl WithdrawalService {
         }
 
         self.action_log.record_action(uid, format!("confirm the destruction of {name}"), reason);
-        Ok(WithdrawalsResponse::new(Vec::new(), 0, self.merge_cases_by_object(cases.into_iter())?, LISTED_MAX))
+        let received = self.merge_cases_by_object(cases.into_iter())?;
+        self.add_kept_envelopes(WithdrawalsResponse::new(Vec::new(), 0, received, LISTED_MAX))
+    }
+
+    /// Every response names the kept envelopes, because any of them may hold a version of an object that it calls destroyed.
+    fn add_kept_envelopes(&self, mut response: WithdrawalsResponse) -> Result<WithdrawalsResponse, ServiceError> {
+        for (hub, count) in self.withdrawals.count_kept_envelopes()? {
+            let (_, domain) = self.find_country_and_domain(&hub);
+            *response.kept_envelopes.entry(domain).or_default() += count;
+        }
+        Ok(response)
     }
 
     /// Resolves either an object or a hub into what to destroy, with a description for the action log.
@@ -281,7 +291,8 @@ impl WithdrawalService {
         let open = self.merge_cases_by_object(self.withdrawals.list_open_cases()?.into_iter())?;
         let overdue = self.withdrawals.list_pending_records()?.iter().filter(|recall| self.is_overdue(recall)).count();
         let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_operator_confirmation()).count();
-        Ok(WithdrawalBacklog { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
+        let envelopes: u64 = self.withdrawals.count_kept_envelopes()?.values().sum();
+        Ok(WithdrawalBacklog { awaiting_confirmation: awaiting as u64 + envelopes, overdue: overdue as u64 })
     }
 
     pub(super) fn collect_backlog_warnings(&self) -> Vec<String> {

@@ -71,6 +71,7 @@ pub fn render_list(answer: &WithdrawalsResponse) -> String {
         parts.push("`cresset withdrawals UUID` shows each hub's receipt, and what receipts do not cover.\n".to_owned());
     }
     parts.extend(render_received_withdrawals(&answer.received));
+    parts.extend(render_kept_envelopes(answer));
     parts.extend(render_misp_copies(answer));
     if answer.omitted > 0 {
         parts.push(format!("{} more are not listed; raise --limit.\n", answer.omitted));
@@ -96,6 +97,7 @@ pub fn render_details(answer: &WithdrawalsResponse) -> String {
     }
 
     sections.extend(render_received_withdrawals(&answer.received));
+    sections.extend(render_kept_envelopes(answer));
     sections.extend(render_misp_copies(answer));
     sections.join("\n")
 }
@@ -133,7 +135,26 @@ fn describe_receipt(hub: &HubReceipt) -> String {
 pub(crate) fn render_confirmed_destruction(answer: &WithdrawalsResponse) -> String {
     let mut table = Table::new(0);
     answer.received.iter().for_each(|withdrawal| table.add_row([&withdrawal.object, &describe_copy(&withdrawal.here)]));
-    if answer.received.is_empty() { "No object of that hub waits to be destroyed.".to_owned() } else { table.render() }
+    let outcome = if answer.received.is_empty() {
+        "No object of that hub waits to be destroyed.".to_owned()
+    } else {
+        table.render()
+    };
+
+    let mut parts = vec![outcome];
+    parts.extend(render_kept_envelopes(answer));
+    parts.join("\n")
+}
+
+fn render_kept_envelopes(answer: &WithdrawalsResponse) -> Vec<String> {
+    let mut parts = Vec::new();
+    for (domain, count) in &answer.kept_envelopes {
+        parts.push(format!(
+            "Unopened envelopes that {domain} has withdrawn, kept as evidence: {count}. To destroy all that it withdrew:\n  \
+             cresset withdrawals confirm --from {domain}\n"
+        ));
+    }
+    parts
 }
 
 fn render_misp_copies(answer: &WithdrawalsResponse) -> Option<String> {

@@ -1,5 +1,7 @@
 //! Requests and responses for withdrawals and their receipts.
 
+use std::collections::BTreeMap;
+
 use clap::builder::PossibleValuesParser;
 use cresset_hub::withdrawal::{CLASSES, ComplianceStatus, UndeliveredReason, UnnotifiedRecipient};
 use cresset_misp::ServerCopy;
@@ -108,6 +110,9 @@ pub struct WithdrawalsResponse {
     /// The copies of these objects on this hub's MISP servers.
     #[serde(default)]
     pub misp_servers: Vec<ServerCopy>,
+    /// How many withdrawn envelopes are kept unopened until a person confirms, by their owner's domain.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept_envelopes: BTreeMap<String, u64>,
 }
 
 /// An object that this hub withdrew.
@@ -218,6 +223,6 @@ impl WithdrawalsResponse {
         });
         received.truncate(limit);
         let unseen_channels = UNSEEN_CHANNELS.map(str::to_owned).into();
-        Self { own, received, omitted, unseen_channels, misp_servers: Vec::new() }
+        Self { own, received, omitted, unseen_channels, misp_servers: Vec::new(), kept_envelopes: BTreeMap::new() }
     }
 }

@@ -167,9 +167,19 @@ async fn a_suspension_pauses_the_destruction_that_the_hub_has_asked_for() {
     replicate(origin, &holder);
     assert!(matches!(receipt(origin, &holder, 1), Receipt::Scheduled(_)));
 
+    for version in 1..=6 {
+        let mut edition: serde_json::Value = serde_json::from_slice(&event(2, version * 100, GREEN, GREEN)).unwrap();
+        edition["Event"]["Tag"] = json!([{ "name": GREEN }, { "name": cresset_interop::feed::FEED_TAG }]);
+        publish(&hub, edition.to_string().into_bytes(), None).await;
+    }
+    replicate(origin, &holder);
+
     let membership = &holder.log.membership;
     membership.accept_suspensions(&[hub.suspension(origin.log.me, 3_600)], holder.log.now()).unwrap();
     assert_eq!(receipt(origin, &holder, 1), Receipt::AwaitsPerson);
+
+    block_in_place(|| holder.withdrawals.prune_editions(&id(2), |_| Vec::new())).unwrap();
+    assert_eq!(copies(&holder, 2), 6);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,4 +217,26 @@ async fn a_quarantine_survives_the_restore_of_an_earlier_backup() {
     assert_eq!(count_served(), (1, 0));
     breach.lift_at(&hub.services);
     assert_eq!(count_served(), (2, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_envelope_is_kept_counted_and_reported_until_a_person_confirms() {
+    let (hub, holder) = two_hubs().await;
+    let origin = &hub.services;
+    let since = begin_breach(&hub);
+    impose_quarantine(&holder, &origin.log.me, since);
+    green(&hub, 1, 100).await;
+    replicate(origin, &holder);
+    withdraw(origin, 1, Class::PersonalData);
+    mirror(origin, &holder);
+    work(&holder);
+    assert_eq!(impose_quarantine(&holder, &origin.log.me, since).awaiting_confirmation, 1);
+
+    lift_quarantine(&holder, &origin.log.me);
+    work(&holder);
+    assert_eq!((copies(&holder, 1), receipt(origin, &holder, 1)), (0, Receipt::AwaitsPerson));
+
+    block_in_place(|| holder.withdrawals.confirm_and_destroy(DestructionScope::From(origin.log.me))).unwrap();
+    assert_eq!(receipt(origin, &holder, 1), Receipt::NoCopy);
+    assert!(holder.withdrawals.count_kept_envelopes().unwrap().is_empty());
 }
