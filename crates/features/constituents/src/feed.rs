@@ -179,9 +179,17 @@ impl ConcernService {
         let (time, after) = self.decode_feed_cursor(selection)?;
 
         // An object that follows the cursor in the feed can have a slightly earlier time of storage.
-        let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
+        let mut since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
+        let mut position = Cursor::START;
+
+        // What a quarantine brings back can be of any age, and its first entry may precede the cursor.
+        if access.has_quarantine_changed_since(UnixSeconds(since)) {
+            since = selection.since;
+            position = after;
+        }
+
         let pending = self.find_candidates(reader, account, since, u64::MAX)?;
-        let mut feed = CandidateFeed { pending, position: Cursor::START, after };
+        let mut feed = CandidateFeed { pending, position, after };
 
         while !feed.pending.is_empty() && !reader.is_cancelled() {
             for (cursor, handle) in feed.take_next_batch(access)? {
@@ -221,7 +229,7 @@ impl CandidateFeed {
         // Jump to the oldest remaining candidate, but never backwards.
         let Some(&(earliest, _)) = self.pending.keys().next() else { return Ok(Vec::new()) };
         let start = access.cursor_at(UnixSeconds(earliest))?.max(self.position);
-        let page = access.changes_after(start, CHANGES).next_page()?;
+        let page = access.changes_after(start, CHANGES).with_notices().next_page()?;
         let is_last_page = !page.more;
         self.position = page.next;
 

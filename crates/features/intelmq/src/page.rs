@@ -98,7 +98,7 @@ impl IntelMqPager<'_> {
         let mut opened = 0;
         for object in objects {
             let (cursor, listed) = object?;
-            if listed.handle.stored.0 >= self.since {
+            if self.reader.find_served_since(&listed.handle).0 >= self.since {
                 opened += 1;
                 page.has_more = opened > PAGE_OBJECTS_MAX || page.is_full(limit);
                 if page.has_more || !self.add_object_events(&listed.handle, limit, &mut page)? {

@@ -46,7 +46,7 @@ impl Reader<'_> {
     /// Lists the objects that this reader may see, in the order in which their current versions were stored. Each
     /// comes with a cursor, a bookmark from which a polling client can continue. `None` if `cursor` is invalid.
     /// These cursors are for append-only streams and survive changes of policy or roster: an older object that such
-    /// a change makes visible is not reported.
+    /// a change makes visible is not reported. One that the start or end of a quarantine brings back is.
     pub fn list_stored_after(
         &self,
         cursor: Option<&str>,
@@ -59,7 +59,7 @@ impl Reader<'_> {
         let Some(start) = start else { return Ok(None) };
 
         // The feed is read lazily, so that a caller who stops early pays only for the pages that it needed.
-        let mut feed = catalog.changes_after(start, FEED_PAGE);
+        let mut feed = catalog.changes_after(start, FEED_PAGE).with_notices();
         let mut changes = Vec::<Change>::new().into_iter();
         Ok(Some(std::iter::from_fn(move || self.read_next_visible_addition(&mut feed, &mut changes).transpose())))
     }

@@ -1,6 +1,6 @@
 //! What gateways need to know of a quarantine, to take back what they have delivered.
 
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
@@ -13,7 +13,7 @@ use super::service::AccessService;
 impl AccessService {
     /// Identifies the quarantines in force, in every process alike; `None` if there are none.
     ///
-    /// The change feed does not report quarantines. An index that follows it without a
+    /// The change feed reports quarantines only as notices. An index that follows it without a
     /// [`ReadCheckpoint`](super::ReadCheckpoint) must compare all its objects again when this changes.
     pub fn quarantine_digest(&self) -> Option<u64> {
         let snapshot = self.log.membership.snapshot();
@@ -23,6 +23,11 @@ impl AccessService {
 
         let digest = domain::NATIVE.digest(&[&codec::encode(&snapshot.quarantines)]);
         digest.first_chunk().map(|first| u64::from_be_bytes(*first))
+    }
+
+    /// Whether a quarantine began or ended at or after a time, so that older versions may have come back since.
+    pub fn has_quarantine_changed_since(&self, time: UnixSeconds) -> bool {
+        self.log.membership.snapshot().quarantine_transitions.iter().any(|transition| transition.at >= time)
     }
 
     /// Returns a receiver that is notified when this process orders or lifts a quarantine.
@@ -48,6 +53,25 @@ impl Reader<'_> {
                 &record.object.log,
                 record.object.index,
             )
+    }
+
+    /// When a current version arrived for clients that poll by time: when it was stored, or when the start or the end of
+    /// a quarantine brought it back.
+    pub fn find_served_since(&self, handle: &ObjectHandle) -> UnixSeconds {
+        let snapshot = self.access.log.membership.snapshot();
+        let ObjectHandle { object, origin, stored, .. } = *handle;
+
+        // If the store fails, a client had better get the version twice than never.
+        let is_fallback = snapshot.quarantine_of(&origin).is_some()
+            && self.is_newest_version_quarantined(&object.uuid).unwrap_or(true);
+
+        let mut since = stored;
+        for transition in snapshot.quarantine_transitions.iter().filter(|transition| transition.hub == origin) {
+            if is_fallback || transition.covers(&origin, &object.log, object.index) {
+                since = since.max(transition.at);
+            }
+        }
+        since
     }
 
     /// Whether the version of an object that would be served is in quarantine. An earlier one may be served in its place.

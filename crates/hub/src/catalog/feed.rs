@@ -20,6 +20,7 @@ pub struct Feed<'a, P = Page<Change>> {
 
 enum FeedReadMode {
     Forwards,
+    WithNotices,
     Backwards,
     Removals,
 }
@@ -34,6 +35,11 @@ impl<'a, P: From<Page<Change>>> Feed<'a, P> {
         Self { mode: FeedReadMode::Backwards, ..self }
     }
 
+    /// Also reads what a quarantine has set aside, as withdrawn, and what its start or end has brought back, as stored.
+    pub fn with_notices(self) -> Self {
+        Self { mode: FeedReadMode::WithNotices, ..self }
+    }
+
     /// Reads only the withdrawals and erasures after the position. Other changes count towards the page size, but cost little.
     pub fn only_removals(self) -> Self {
         Self { mode: FeedReadMode::Removals, ..self }
@@ -43,6 +49,7 @@ impl<'a, P: From<Page<Change>>> Feed<'a, P> {
     pub fn next_page(&mut self) -> Result<P, StoreError> {
         let page = match self.mode {
             FeedReadMode::Forwards => self.store.catalog.changes(self.position, self.page_size),
+            FeedReadMode::WithNotices => self.store.catalog.changes_and_notices(self.position, self.page_size),
             FeedReadMode::Backwards => self.store.catalog.changes_before(self.position, self.page_size),
             FeedReadMode::Removals => self.store.catalog.removals(self.position, self.page_size),
         };

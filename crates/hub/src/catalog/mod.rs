@@ -102,6 +102,8 @@ pub struct Catalog {
     changed: watch::Sender<()>,
     /// Counts the quarantines that this process has ordered or lifted.
     pub(crate) quarantine_changes: watch::Sender<u64>,
+    /// Held while the notices of a quarantine are added to the feed.
+    pub(crate) notice_lock: Mutex<()>,
     /// The position up to which extracts are stored; `None` unless this process stores them.
     pub(crate) extracted: Mutex<Option<Cursor>>,
     is_indexing: AtomicBool,
@@ -148,6 +150,7 @@ impl Catalog {
             proven: VerifiedViewCache::default(),
             changed,
             quarantine_changes: watch::Sender::new(0),
+            notice_lock: Mutex::default(),
             extracted: Mutex::default(),
             is_indexing: AtomicBool::new(!is_indexed),
             has_words: AtomicBool::new(is_empty),

@@ -19,7 +19,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::block::{BlockedHubs, HubBlockReason};
 use super::history::{self, HistoryRequest};
-use crate::state::orders::{HubQuarantine, OperatorDecision, OperatorRestrictions};
+use crate::state::orders::{HubQuarantine, OperatorDecision, OperatorRestrictions, QuarantineTransition};
 
 /// An immutable view of the membership under one roster version.
 pub struct MembershipSnapshot {
@@ -37,6 +37,8 @@ pub struct MembershipSnapshot {
     suspended: BTreeSet<HubId>,
     /// The quarantines in force, at most one for each hub.
     pub quarantines: Vec<HubQuarantine>,
+    /// The latest starts and ends of quarantines, oldest first.
+    pub(crate) quarantine_transitions: Vec<QuarantineTransition>,
     /// The emergency stop, if releases are stopped.
     pub stopped: Option<OperatorDecision>,
     /// Officers' statements that other hubs may still need.
@@ -171,6 +173,7 @@ pub(super) fn build_snapshot(
         barred: state.blocked_hubs(now),
         suspended: state.suspensions.counting(roster.active_hubs().count(), now).into_keys().collect(),
         quarantines: state.restrictions.quarantines.clone().unwrap_or_default(),
+        quarantine_transitions: state.restrictions.quarantine_transitions.clone().unwrap_or_default(),
 
         // The operator's emergency stop, if there is one.
         stopped: state.restrictions.releases.clone(),

@@ -17,7 +17,7 @@ use crate::config::HubConfig;
 use crate::lifecycle::enrol::request::{
     EnrolmentParams as Request, build_designation_evidence, ensure_keys_and_build_request,
 };
-use crate::state::orders::OperatorDecision;
+use crate::state::orders::{HubQuarantine, OperatorDecision};
 
 const ROLE: &str = "officer-1";
 const HOUR: u64 = 3_600;
@@ -286,6 +286,27 @@ fn what_operators_stop_stays_so_after_a_restart() {
     assert!(membership.update_restrictions(NOW, |brake| brake.unblock(&scene.other)).unwrap());
     assert!(!membership.update_restrictions(NOW, |brake| brake.unblock(&scene.other)).unwrap());
     assert_eq!(standing(&scene.open(NOW), &scene.other), ACTIVE);
+}
+
+#[test]
+fn a_quarantine_stays_if_its_end_cannot_be_stored() {
+    let scene = scene();
+    let order = OperatorDecision { uid: 1_000, at: NOW, reason: "a breach".into() };
+    let quarantine = HubQuarantine { hub: scene.other, since: NOW, trusted: Vec::new(), order };
+    scene
+        .open(NOW)
+        .update_restrictions(NOW, |brake| brake.set_quarantine(&scene.other, Some(quarantine), NOW))
+        .unwrap();
+    let membership = scene.open(NOW);
+
+    let file = scene.data_dir.roster_folder().path("brake.cbor");
+    std::fs::remove_file(&file).unwrap();
+    std::fs::create_dir(&file).unwrap();
+    let lifted = membership.relax_restrictions(NOW, |brake| brake.set_quarantine(&scene.other, None, NOW));
+    assert!(matches!(lifted, Err(MembershipError::DataDir(_))), "{lifted:?}");
+
+    let snapshot = membership.snapshot();
+    assert_eq!((snapshot.quarantines.len(), snapshot.quarantine_transitions.len()), (1, 1));
 }
 
 /// An otherwise identical roster with the next version number.

@@ -6,12 +6,14 @@
 //! - `filter.rs` changes the store's rule for the current version, from which every read starts.
 //! - `access` hides a version that a caller names by its handle, and ends every `ReadCheckpoint`, so that caches and
 //!   connectors compare again.
+//! - `notices.rs` tells clients that poll with a cursor. Those that poll by time go by `Reader::find_served_since`.
 //! - `ingest` lets new announced content wait, and `withdrawal` destroys nothing at that hub's request.
 //! - Sightings and duty contacts are stored apart from objects, and are filtered where they are loaded.
 
 mod cutoff;
 mod effects;
 mod filter;
+mod notices;
 mod records;
 
 use std::sync::Arc;
@@ -28,6 +30,7 @@ use crate::withdrawal::Withdrawals;
 
 pub use effects::QuarantineEffects;
 pub(crate) use filter::QuarantineFilter;
+pub(crate) use notices::retry_notices_periodically;
 
 /// How far ahead of this hub's clock a quarantine may begin, for a time that was rounded or read from another clock.
 const FUTURE_TOLERANCE_S: u64 = 60;
@@ -61,9 +64,12 @@ impl QuarantineService {
 
         let trusted = Vec::from_iter(cutoff::find_sizes_known_before(log, hub, since)?);
         let quarantine = HubQuarantine { hub: hub.id, since, trusted, order };
-        let stored = log
-            .membership
-            .update_restrictions(now, |restrictions| restrictions.set_quarantine(&hub.id, Some(quarantine.clone())));
+
+        // The search took time, in which clients may have polled.
+        let now = log.now();
+        let stored = log.membership.update_restrictions(now, |restrictions| {
+            restrictions.set_quarantine(&hub.id, Some(quarantine.clone()), now)
+        });
 
         // The quarantine applies even if it could not be stored.
         self.announce_order(hub.id, PeerOrder::Quarantine);
@@ -77,8 +83,9 @@ impl QuarantineService {
         self.withdrawals.require_confirmation_of_pending_destructions(&quarantine.hub)?;
 
         let log = self.publisher.log();
+        let now = log.now();
         log.membership
-            .relax_restrictions(log.now(), |restrictions| restrictions.set_quarantine(&quarantine.hub, None))
+            .relax_restrictions(now, |restrictions| restrictions.set_quarantine(&quarantine.hub, None, now))
             .map_err(ServiceError::internal)?;
         self.announce_order(quarantine.hub, PeerOrder::LiftQuarantine);
         Ok(())
@@ -95,5 +102,6 @@ impl QuarantineService {
             tracing::warn!(%error, "cannot read the declared sites again yet");
         });
         self.publisher.log().log_event(HubEvent::PeerOrder { hub, order });
+        notices::append_pending_notices_or_warn(&self.publisher);
     }
 }

@@ -18,6 +18,7 @@ use crate::log::audiences;
 use crate::missed::MissedUpdateService;
 use crate::policy;
 use crate::publish::hold::{embargo, queue};
+use crate::quarantine;
 use crate::retention::RetentionService;
 use crate::sightings;
 use crate::sites::SiteDeclarationService;
@@ -63,6 +64,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     tasks.spawn_restarting("stricter versions", bind_task(withdrawals, withdrawal::run_overshare_withdrawal_loop));
     tasks.spawn_restarting("superseded versions", bind_task(withdrawals, withdrawal::run_supersession_logging_loop));
     tasks.spawn_restarting("derived objects", bind_task(withdrawals, withdrawal::run_cascade_loop));
+    tasks.spawn_restarting("quarantine notices", bind_task(publisher, quarantine::retry_notices_periodically));
 
     // Publishing without a request.
     tasks.spawn_restarting(

@@ -7,6 +7,9 @@ use minicbor::{Decode, Encode};
 
 use crate::text::{escape_untrusted, format_utc_time};
 
+/// How many starts and ends of quarantines are remembered.
+const QUARANTINE_TRANSITIONS_MAX: usize = 64;
+
 /// Who took an operator action, when and why.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -56,8 +59,35 @@ pub struct HubQuarantine {
 impl HubQuarantine {
     /// Whether a leaf in one of the hub's logs is set aside.
     pub fn covers(&self, log: &LogId, index: LeafIndex) -> bool {
-        !self.trusted.iter().any(|(trusted, size)| trusted == log && index.0 < size.0)
+        !is_within_sizes(&self.trusted, log, index)
     }
+}
+
+/// The start or the end of a quarantine, which polling clients must learn of.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct QuarantineTransition {
+    /// Tells equal transitions in one second apart.
+    #[n(0)]
+    number: u64,
+    #[n(1)]
+    pub(crate) hub: HubId,
+    /// See [`HubQuarantine::trusted`].
+    #[n(2)]
+    trusted: Vec<(LogId, TreeSize)>,
+    #[n(3)]
+    pub(crate) at: UnixSeconds,
+}
+
+impl QuarantineTransition {
+    /// Whether a leaf in a log of `origin` was set aside or released.
+    pub(crate) fn covers(&self, origin: &HubId, log: &LogId, index: LeafIndex) -> bool {
+        self.hub == *origin && !is_within_sizes(&self.trusted, log, index)
+    }
+}
+
+fn is_within_sizes(sizes: &[(LogId, TreeSize)], log: &LogId, index: LeafIndex) -> bool {
+    sizes.iter().any(|(listed, size)| listed == log && index.0 < size.0)
 }
 
 /// All blocks, quarantines and the emergency stop, in one file so that it is replaced atomically.
@@ -73,16 +103,36 @@ pub struct OperatorRestrictions {
     /// The quarantines. Absent if there are none, as in the files of releases up to 0.4.0.
     #[n(2)]
     pub quarantines: Option<Vec<HubQuarantine>>,
+    /// The latest starts and ends, oldest first. An extension, which releases up to 0.4.0 ignore.
+    #[n(1000)]
+    pub(crate) quarantine_transitions: Option<Vec<QuarantineTransition>>,
 }
 
 impl OperatorRestrictions {
     /// Replaces or, with `None`, ends the quarantine of a hub.
-    pub(crate) fn set_quarantine(&mut self, hub: &HubId, quarantine: Option<HubQuarantine>) {
+    pub(crate) fn set_quarantine(&mut self, hub: &HubId, quarantine: Option<HubQuarantine>, now: UnixSeconds) {
         let mut all = self.quarantines.take().unwrap_or_default();
+        let old_sizes = all.iter().find(|other| other.hub == *hub).map(|old| old.trusted.clone());
+        let new_sizes = quarantine.as_ref().map(|new| new.trusted.clone());
+        if old_sizes != new_sizes {
+            for trusted in old_sizes.into_iter().chain(new_sizes) {
+                self.record_quarantine_transition(*hub, trusted, now);
+            }
+        }
+
         all.retain(|other| other.hub != *hub);
         all.extend(quarantine);
         if !all.is_empty() {
             self.quarantines = Some(all);
+        }
+    }
+
+    fn record_quarantine_transition(&mut self, hub: HubId, trusted: Vec<(LogId, TreeSize)>, at: UnixSeconds) {
+        let transitions = self.quarantine_transitions.get_or_insert_default();
+        let number = transitions.last().map_or(0, |last| last.number.saturating_add(1));
+        transitions.push(QuarantineTransition { number, hub, trusted, at });
+        if transitions.len() > QUARANTINE_TRANSITIONS_MAX {
+            transitions.remove(0);
         }
     }
 

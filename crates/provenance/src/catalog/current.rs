@@ -46,7 +46,8 @@ impl CurrentVersion {
 impl Catalog {
     /// Applies `filter` to every current version and version history from now on. Only the first filter is kept.
     ///
-    /// The change feed does not report what a filter sets aside, so the caller must invalidate its own caches.
+    /// The change feed does not report what a filter sets aside, so the caller must invalidate its own caches, and tell
+    /// polling clients with [`Catalog::append_notices`].
     pub fn set_version_filter(&self, filter: Box<dyn VersionFilter>) {
         let _ = self.filter.set(filter);
     }

@@ -1,15 +1,18 @@
 //! The change feed: one entry for each version that is stored, withdrawn or erased, in commit order. Entries never change.
 //!
 //! Each row holds consecutive entries, keyed by the number of the last one.
+//!
+//! A *notice* is an entry that says that a [`VersionFilter`](super::VersionFilter) has set a version aside or brought it back.
+//! Only [`Catalog::changes_and_notices`] reports it, so other readers find each version stored once.
 
 use aws_lc_rs::{constant_time, hmac};
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use data_encoding::HEXLOWER;
 
 use crate::catalog::Catalog;
 use crate::db::{Batch, ChangePosition, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
-use crate::record::{ObjectRecord, ObjectStatus};
+use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::schema::{Cf, Key, parse_trailing_number};
 
 /// Text of [`Cursor::START`].
@@ -20,6 +23,8 @@ const RECORDS_AT_ONCE: usize = 256;
 const ENTRY_BYTES: usize = 1 + 8 + 36;
 /// A row stays below the 2 kB at which PostgreSQL moves a value out of line.
 const ROW_ENTRIES_MAX: usize = 40;
+/// Set in the leaf index of a notice. No record has such a key, so releases up to 0.4.0 skip the entry.
+const NOTICE_FLAG: u64 = 1 << 63;
 
 /// A position in the feed. It counts all changes, so only its encrypted form ([`Catalog::encode_cursor`]) may reach a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,6 +124,18 @@ impl StoredChange {
         matches!(self.kind(), Ok(ChangeKind::Stored)) && self.time() < record.stored.0
     }
 
+    fn is_notice(&self) -> bool {
+        parse_trailing_number(&self.bytes).is_some_and(|index| index & NOTICE_FLAG != 0)
+    }
+
+    /// Turns a notice into an ordinary entry for its version.
+    fn without_notice_flag(mut self) -> Self {
+        if let Some(index) = self.bytes.last_chunk_mut::<8>() {
+            *index = (u64::from_be_bytes(*index) & !NOTICE_FLAG).to_be_bytes();
+        }
+        self
+    }
+
     fn object_key(&self) -> &[u8] {
         self.bytes.get(9..).unwrap_or_default()
     }
@@ -159,9 +176,33 @@ impl Catalog {
         self.read_change_page(scan_entries_from(&self.db, after.0.saturating_add(1)), after, limit, Cursor)
     }
 
+    /// Like [`Catalog::changes`], with the notices of [`Catalog::append_notices`]. A version can then occur repeatedly.
+    pub fn changes_and_notices(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
+        let entries = scan_entries_from(&self.db, after.0.saturating_add(1));
+        self.read_change_page(entries.map(|entry| entry.map(StoredChange::without_notice_flag)), after, limit, Cursor)
+    }
+
+    /// Notes that versions are served again ([`ChangeKind::Stored`]) or set aside ([`ChangeKind::Withdrawn`]). It changes
+    /// no record, and is not synced.
+    pub fn append_notices(&self, notices: &[(ChangeKind, ObjectRecord)]) -> Result<()> {
+        let mut keys = Vec::new();
+        for (_, record) in notices {
+            let index = LeafIndex(record.object.index.0 | NOTICE_FLAG);
+            keys.push(self.logs.object_key(&ObjectRef { index, ..record.object })?);
+        }
+        let changes =
+            Vec::from_iter(notices.iter().zip(&keys).map(|((kind, record), key)| (*kind, key, record.stored)));
+
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.new_batch();
+        append_changes(&mut batch, &changes)?;
+        batch.commit_unsynced()
+    }
+
     /// The object and kind of every change after a position. It reads no records.
     pub fn changed_objects(&self, after: Cursor) -> impl Iterator<Item = Result<(ObjectUuid, ChangeKind)>> {
-        scan_entries_from(&self.db, after.0.saturating_add(1)).map(|entry| {
+        let entries = scan_entries_from(&self.db, after.0.saturating_add(1));
+        entries.filter(|entry| !entry.as_ref().is_ok_and(StoredChange::is_notice)).map(|entry| {
             let entry = entry?;
             Ok((ObjectUuid(*entry.object_key().first_chunk().ok_or(INVALID)?), entry.kind()?))
         })
@@ -208,10 +249,11 @@ impl Catalog {
         Ok(Page { items, next, more })
     }
 
-    /// Loads each entry's object record. Skips a version that was moved to another leaf or stored again by a repair, because a
+    /// Loads each entry's object record. Skips notices, and a version that was moved to another leaf or stored again by a repair, because a
     /// later entry reports it.
     fn load_changes(&self, entries: &[StoredChange]) -> Result<Vec<Change>> {
-        let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(StoredChange::object_key)))?;
+        let entries = Vec::from_iter(entries.iter().filter(|entry| !entry.is_notice()));
+        let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(|entry| entry.object_key())))?;
         let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
         let records = self.mark_post_fork_records_held(records.collect::<Result<_>>()?)?;
 

@@ -21,7 +21,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::{Marking, Tlp};
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use serde::Deserialize;
 
 use self::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
@@ -210,7 +210,8 @@ impl ObjectListService {
         let mut objects = Vec::new();
         let mut more = true;
         while more && objects.len() < filter.limit {
-            let page = self.catalog.changes_after(*after, FEED_PAGE.min(filter.limit - objects.len())).next_page()?;
+            let page_size = FEED_PAGE.min(filter.limit - objects.len());
+            let page = self.catalog.changes_after(*after, page_size).with_notices().next_page()?;
             for change in &page.items {
                 objects.extend(self.build_entry_if_matching(filter, change)?);
             }
@@ -278,6 +279,10 @@ impl ObjectListService {
             (CurrentVersion::Live(live), ChangeKind::Stored) => (live.object, ObjectChange::Stored),
             (CurrentVersion::Withdrawn(last), ChangeKind::Withdrawn) => (last.object, ObjectChange::Withdrawn),
             (CurrentVersion::Withdrawn(last), ChangeKind::Erased) => (last.object, ObjectChange::Erased),
+            // A quarantine has set it aside, and no earlier version takes its place.
+            (CurrentVersion::Absent, ChangeKind::Withdrawn) if change.record.standing == ObjectStatus::Admitted => {
+                (*object, ObjectChange::Withdrawn)
+            }
             _ => return Ok(None),
         };
         Ok((current == *object).then_some(kind))

@@ -1,4 +1,5 @@
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::startup::breach_fixture::BreachedHub;
 use cresset_hub::startup::fixture::settled_counters;
 use serde_json::{Value, json};
 
@@ -47,6 +48,28 @@ async fn a_follower_hears_of_new_versions_and_removals() {
     assert_eq!(changes, [(ObjectChange::Erased, uuid(2))]);
     assert_eq!(titles(&page(&node, json!({})).await.unwrap()), ["1 v1"], "no older version takes its place");
     assert!(page(&node, json!({ "after": removed.latest })).await.unwrap().objects.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_hears_of_a_quarantine_and_its_end() {
+    let node = TestNode::start(|_| ()).await;
+    let breach = BreachedHub::start(&node, &node.services).await;
+    let start = page(&node, json!({})).await.unwrap().latest;
+    let changes =
+        |page: &ListResponse| Vec::from_iter(page.objects.iter().map(|object| (object.change, object.version)));
+    let genuine = 1_780_000_001_u64;
+    let forged = genuine + 1;
+
+    // Repeating an order is no news.
+    breach.quarantine_at(&node.services);
+    breach.quarantine_at(&node.services);
+    let begun = page(&node, json!({ "after": start })).await.unwrap();
+    assert_eq!(changes(&begun), [(ObjectChange::Stored, genuine), (ObjectChange::Withdrawn, forged)]);
+
+    breach.lift_at(&node.services);
+    for query in [json!({ "after": begun.latest }), json!({ "after": start }), json!({})] {
+        assert_eq!(changes(&page(&node, query).await.unwrap()), [(ObjectChange::Stored, forged); 2]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -114,8 +114,8 @@ impl<'a> EventReader<'a> {
         let host = host_organisation(&self.events.hub);
         let creator =
             if found.grant.is_anonymous() { None } else { member_organisation(&self.events.hub, &handle.origin) };
-        let context =
-            ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: handle.stored };
+        let published = self.find_publish_time(handle);
+        let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published };
 
         let line = IndexEntry::from_parts(found.rows, uuid, self.events.ids.numbering().number_of(uuid), context)?;
         Some(match self.local_tags.contains_key(uuid) {

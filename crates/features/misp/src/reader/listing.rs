@@ -69,10 +69,10 @@ impl ListedEvent<'_, '_> {
 
     /// The event's sort key, for an order based on event fields.
     pub(crate) fn compute_sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
-        match self
-            .published_handle()
-            .and_then(|handle| order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored))
-        {
+        let to_key = |handle: &ObjectHandle| {
+            order.key_of_published(&handle.object.uuid, handle.object.version, self.reader.find_publish_time(handle))
+        };
+        match self.published_handle().and_then(to_key) {
             Some(key) => Ok(self.reader.decide_visibility(self.handle)?.grant().map(|_| key)),
             None => Ok(self.load_index_entry()?.map(|line| order.key(line.fields(), line.fields()))),
         }

@@ -8,7 +8,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
     EventName, EventPortions, IndexEntry, SearchCriteria, ServerContext, annotation_events, first_uuid, portable_uuid,
 };
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -140,8 +140,18 @@ impl<'a> EventReader<'a> {
         if self.server_formats.as_ref().is_some_and(|formats| formats.is_empty()) {
             query.format = Some(MISP_MEDIA_TYPE.to_owned());
         }
-        let is_covered =
-            |handle: &ObjectHandle| self.handles_kind_of_event(&handle.object.uuid) && self.serves_format(handle);
+
+        // The index has the times of storing, but a quarantine brings back events of any age.
+        let since = UnixSeconds(*query.stored.start());
+        if self.events.access.has_quarantine_changed_since(since) {
+            query.stored = 0..=*query.stored.end();
+        }
+
+        let is_covered = move |handle: &ObjectHandle| {
+            self.handles_kind_of_event(&handle.object.uuid)
+                && self.serves_format(handle)
+                && (handle.stored >= since || self.find_publish_time(handle) >= since)
+        };
         self.objects.scan_candidates(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
     }
 
@@ -199,10 +209,11 @@ impl<'a> EventReader<'a> {
         view: VerifiedView,
     ) -> Option<EventView> {
         let MispEventService { hub, ids, .. } = self.events;
-        let ObjectHandle { object, origin, stored, .. } = *handle;
+        let ObjectHandle { object, origin, .. } = *handle;
+        let published = self.find_publish_time(handle);
         let host = host_organisation(hub);
         let creator = if is_anonymous { None } else { member_organisation(hub, &origin) };
-        let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
+        let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published };
 
         let portions = EventPortions::new(view, context);
         let portions = portions.map(|event| event.with_numbering(ids.numbering().clone()));

@@ -1,12 +1,17 @@
-//! Presents a quarantine to a MISP server that pulls, which keeps what it has fetched until it is told otherwise.
+//! Presents a quarantine to clients that poll by time, and to MISP servers that pull, which keep what they have fetched.
 
 use cresset_hub::access::ObjectHandle;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
 use super::EventReader;
 
 impl EventReader<'_> {
+    /// An event's `publish_timestamp`. It moves when a quarantine brings the version back, so that polls find it.
+    pub(crate) fn find_publish_time(&self, handle: &ObjectHandle) -> UnixSeconds {
+        self.objects.find_served_since(handle)
+    }
+
     /// An event's versions in the order in which the account's server must see them. The last is the one to serve.
     ///
     /// Versions in quarantine that the server has fetched come before the one that takes their place, so that their

@@ -27,7 +27,7 @@ pub(super) struct FeedPage<'a> {
     next: Option<String>,
     feed: Feed<'a, ChangePage>,
     pub(super) has_more: bool,
-    /// The versions that were stored, hidden ones included.
+    /// The versions that were stored, or brought back by the start or end of a quarantine; hidden ones included.
     pub(super) stored: Vec<ObjectHandle>,
 }
 
@@ -40,7 +40,7 @@ impl<'a> FeedPage<'a> {
             None => None,
         };
 
-        let mut feed = access.changes_after(position.unwrap_or(channel.opened_at), PAGE);
+        let mut feed = access.changes_after(position.unwrap_or(channel.opened_at), PAGE).with_notices();
         let page = feed.next_page()?;
         let next = if position == Some(page.next) { None } else { Some(access.encode_cursor(page.next)?) };
         Ok(Self { channel, name, next, feed, has_more: page.more, stored: select_new_versions(channel, page)? })

@@ -1,5 +1,10 @@
 use cresset_alerts::{EarlyWarningForm, UpdateForm};
+use cresset_hub::access::DefaultPap;
+use cresset_hub::startup::breach_fixture::{impose_quarantine, lift_quarantine};
+use cresset_hub::startup::fixture::replicate;
 use cresset_hub::withdrawal::{LocalWithdrawalRequest, parse_class};
+use cresset_interop::Formats;
+use cresset_protocol::ids::UnixSeconds;
 
 use super::*;
 
@@ -141,5 +146,25 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
         (!shown.deliveries.is_empty()).then(|| Vec::from_iter(shown.deliveries.into_iter().map(|one| one.channel)))
     });
     assert_eq!(channels.await, ["csirts"]);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_alert_is_reported_when_its_quarantine_is_lifted() {
+    let hub = TestGateway::start().await;
+    let holder = &hub.hub.services;
+    let origin = hub.hub.start_peer("EE", Formats::default()).await;
+    let context = GatewayContext::new(&origin, hub.context.accounts.clone(), DefaultPap::default());
+    let alerts = Arc::new(AlertService::new(&context));
+    let form = AlertForm { to: vec!["AT".to_owned()], ..alert("set aside", "amber") };
+    let sent = alerts.send(&AlertAuthor::operator(), form).await.unwrap();
+    cresset_tasks::block_in_place(|| replicate(&origin, holder));
+    impose_quarantine(holder, &origin.log.me, UnixSeconds(0));
+
+    // The channel's position is past the arrival.
+    let receiver = Receiver::start();
+    let running = Running::start(&hub.context, &receiver.channel("chat", ""));
+    lift_quarantine(holder, &origin.log.me);
+    assert_eq!(receiver.accepted(1).await[0]["cresset"]["id"], sent.id.as_str());
     running.stop().await;
 }

@@ -131,7 +131,9 @@ impl RestSearch<'_, '_> {
         if opens_every_event {
             // One extra result shows that the page is full.
             let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
-            let accept = |handle: &ObjectHandle| criteria.accept_published(handle.object.version, handle.stored);
+            let accept = |handle: &ObjectHandle| {
+                criteria.accept_published(handle.object.version, reader.find_publish_time(handle))
+            };
             reader.for_each_prefetched_event(self.listing_scope(), query, accept, expected, &mut visit)?;
         } else {
             reader.for_each_listed_event(self.listing_scope(), query, &mut visit)?;
@@ -158,7 +160,7 @@ impl RestSearch<'_, '_> {
 
     /// Returns whether the version and storage time of a published event meet the criteria.
     fn matches_version_and_storage_time(&self, handle: &ObjectHandle) -> bool {
-        self.criteria.accept_published(handle.object.version, handle.stored)
+        self.criteria.accept_published(handle.object.version, self.reader.find_publish_time(handle))
     }
 
     /// Opens a published event, and returns it if it passes the filters on event fields.

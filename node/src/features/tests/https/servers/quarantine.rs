@@ -30,6 +30,26 @@ async fn assert_outputs_have(bench: &Bench, key: &str, servers: &mut [Peer], exp
     }
 }
 
+/// Returns the requests with which an IntelMQ, a TAXII and a MISP client that have everything would poll next.
+async fn prepare_polls(bench: &Bench, key: &str) -> [String; 3] {
+    const OBJECTS: &str = "/taxii2/cti/collections/all/objects/";
+    let (intelmq, _) = bench.ask(key, "GET", "/intelmq/events", &Value::Null).await;
+    let (taxii, _) = bench.ask(key, "GET", OBJECTS, &Value::Null).await;
+    bench.alone.pass(1);
+    [
+        format!("/intelmq/events?cursor={}", header(&intelmq, "x-next-cursor")),
+        format!("{OBJECTS}?added_after={}", header(&taxii, "x-taxii-date-added-last")),
+        format!("/events/restSearch/returnFormat:json/publish_timestamp:{}", bench.alone.node.services.log.now().0),
+    ]
+}
+
+async fn assert_polls_get(bench: &Bench, key: &str, polls: &[String], expected: &[&str]) {
+    for target in polls {
+        let (_, text) = bench.ask(key, "GET", target, &Value::Null).await;
+        assert_eq!(find_breach_values(&text), expected, "{target}: {text}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn outputs_and_pulling_servers_follow_a_quarantine_and_its_end() {
     let bench = Bench::open().await;
@@ -40,9 +60,15 @@ async fn outputs_and_pulling_servers_follow_a_quarantine_and_its_end() {
     assert_outputs_have(&bench, &key, &mut servers, &FORGED_VALUES).await;
 
     for _ in 0..2 {
+        let polls = prepare_polls(&bench, &key).await;
+        assert_polls_get(&bench, &key, &polls, &[]).await;
         breach.quarantine_at(holder);
+        assert_polls_get(&bench, &key, &polls, &GENUINE_VALUES).await;
         assert_outputs_have(&bench, &key, &mut servers, &GENUINE_VALUES).await;
+
+        let polls = prepare_polls(&bench, &key).await;
         breach.lift_at(holder);
+        assert_polls_get(&bench, &key, &polls, &FORGED_VALUES).await;
         assert_outputs_have(&bench, &key, &mut servers, &FORGED_VALUES).await;
     }
 }

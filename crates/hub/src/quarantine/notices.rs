@@ -1,0 +1,116 @@
+//! Adds a notice to the change feed for each object that the start or the end of a quarantine affects.
+//!
+//! The transition is stored with the order, and marked as done last. A crash or a full disk can thus repeat a notice, but not
+//! lose one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_protocol::codec;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+
+use super::records::for_each_object;
+use crate::catalog::{ChangeKind, CurrentVersion};
+use crate::publish::Publisher;
+use crate::state::orders::QuarantineTransition;
+
+/// The row with the last transition whose notices are in the feed.
+const LAST_ANNOUNCED: &str = "quarantine/announced";
+const OBJECTS_PER_WRITE: usize = 1_024;
+const RETRY_PERIOD: Duration = Duration::from_secs(30);
+
+/// Adds the notices that an order could not write, for as long as the node runs.
+pub(crate) async fn retry_notices_periodically(publisher: Arc<Publisher>) {
+    loop {
+        cresset_tasks::block_in_place(|| append_pending_notices_or_warn(&publisher));
+        tokio::time::sleep(RETRY_PERIOD).await;
+    }
+}
+
+/// Adds the notices that are due. A failure must not fail the order, which is in force.
+pub(super) fn append_pending_notices_or_warn(publisher: &Publisher) {
+    if let Err(error) = append_pending_notices(publisher) {
+        tracing::warn!(%error, "cannot tell polling clients of a quarantine or its end yet; the hub keeps trying");
+    }
+}
+
+fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
+    let _appending = publisher.catalog().notice_lock.lock();
+    let snapshot = publisher.log().membership.snapshot();
+    let Some(newest) = snapshot.quarantine_transitions.last() else { return Ok(()) };
+
+    let cursors = &publisher.store().cursors;
+    let announced = cursors.cursor(LAST_ANNOUNCED)?.unwrap_or_default();
+    let newest_first = snapshot.quarantine_transitions.iter().rev();
+    let pending = Vec::from_iter(newest_first.take_while(|transition| codec::encode(*transition) != announced));
+    if pending.is_empty() {
+        return Ok(());
+    }
+
+    append_notices_for_transitions(publisher, &pending)?;
+    cursors.set_cursor(LAST_ANNOUNCED, &codec::encode(newest))
+}
+
+fn append_notices_for_transitions(
+    publisher: &Publisher,
+    transitions: &[&QuarantineTransition],
+) -> Result<(), StoreError> {
+    let is_affected = |copy: &&ObjectRecord| {
+        copy.standing == ObjectStatus::Admitted
+            && transitions.iter().any(|transition| transition.covers(&copy.origin, &copy.object.log, copy.object.index))
+    };
+
+    let mut affected: Vec<ObjectRecord> = Vec::new();
+    for_each_object(publisher.store(), |copies| {
+        affected.extend(copies.iter().rfind(is_affected).cloned());
+        if affected.len() == OBJECTS_PER_WRITE {
+            append_notices_for_objects(publisher, std::mem::take(&mut affected))?;
+        }
+        Ok(())
+    })?;
+    append_notices_for_objects(publisher, affected)
+}
+
+/// Reports what is served now of each object, which is given by its newest affected copy.
+fn append_notices_for_objects(publisher: &Publisher, affected: Vec<ObjectRecord>) -> Result<(), StoreError> {
+    if affected.is_empty() {
+        return Ok(());
+    }
+    let catalog = &publisher.store().catalog;
+    let uuids = Vec::from_iter(affected.iter().map(|copy| copy.object.uuid));
+
+    let mut notices = Vec::new();
+    for (copy, current) in affected.into_iter().zip(catalog.currents(&uuids)?) {
+        match current {
+            CurrentVersion::Live(served) => {
+                if let Some(earlier) = find_earlier_version_with_content(publisher, &served)? {
+                    notices.push((ChangeKind::Stored, earlier));
+                }
+                notices.push((ChangeKind::Stored, served));
+            }
+            CurrentVersion::Absent => notices.push((ChangeKind::Withdrawn, copy)),
+            // The feed has reported the withdrawal.
+            CurrentVersion::Withdrawn(_) => {}
+        }
+    }
+    if notices.is_empty() { Ok(()) } else { catalog.append_notices(&notices) }
+}
+
+/// If a STIX version only removes values, the version that added its content. Streams deliver it at that one's entry.
+fn find_earlier_version_with_content(
+    publisher: &Publisher,
+    served: &ObjectRecord,
+) -> Result<Option<ObjectRecord>, StoreError> {
+    if served.format != STIX_MEDIA_TYPE {
+        return Ok(None);
+    }
+
+    let catalog = publisher.catalog();
+    let first = catalog.find_first_version_with_content(served)?;
+    if first == served.object.version {
+        return Ok(None);
+    }
+    Ok(catalog.load_version_history(&served.object.uuid)?.into_iter().find(|copy| copy.object.version == first))
+}
