@@ -406,3 +406,34 @@ impl SwarmTask {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{RosterDigest, RosterVersion, SpkiDigest};
+
+    use super::*;
+    use crate::transport::{RosterRelation, Serial};
+
+    #[test]
+    fn a_connection_is_stale_after_the_maximum_age() {
+        let session = AuthenticatedPeer {
+            hub: HubId([1; 16]),
+            key: SpkiDigest([2; 32]),
+            certificate: Serial::new(&[3]),
+            version: 1,
+            roster: RosterRelation::PeerBehind,
+            roster_version: RosterVersion(1),
+            roster_digest: RosterDigest([4; 32]),
+            authentication_key: [5; 1952].into(),
+            // A full session without gossip would be stale for that reason.
+            limited: true,
+        };
+        let since = Instant::now();
+        let peer = peer_id(&session.key);
+        let connection = EstablishedConnection { since, peer, session, carrier: None, dialled_by_smaller_id: true };
+
+        let limit = since + Duration::from_secs(CONNECTION_AGE_HOURS_MAX * 3_600);
+        assert!(!connection.is_stale(limit, &Peers::default(), None));
+        assert!(connection.is_stale(limit + Duration::from_secs(1), &Peers::default(), None));
+    }
+}

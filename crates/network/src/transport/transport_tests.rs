@@ -453,3 +453,23 @@ async fn a_replaced_root_is_trusted_only_during_the_overlap() {
     let (dialer, _) = meet(&updated(1, 0, false), &updated(0, 0, false)).await;
     assert!(refused(dialer).contains("does not chain"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_hybrid_group_is_offered_and_no_session_is_resumed_or_logged() {
+    let consortium = Consortium::found(2);
+    let dialer = consortium.handshaker(0, consortium.membership());
+    let listener = consortium.handshaker(1, consortium.membership());
+    let client = dialer.credentials().configs.client.clone();
+    let server = listener.credentials().configs.server.clone();
+
+    let offered: Vec<u16> = client.crypto_provider().kx_groups.iter().map(|group| group.name().into()).collect();
+    assert_eq!(offered, [kx::GROUP_CODE]);
+    assert_eq!((client.enable_early_data, server.max_early_data_size, server.send_tls13_tickets), (false, 0, 0));
+    assert_eq!(format!("{:?} {:?}", client.key_log, server.key_log), "NoKeyLog NoKeyLog");
+
+    for _ in 0..2 {
+        let (dialled, _listened) = meet(&dialer, &listener).await;
+        let (_, tls) = dialled.unwrap();
+        assert_eq!(tls.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
+    }
+}

@@ -3,11 +3,13 @@
 use cresset_protocol::ids::Binding;
 use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::log::public::{CloseShare, PublicShare};
+use cresset_protocol::membership::roster::HubStatus;
 use cresset_provenance::AppendResponse;
 
 use super::*;
 use crate::startup::fixture::TestHub;
 use crate::state::orders::OperatorDecision;
+use crate::sync::tests::change_roster_entry;
 
 /// Replaces the card without notifying the background task, so that only the test sends it.
 fn put(sync: &Replicator, seconds: u64, card: &[u8]) {
@@ -57,4 +59,25 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
         assert!(matches!(send_own_card(sync), Err(ContactsError::NotWritten(_))));
         assert_eq!(load_delivery_state(sync).unwrap().envelopes.len(), 1 + tries);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_card_is_destroyed_after_sixty_days_or_when_its_hub_leaves() {
+    let alone = TestHub::start(|_| ()).await;
+    let sync = &alone.services.sync;
+    let roster = sync.membership.snapshot().roster.clone();
+    let [silent, leaving] = ["EE", "LU"].map(|country| roster.find(country).unwrap().id);
+    let now = sync.log.now();
+    for (hub, days) in [(silent, 61), (leaving, 59)] {
+        let issued = UnixSeconds(now.0 - days * SECONDS_PER_DAY);
+        assert!(sync.store.put_contacts(&hub, issued, now, b"call Alice").unwrap());
+    }
+    let holders = || -> Vec<HubId> { sync.store.contacts().unwrap().iter().map(|held| held.hub).collect() };
+
+    erase_stale_cards(sync).unwrap();
+    assert_eq!(holders(), [leaving]);
+
+    change_roster_entry(&alone, leaving, |entry| entry.status = HubStatus::Left);
+    erase_stale_cards(sync).unwrap();
+    assert!(holders().is_empty());
 }

@@ -225,3 +225,17 @@ fn a_header_of_a_later_version_is_no_fault_with_or_without_its_envelope() {
     announcement.inline.clear();
     assert_eq!(verify(&announcement), Ok(()));
 }
+
+#[test]
+fn signatures_are_verified_after_every_cheaper_check() {
+    let mut forged = sample();
+    let at = forged.note.len() - 30;
+    let other = if forged.note.as_bytes()[at] == b'A' { "B" } else { "A" };
+    forged.note.replace_range(at..=at, other);
+    assert_eq!(verify(&forged), Err(AnnouncementError::Note(NoteVerifyError::Signature)));
+
+    forged.inline[0].bytes[7] ^= 1;
+    assert_eq!(verify(&forged), Err(AnnouncementError::Inline));
+    forged.entries[0] = bare(99);
+    assert_eq!(verify(&forged), Err(AnnouncementError::Root));
+}
