@@ -4,19 +4,16 @@ It builds one file from the text of chapter 18. Signatures and encryption are ra
 """
 
 import base64
-import hashlib
 import hmac
 import json
 
-from cryptography.hazmat.primitives import hpke
-from cryptography.hazmat.primitives.asymmetric import ec, mlkem
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from cresset_verify import cbor
 from cresset_verify.crypto import label, sha256, u64
 from cresset_verify.tree import leaf_hash, node_hash
 
+from .encryption import SUITE, derive_public_key
 from .rosters import TIME, Consortium, digest
 from .signing import Signer
 from .test_vectors import VECTORS, vector
@@ -72,22 +69,12 @@ class Hub:
         self.note = self.signer.note(self.origin, TIME, 3, root(self.hashes))
 
 
-def receiver_key():
-    """The key pair of a seed, as draft-ietf-hpke-pq expands it."""
-    expanded = hashlib.shake_256(RECEIVER_SEED).digest(64 + 48)
-    pq = mlkem.MLKEM1024PrivateKey.from_seed_bytes(expanded[:64]).public_key()
-    classical = ec.derive_private_key(int.from_bytes(expanded[64:]), ec.SECP384R1()).public_key()
-    point = classical.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint)
-    return hpke.MLKEM1024P384PublicKey(pq, classical), pq.public_bytes_raw() + point
-
-
 def encrypt(plaintext, public, fingerprint):
     exponent = len(plaintext).bit_length() - 1
     mask = (1 << exponent - exponent.bit_length()) - 1
     padded = plaintext.ljust(len(plaintext) + mask & ~mask, b"\0")
     key, bound = bytes([0xC3] * 32), fingerprint + u64(len(padded))
-    suite = hpke.Suite(hpke.KEM.MLKEM1024_P384, hpke.KDF.HKDF_SHA384, hpke.AEAD.AES_256_GCM)
-    out = b"CRT1" + bound + suite.encrypt(key, public, info=label("transfer") + b"\1" + bound)
+    out = b"CRT1" + bound + SUITE.encrypt(key, public, info=label("transfer") + b"\1" + bound)
     for number, at in enumerate(range(0, len(padded), 65_536)):
         nonce = bytes(7) + number.to_bytes(4) + bytes([at + 65_536 >= len(padded)])
         out += AESGCM(key).encrypt(nonce, padded[at : at + 65_536], None)
@@ -135,7 +122,7 @@ origin_proofs = [
     {0: consortium.id, 1: bridge.included, 2: bridge.note, 3: {0: place, 1: salts[0], 2: items[0], 3: path(tree, place)}},
     {0: consortium.id, 1: member.included, 2: member.note},
 ]
-public, public_bytes = receiver_key()
+public, public_bytes = derive_public_key(RECEIVER_SEED)
 fingerprint = sha256(label("transfer"), b"\0", RECEIVER[0], RECEIVER[1], public_bytes)
 key_lines = [f"consortium {RECEIVER[0].hex()}", f"hub {RECEIVER[1].hex()}", f"key {base64.b64encode(public_bytes).decode()}"]
 transfer = {

@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod consortium;
 mod conventions;
 mod formats;
 mod modules;
+mod requirements;
 mod sync;
 mod text;
 mod transfers;
