@@ -109,6 +109,7 @@ pub(super) fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices,
     tasks.spawn_job("earlier refusals", bind_task(ingest, ingest::requeue_legacy_refusals_once));
     let finish_unapplied = move |service| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone());
     tasks.spawn_job("journaled withdrawals", bind_task(withdrawals, finish_unapplied));
+    tasks.spawn_job("cut-off withdrawals", bind_task(withdrawals, withdrawal::log_cut_off_withdrawals));
     tasks.spawn_job("log recovery", bind_task(lifecycle, pull::run_log_recovery));
     tasks.spawn_job("leaving", bind_task(lifecycle, leaving::await_request_and_leave));
 }

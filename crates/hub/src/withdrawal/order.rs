@@ -206,8 +206,8 @@ impl Withdrawals {
         outcome.is_signed = match logged {
             LogOutcome::Signed => true,
             LogOutcome::Stored => false,
-            // The earlier leaves count as signed if the log may sign.
-            LogOutcome::NothingNew => self.log.writer.status().gate_open,
+            // The earlier leaves count as signed if the log can sign.
+            LogOutcome::NothingNew => self.log.writer.status().gate_open && self.log.writer.signing_fault().is_none(),
         };
         Ok(outcome)
     }

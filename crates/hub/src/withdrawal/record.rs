@@ -84,6 +84,10 @@ impl WithdrawalRecord {
         self.views.contains_key(&leaf.leaf)
     }
 
+    pub(super) fn views_with_classes(&self) -> impl Iterator<Item = (&ReleasedView, Class)> {
+        self.views.values().map(|(view, class)| (view, class.0))
+    }
+
     /// The number of withdrawn versions.
     pub fn version_count(&self) -> usize {
         self.views.values().map(|(view, _)| view.version).collect::<BTreeSet<_>>().len()
