@@ -74,7 +74,7 @@ pub(super) fn describe_takeovers(previous: &VerifiedRoster, body: &RosterBody) -
             && period.from.0.saturating_sub(body.issued.0) > CLOCK_SKEW_SECONDS_MAX
         {
             let from = clock::format_time(period.from);
-            lines.push(format!("    it cannot sign before {from}: its old log keys are listed until then"));
+            lines.push(format!("    it cannot sign before {from}, unless you then list its next log generation"));
         }
     }
     lines

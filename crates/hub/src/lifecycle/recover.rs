@@ -144,10 +144,7 @@ fn describe_signing_delay(lifecycle: &LifecycleService) -> Option<String> {
     if from <= lifecycle.log.now() {
         return None;
     }
-    Some(format!(
-        "the log keys on this token begin at {}; publishes and withdrawals wait until then",
-        format_utc_time(from.0)
-    ))
+    Some(status::describe_wait_for_log_keys(from))
 }
 
 /// Waits until the log is back and may be signed, and reports each change of its status.

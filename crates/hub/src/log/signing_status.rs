@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_provenance::log_writer::SigningFault;
 use serde::{Deserialize, Serialize};
 
 use super::LocalLog;
 use super::status::LogStatus;
+use crate::text::format_utc_time;
 
 /// Whether the local log is being signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +76,7 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
         // has found the log up to date.
         LogStatus::Writer if writer.halted => describe_halt(local).to_owned(),
         LogStatus::Writer if writer.gate_open => match local.writer.signing_fault() {
-            Some(fault) => format!("failing: {}; the hub keeps trying", describe_signing_fault(fault)),
+            Some(fault) => format!("failing: {}; {}", describe_signing_fault(fault), describe_remedy(local, fault)),
             None => return SigningStatus::Open,
         },
         LogStatus::Writer => describe_closed_gate(local),
@@ -98,6 +99,25 @@ const fn describe_signing_fault(fault: SigningFault) -> &'static str {
         SigningFault::Storage => "the newest checkpoint cannot be written to the fence or the database",
         _ => "the token has not signed the newest checkpoint",
     }
+}
+
+/// Says what ends a signing fault.
+fn describe_remedy(local: &LocalLog, fault: SigningFault) -> String {
+    let snapshot = local.membership.snapshot();
+    let last_period = snapshot.roster.log(&local.id).and_then(|(_, log)| log.keys.last());
+    match (fault, last_period) {
+        (SigningFault::NoKeys, Some(period)) if period.from > local.now() => describe_wait_for_log_keys(period.from),
+        _ => "the hub keeps trying".to_owned(),
+    }
+}
+
+/// Advises a hub whose only log keys begin at `from`. No roster can move that time, but a new log need not wait for it.
+pub fn describe_wait_for_log_keys(from: UnixSeconds) -> String {
+    format!(
+        "publishes and withdrawals wait for the log keys that begin at {}. To sign sooner, run `cresset next-generation --reason \
+         planned -o FILE` on the running hub",
+        format_utc_time(from.0)
+    )
 }
 
 /// Says why the log writer has halted.

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, load_authentication_keys, load_tls_keys};
 use cresset_hub::log::log_keys::{find_key_names, find_signing_periods, key_names_for_period};
+use cresset_hub::log::status::describe_wait_for_log_keys;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_token::csr::HubKeyNames;
@@ -44,6 +46,11 @@ pub(super) fn check_key_store(config: &Config, data_dir: &DataDir) -> Vec<Findin
 fn check_keys(data_dir: &DataDir, stores: &KeyStores, keys: &dyn KeyStore) -> Vec<Finding> {
     let Ok(names) = HubKeyNames::standard() else { return Vec::new() };
     let missing = list_missing_keys(keys, &names, data_dir);
+    if missing == ["log"]
+        && let Some(from) = find_future_log_key_start(data_dir, keys)
+    {
+        return vec![Finding::fail("keys", describe_wait_for_log_keys(from), "see docs/guides/lose-a-token.md")];
+    }
     if !missing.is_empty() {
         let finding = format!("missing or unusable: {}", missing.join(", "));
         let advice = "is this the right token? Before enrolment, `cresset enrol request` makes what is missing";
@@ -64,6 +71,17 @@ fn check_keys(data_dir: &DataDir, stores: &KeyStores, keys: &dyn KeyStore) -> Ve
         findings.push(check_former_token(data_dir, &*stores.current, &**former));
     }
     findings
+}
+
+/// When the token's first log keys begin, if that is still to come.
+fn find_future_log_key_start(data_dir: &DataDir, keys: &dyn KeyStore) -> Option<UnixSeconds> {
+    let now = system_clock()();
+    let manifest = data_dir.load_manifest().ok()?;
+    let roster = data_dir.load_roster_chain(now, &Verifier).ok()?.effective();
+    let (_, log) = roster.log(&LogManifest::log_id(&manifest))?;
+
+    let from = find_signing_periods(keys, log).ok()?.first()?.period.from;
+    (from > now).then_some(from)
 }
 
 fn check_former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Finding {

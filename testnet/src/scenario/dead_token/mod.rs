@@ -1,5 +1,5 @@
 //! A hub opts in to escrow, loses its token and its disk, and returns as the same member. Then it replaces its recovery key, and
-//! loses the next token too.
+//! loses the next token too, while a change of its log keys is scheduled.
 
 mod content;
 mod operator;
@@ -14,7 +14,7 @@ use crate::network::Network;
 use crate::process::Programs;
 use crate::story::StepReporter;
 use crate::topology::Topology;
-use crate::{audit, disk, founding, token_loss};
+use crate::{audit, disk, fixture, founding, token_loss};
 use content::{AUSTRIA, DEADLINE, NEW_PEER, OLD_PEER};
 use operator::{check_doctor_verdict, check_refused, run_expecting};
 
@@ -58,14 +58,17 @@ pub(crate) fn run_dead_token_scenario(directory: &Path, from: Option<&Path>) -> 
     story.run_step("The disk is lost too; wrong files change nothing", || drill.restore_and_try_wrong_files())?;
     story.run_step("An interrupted request is repeated", || drill.repeat_interrupted_request())?;
     story.run_step("Austria returns with its content, accounts and ownership", || {
-        drill.recover_and_exchange("first", &[site.directory.join("recovery.supplement")])?;
+        drill.recover_and_start(&[site.directory.join("recovery.supplement")])?;
+        drill.check_keys_and_exchange("first")?;
         content::check_content_is_back(&drill.network, &account)?;
         content::wait_for_hits(&mut drill.network, AUSTRIA, RECEIVED_LATER, 1)?;
         content::check_ownership(&mut drill.network, misp)
     })?;
     story.run_step("It replaces its recovery key, and loses the next token", || {
         drill.replace_recovery_key_and_token()?;
-        drill.recover_and_exchange("second", &[])?;
+        drill.recover_and_start(&[])?;
+        drill.withdraw_in_next_generation()?;
+        drill.check_keys_and_exchange("second")?;
         content::check_content_is_back(&drill.network, &account)
     })?;
     story.run_step("The logs pass the audit of both releases", || drill.audit_all_hubs(&earlier))?;
@@ -92,6 +95,10 @@ impl<'a> DeadTokenDrill<'a> {
 
         self.austria().site.append_config("[storage]\nescrow = true")?;
         self.restart(AUSTRIA)?;
+        ensure!(
+            self.path("data/keys/escrow-by-default").exists(),
+            "a configuration without the setting would end escrow"
+        );
         check_doctor_verdict(self.austria(), "escrow", "ok")
     }
 
@@ -102,7 +109,7 @@ impl<'a> DeadTokenDrill<'a> {
         content::withdraw(&mut self.network, content::ERASED_AFTER)?;
 
         self.austria().request_key_renewal("log,encryption", &self.path("renewal.request"))?;
-        self.list_renewed_keys()?;
+        self.list_renewed_keys("10s")?;
         content::send_event(&mut self.network, NEW_PEER, AUSTRIA, RECEIVED_LATER, "amber")?;
 
         // An export closes the time slot, so the peers get the private openings that the audit needs.
@@ -131,6 +138,7 @@ impl<'a> DeadTokenDrill<'a> {
         self.lose_disk()?;
         run_expecting(hub, &format!("restore backups --consortium {}", self.consortium), &[0], OTHER_TOKEN)?;
         check_refused(hub, RECOVER, TOKEN, OTHER_TOKEN)?;
+        check_refused(hub, &NEW_TOKEN.replace("recovery.request", "recovery.key"), 1, "this is a recovery file")?;
         std::fs::copy(self.topology.hubs[OLD_PEER].directory.join("recovery.key"), self.path("foreign.key"))?;
         check_refused(hub, &NEW_TOKEN.replace("recovery.key", "foreign.key"), INTEGRITY, "which is not this hub")?;
 
@@ -160,7 +168,7 @@ impl<'a> DeadTokenDrill<'a> {
         check_refused(hub, "run", 1, "is not finished")
     }
 
-    fn recover_and_exchange(&mut self, round: &str, supplements: &[PathBuf]) -> Result<()> {
+    fn recover_and_start(&mut self, supplements: &[PathBuf]) -> Result<()> {
         let hub = self.austria();
         let recovery =
             token_loss::recover_on_new_token(&self.network, self.topology, &self.consortium, AUSTRIA, supplements)?;
@@ -174,8 +182,33 @@ impl<'a> DeadTokenDrill<'a> {
         self.story.print_quoted(&text);
 
         self.network.start_stopped_hub(AUSTRIA)?;
-        self.network.wait_until_connected()?;
-        check_doctor_verdict(hub, "keys", "ok")?;
+        self.network.wait_until_connected()
+    }
+
+    /// The new token's log keys begin only in a week, and a withdrawal must not wait for them.
+    fn withdraw_in_next_generation(&mut self) -> Result<()> {
+        let hub = self.austria();
+        self.network.wait_for(AUSTRIA, "the date of its log keys", DEADLINE, |hub| {
+            Ok(hub.fetch_status()?.gate.contains("the log keys that begin at").then_some(()))
+        })?;
+        run_expecting(hub, "--json doctor", &[1], "the log keys that begin at")?;
+        run_expecting(hub, "next-generation --reason planned -o next.request", &[0], "/prov/2")?;
+
+        // Its leaf is discarded with the old log's queue.
+        let withdraw = format!("withdraw {} --class personal-data --reason names", fixture::uuid_of("sent-first"));
+        content::wait_for_hits(&mut self.network, OLD_PEER, "sent-first", 1)?;
+        run_expecting(hub, &withdraw, &[PENDING], "not signed yet")?;
+
+        let version = founding::newest_roster_version(self.topology)? + 1;
+        let request = self.path("next.request");
+        let roster = founding::add_log_generation(self.programs, self.topology, &self.consortium, version, &request)?;
+        self.network.hub(OLD_PEER).import_roster(&roster)?;
+        content::wait_for_hits(&mut self.network, OLD_PEER, "sent-first", 0)?;
+        self.network.wait_until_connected()
+    }
+
+    fn check_keys_and_exchange(&mut self, round: &str) -> Result<()> {
+        check_doctor_verdict(self.austria(), "keys", "ok")?;
         content::send_event(&mut self.network, AUSTRIA, OLD_PEER, &format!("sent-{round}"), "amber")?;
         content::send_event(&mut self.network, OLD_PEER, AUSTRIA, &format!("received-{round}"), "red")
     }
@@ -185,9 +218,10 @@ impl<'a> DeadTokenDrill<'a> {
         let renew = "renew --keys recovery --recovery-key-out recovery.key -o renewal.request";
         check_refused(hub, renew, 1, "has listed this recovery key before")?;
         std::fs::rename(self.path("recovery.key"), self.path("exposed.key"))?;
-        self.story.print_quoted(&run_expecting(hub, renew, &[0], "take it offline")?);
+        let renew = renew.replace("--keys recovery", "--keys recovery,log");
+        self.story.print_quoted(&run_expecting(hub, &renew, &[0], "take it offline")?);
 
-        self.list_renewed_keys()?;
+        self.list_renewed_keys("168h")?;
         run_expecting(hub, "enrol check-recovery-key recovery.key", &[0], "that the roster lists")?;
         self.network.wait_for(AUSTRIA, "the escrow to follow", DEADLINE, |hub| {
             check_doctor_verdict(hub, "escrow", "ok").map(Some)
@@ -235,11 +269,11 @@ impl<'a> DeadTokenDrill<'a> {
         Ok(())
     }
 
-    fn list_renewed_keys(&self) -> Result<()> {
+    fn list_renewed_keys(&self, changeover: &str) -> Result<()> {
         let version = founding::newest_roster_version(self.topology)? + 1;
         let request = self.path("renewal.request");
         let roster =
-            founding::add_renewed_keys(self.programs, self.topology, &self.consortium, version, &request, "10s")?;
+            founding::add_renewed_keys(self.programs, self.topology, &self.consortium, version, &request, changeover)?;
         self.network.hubs().try_for_each(|hub| hub.import_roster(&roster))
     }
 
