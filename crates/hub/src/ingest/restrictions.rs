@@ -88,13 +88,13 @@ pub(crate) fn apply_restrictions(
         return receive_envelope(ingest, received).map(drop);
     }
 
-    let Some(successor) = WaitingSuccessor::read(ingest, &received)? else { return Ok(()) };
+    let Some(successor) = WaitingSuccessor::read(ingest, &received, cause)? else { return Ok(()) };
 
     // A direct notice comes with a supersession in the log, and must not be kept for other hubs.
     if successor.is_notice && received.arrival != ArrivalRoute::Delivered {
         return receive_envelope(ingest, ReceivedEnvelope { arrival: ArrivalRoute::Notice, ..received }).map(drop);
     }
-    if cause == WaitCause::Quarantine || !successor.replaces_served_content {
+    if !successor.hides_predecessors {
         return Ok(());
     }
 
@@ -102,32 +102,44 @@ pub(crate) fn apply_restrictions(
     let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
     let _intake = ingest.ingest_lock.lock();
     ingest.withdrawals.hide_predecessors_and_queue_dependents(&object, &share.marking)?;
-    tracing::warn!(
-        object = share.uuid.hyphenated(),
-        "an object is not served until its newer version fits on the disk"
-    );
+    tracing::warn!(object = share.uuid.hyphenated(), "an object is not served until its newer version is admitted");
     Ok(())
 }
 
-/// A waiting version of an object that this hub has stored.
+/// A waiting version that may replace another.
 struct WaitingSuccessor {
     share: PublishShare,
     is_notice: bool,
-    replaces_served_content: bool,
+    hides_predecessors: bool,
 }
 
 impl WaitingSuccessor {
-    /// `None` if the envelope replaces nothing here. Writes nothing.
-    fn read(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<Option<Self>, ReceiveError> {
+    /// `None` if this hub cannot read its share. Writes nothing.
+    fn read(
+        ingest: &IngestService,
+        received: &ReceivedEnvelope,
+        cause: WaitCause,
+    ) -> Result<Option<Self>, ReceiveError> {
         let Some(opened) = decrypt_view(ingest, received)? else { return Ok(None) };
         let Ok(share) = PublishShare::from_bytes(&opened.opening.share) else { return Ok(None) };
-        let Some(earlier) = find_predecessor(ingest, &received.log, &share)? else { return Ok(None) };
+        let category = ingest.catalog.formats.category(&share.media_type);
+        let Some(earlier) = find_predecessor(ingest, &received.log, &share)? else {
+            // A trusted predecessor may still arrive. Admitting the notice would let an intruder claim any UUID.
+            let hides_predecessors = cause == WaitCause::Quarantine
+                && category == FormatCategory::Content
+                && has_only_container(opened, &share)?;
+            return Ok(Some(Self { share, is_notice: false, hides_predecessors }));
+        };
 
         // Other categories stay: without its declaration, for example, a hub's own sites could be blocked.
-        let is_content = ingest.catalog.formats.category(&earlier.format) == FormatCategory::Content;
-        let replaces_served_content = is_content && earlier.standing == ObjectStatus::Admitted;
-        let is_notice = earlier.units > 1 && has_only_container(opened, &share)?;
-        Ok(Some(Self { share, is_notice, replaces_served_content }))
+        let earlier_category = ingest.catalog.formats.category(&earlier.format);
+        let is_content = earlier_category == FormatCategory::Content;
+        let hides_predecessors =
+            cause == WaitCause::FullDisk && is_content && earlier.standing == ObjectStatus::Admitted;
+
+        // An internal message must not pass for the notice of an event.
+        let is_notice = earlier.units > 1 && category == earlier_category && has_only_container(opened, &share)?;
+        Ok(Some(Self { share, is_notice, hides_predecessors }))
     }
 }
 

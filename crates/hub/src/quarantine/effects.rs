@@ -66,7 +66,8 @@ impl QuarantineEffects {
         effects.count_fallbacks(publisher, &updated)?;
 
         let pending = withdrawals.list_pending_destructions(&quarantine.hub)?;
-        let withdrawn = BTreeSet::from_iter(pending.iter().filter_map(|case| case.object).map(|copy| copy.uuid));
+        let copies = pending.iter().filter(|case| case.destroyed.is_none()).filter_map(|case| case.object);
+        let withdrawn = BTreeSet::from_iter(copies.map(|copy| copy.uuid));
         let envelopes = withdrawals.count_kept_envelopes()?.remove(&quarantine.hub).unwrap_or(0);
         effects.awaiting_confirmation = withdrawn.len() as u64 + envelopes;
         Ok(effects)

@@ -18,6 +18,8 @@ use crate::log::relay::is_log_owner;
 /// The pause between rounds, and the time after which a log gives way to the next.
 const TICK: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// Enough for a notice. An intruder who answers slowly must not hold up the other logs for longer.
+const QUARANTINED_PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Applies the restrictions of waiting versions for as long as the node runs.
 pub(crate) async fn run_restriction_checks(sync: Arc<Replicator>) {
@@ -28,7 +30,8 @@ pub(crate) async fn run_restriction_checks(sync: Arc<Replicator>) {
 
         // What a version restricts depends on why it waits, so start again when that changes.
         let is_full = sync.log.disk.is_full();
-        let causes = Some((is_full, *sync.ingest.catalog.quarantine_changes.borrow()));
+        let barred: BTreeSet<_> = sync.membership.snapshot().barred.keys().copied().collect();
+        let causes = Some((is_full, barred, *sync.ingest.catalog.quarantine_changes.borrow()));
         if causes != last_causes {
             logs.clear();
             last_causes = causes;
@@ -108,11 +111,14 @@ impl LogProgress {
     }
 }
 
-/// Applies the restrictions of one leaf. Returns `false` if its key or its body is not available yet.
+/// Applies the restrictions of one leaf. Returns `false` if it must be checked again.
 async fn check_leaf(sync: &Replicator, log: &LogId, index: LeafIndex) -> Result<bool, ReceiveError> {
     let Some(mut received) = block_in_place(|| ingest::find_waiting_envelope(&sync.ingest, log, index))? else {
         return Ok(true);
     };
+    if WaitCause::find(&sync.ingest, log, index).is_none() {
+        return Ok(false);
+    }
     if block_in_place(|| ingest::is_key_missing(&sync.ingest, &received))? {
         return Ok(false);
     }
@@ -124,23 +130,29 @@ async fn check_leaf(sync: &Replicator, log: &LogId, index: LeafIndex) -> Result<
         received.arrival = ArrivalRoute::Fetched;
     }
 
-    // Without a cause the inbox should admit it, but the disk may be full again before that.
+    // The cause may have changed during the download. If it is gone, the disk may be full again before admission.
     let Some(cause) = WaitCause::find(&sync.ingest, log, index) else { return Ok(false) };
     block_in_place(|| ingest::apply_restrictions(&sync.ingest, received, cause))?;
     Ok(true)
 }
 
-/// Asks the origin, and then the other hubs, for a body that matches `header`.
+/// Asks the origin, and then the other hubs, for a body that matches `header`. Hubs in quarantine come last.
 async fn fetch_into_memory(sync: &Replicator, log: &LogId, header: &EnvelopeHeader) -> Option<Vec<u8>> {
+    let snapshot = sync.membership.snapshot();
     let mut peers = sync.network.peers();
     peers.retain(|peer| !peer.limited);
-    peers.sort_by_key(|peer| !is_log_owner(&sync.log, peer.hub, log));
+    peers.sort_by_key(|peer| (snapshot.quarantine_of(&peer.hub).is_some(), !is_log_owner(&sync.log, peer.hub, log)));
 
     let bytes = header.terms().layout().body_bytes();
     for peer in peers {
         let mut body: Vec<u8> = Vec::new();
-        let fetched = sync.network.fetch_envelope(peer.hub, header.digest(), bytes, &mut body).await;
-        if fetched.is_ok() && block_in_place(|| header.check_body(&body).is_ok()) {
+        let fetch = sync.network.fetch_envelope(peer.hub, header.digest(), bytes, &mut body);
+        let is_fetched = if snapshot.quarantine_of(&peer.hub).is_some() {
+            matches!(tokio::time::timeout(QUARANTINED_PEER_TIMEOUT, fetch).await, Ok(Ok(())))
+        } else {
+            fetch.await.is_ok()
+        };
+        if is_fetched && block_in_place(|| header.check_body(&body).is_ok()) {
             return Some(body);
         }
     }

@@ -53,6 +53,11 @@ impl WithdrawalCase {
         rows::get(store, &rows::key_for_leaf(CASE, log, index))
     }
 
+    /// Whether this hub never had a copy, or has destroyed it.
+    pub(super) fn lacks_copy(&self) -> bool {
+        self.object.is_none() || self.destroyed.is_some()
+    }
+
     /// The record of the withdrawn copy, if this hub has one.
     pub(super) fn load_copy(&self, store: &Store) -> Result<Option<ObjectRecord>, StoreError> {
         match &self.object {
@@ -134,8 +139,7 @@ impl Withdrawals {
     /// The status of the copy in a withdrawal case.
     pub fn receipt_for_case(&self, case: &WithdrawalCase) -> Result<Receipt, StoreError> {
         // The content can still be read from a kept envelope.
-        let lacks_copy = case.object.is_none() || case.destroyed.is_some();
-        if lacks_copy && self.keeps_envelope(case)? {
+        if case.lacks_copy() && self.keeps_envelope(case)? {
             return Ok(Receipt::AwaitsPerson);
         }
 

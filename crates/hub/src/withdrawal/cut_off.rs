@@ -8,45 +8,70 @@ use std::time::Duration;
 use cresset_protocol::log::slot::LeafRef;
 use cresset_provenance::StoreError;
 
-use super::{Class, LocalWithdrawalRequest, Withdrawals};
+use super::{Class, LocalWithdrawalRequest, WithdrawalRecord, Withdrawals};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::log::supersession::withdrawal_idempotency_key;
 
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
+const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Returns once the current log has each such withdrawal.
 pub(crate) async fn log_cut_off_withdrawals(service: Arc<Withdrawals>) {
+    let mut failure_pause = RETRY_PERIOD;
     loop {
         match cresset_tasks::block_in_place(|| service.try_log_cut_off_withdrawals()) {
             Ok(true) => return,
-            Ok(false) => {}
-            Err(error) => tracing::warn!(%error, "a withdrawal from the previous log generation cannot be logged yet"),
+            Ok(false) => tokio::time::sleep(RETRY_PERIOD).await,
+            Err(error) => {
+                tracing::warn!(%error, "withdrawals from the previous log generation will be tried again");
+                tokio::time::sleep(failure_pause).await;
+                failure_pause = FAILURE_PAUSE_MAX.min(failure_pause * 2);
+            }
         }
-        tokio::time::sleep(RETRY_PERIOD).await;
     }
 }
 
 impl Withdrawals {
-    /// Returns false if a withdrawal has to wait for the log to open.
+    /// Returns false if a withdrawal has to wait for the log to open. One that fails does not hold up the others.
     fn try_log_cut_off_withdrawals(&self) -> Result<bool, ServiceError> {
+        let mut outcome = Ok(true);
         for record in self.list_pending_records()? {
             for (view, class) in record.views_with_classes() {
-                if !self.needs_new_withdrawal_leaf(view, class)? {
-                    continue;
+                match self.log_withdrawal_if_cut_off(&record, view, class) {
+                    Ok(true) => {}
+                    Ok(false) => return Ok(false),
+                    Err(error) => {
+                        let object = record.uuid.hyphenated();
+                        tracing::error!(object, %error, "cannot log a withdrawal again; other hubs may still serve the object");
+                        outcome = Err(error);
+                    }
                 }
-                if !self.log.writer.status().gate_open {
-                    return Ok(false);
-                }
-
-                let request = LocalWithdrawalRequest::new(record.uuid, class, &record.reason, &record.by);
-                self.log_withdrawal(&request, std::slice::from_ref(view))?;
             }
         }
+        outcome
+    }
+
+    /// Returns false if it has to wait for the log to open.
+    fn log_withdrawal_if_cut_off(
+        &self,
+        record: &WithdrawalRecord,
+        view: &ReleasedView,
+        class: Class,
+    ) -> Result<bool, ServiceError> {
+        if !self.needs_new_withdrawal_leaf(view, class)? {
+            return Ok(true);
+        }
+        if !self.log.writer.status().gate_open {
+            return Ok(false);
+        }
+
+        let request = LocalWithdrawalRequest::new(record.uuid, class, &record.reason, &record.by);
+        self.log_withdrawal(&request, std::slice::from_ref(view))?;
         Ok(true)
     }
 
-    /// Whether `view` is in an earlier generation, and its withdrawal is in no log but can be logged.
+    /// Whether `view` is in an earlier generation, and its withdrawal is in no log.
     fn needs_new_withdrawal_leaf(&self, view: &ReleasedView, class: Class) -> Result<bool, StoreError> {
         let LeafRef { log, index, leaf } = view.leaf;
         // Discarding a leaf frees its idempotency key.
@@ -55,11 +80,10 @@ impl Withdrawals {
         }
 
         // A withdrawal must not name a leaf that was discarded too.
-        if !self.store.logs.entry(&log, index).is_ok_and(|entry| entry.leaf.hash() == leaf) {
-            return Ok(false);
+        match self.store.logs.entry(&log, index) {
+            Ok(entry) => Ok(entry.leaf.hash() == leaf),
+            Err(StoreError::OutOfRange { .. }) => Ok(false),
+            Err(error) => Err(error),
         }
-
-        // The leaf for a direct view derives from its opening.
-        Ok(!view.is_direct || self.store.logs.opening(&log, index)?.is_some())
     }
 }

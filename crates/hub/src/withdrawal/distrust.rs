@@ -30,11 +30,11 @@ impl Withdrawals {
         self.store.envelopes.holds_envelope(&envelope)
     }
 
-    /// Counts, for each other hub, the unopened envelopes that it has withdrawn and that wait for a person.
+    /// Counts, for each other hub, the envelopes without a copy that it has withdrawn and that wait for a person.
     pub fn count_kept_envelopes(&self) -> Result<BTreeMap<HubId, u64>, StoreError> {
         let mut counts = BTreeMap::<HubId, u64>::new();
         for case in self.list_open_cases()? {
-            if case.object.is_none() && case.origin != self.log.me && self.keeps_envelope(&case)? {
+            if case.lacks_copy() && case.origin != self.log.me && self.keeps_envelope(&case)? {
                 *counts.entry(case.origin).or_default() += 1;
             }
         }

@@ -288,7 +288,9 @@ impl WithdrawalService {
     }
 
     pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
-        let open = self.merge_cases_by_object(self.withdrawals.list_open_cases()?.into_iter())?;
+        // The case of a destroyed copy counts among the kept envelopes.
+        let cases = self.withdrawals.list_open_cases()?.into_iter().filter(|case| case.destroyed.is_none());
+        let open = self.merge_cases_by_object(cases)?;
         let overdue = self.withdrawals.list_pending_records()?.iter().filter(|recall| self.is_overdue(recall)).count();
         let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_operator_confirmation()).count();
         let envelopes: u64 = self.withdrawals.count_kept_envelopes()?.values().sum();

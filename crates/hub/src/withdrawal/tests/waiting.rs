@@ -4,7 +4,7 @@ use cresset_tasks::block_in_place;
 use serde_json::json;
 
 use super::{copies, envelopes, event, green, is_served, mirror, replicate, two_hubs, work};
-use crate::ingest::{WaitCause, apply_restrictions};
+use crate::ingest::{WaitCause, apply_restrictions, receive_envelope};
 use crate::startup::HubServices;
 use crate::startup::breach_fixture::{impose_quarantine, lift_quarantine};
 use crate::startup::fixture::TestHub;
@@ -58,4 +58,20 @@ async fn in_a_quarantine_only_a_notice_ends_its_predecessor() {
     lift_quarantine(&holder, &origin.log.me);
     replicate(origin, &holder);
     assert_eq!([1, 2, 3, 4].map(|number| copies(&holder, number)), [2, 2, 1, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notice_in_quarantine_ends_a_predecessor_that_arrives_later() {
+    let (hub, holder) = two_hubs().await;
+    green(&hub, 1, 100).await;
+    green(&hub, 2, 100).await;
+    let delayed = envelopes(&hub.services, &holder);
+
+    publish_changes_that_wait(&hub, &holder, WaitCause::Quarantine).await;
+    assert_eq!(copies(&holder, 1), 0);
+
+    for received in delayed {
+        block_in_place(|| receive_envelope(&holder.ingest, received)).unwrap();
+    }
+    assert_eq!([1, 2].map(|number| is_served(&holder, number)), [false, true]);
 }
