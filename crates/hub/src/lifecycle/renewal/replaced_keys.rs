@@ -46,7 +46,7 @@ impl ReplacedKeyCleaner {
 
         // An old authentication key is kept until every active hub has the roster that replaces it.
         let (tls_name, tls_key) = &current.tls;
-        destroy_replaced_tls_keys(lifecycle, hub, tls_name)?;
+        destroy_replaced_tls_keys(lifecycle, snapshot, hub, tls_name)?;
         let has_kept_key = destroy_replaced_authentication_keys(lifecycle, snapshot, hub)?;
 
         // Come back to this roster if such a key was kept, or if the TLS key in use is itself no longer listed.
@@ -59,14 +59,14 @@ impl ReplacedKeyCleaner {
 /// Destroys the TLS keys that are no longer listed, except for `tls_name`, which is in use.
 fn destroy_replaced_tls_keys(
     lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
     hub: &HubEntry,
     tls_name: &KeyName,
 ) -> Result<(), RenewalError> {
     // A key that was never listed belongs to a pending request, and stays.
     for (name, key) in load_tls_keys(&*lifecycle.keys)? {
         let key = p384_spki_digest(&key);
-        let was_listed =
-            || lifecycle.membership.find_first_version_with_hub(|hub| hub.tls_keys.contains(&key)).is_some();
+        let was_listed = || was_listed_before(lifecycle, snapshot, |hub| hub.tls_keys.contains(&key));
         if name != *tls_name && !hub.tls_keys.contains(&key) && was_listed() {
             lifecycle.keys.destroy(&name)?;
             tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
@@ -83,8 +83,7 @@ fn destroy_replaced_authentication_keys(
 ) -> Result<bool, RenewalError> {
     let mut has_keys_left = false;
     for (name, key) in load_authentication_keys(&*lifecycle.keys)? {
-        let was_listed =
-            || lifecycle.membership.find_first_version_with_hub(|hub| hub.authentication_key == key).is_some();
+        let was_listed = || was_listed_before(lifecycle, snapshot, |hub| hub.authentication_key == key);
         if key == hub.authentication_key || !was_listed() {
             continue;
         }
@@ -101,6 +100,18 @@ fn destroy_replaced_authentication_keys(
     Ok(has_keys_left)
 }
 
+/// Whether a roster older than that of `snapshot` lists a key.
+///
+/// A newer roster can arrive while the token is being read. Its keys are missing from `snapshot` too, but must stay.
+fn was_listed_before(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+    lists_key: impl Fn(&HubEntry) -> bool,
+) -> bool {
+    let first = lifecycle.membership.find_first_version_with_hub(lists_key);
+    first.is_some_and(|first| first < snapshot.roster.version())
+}
+
 /// Whether every other active hub is connected and has shown a roster that lists the authentication key.
 fn all_peers_know_authentication_key(
     lifecycle: &LifecycleService,
@@ -114,4 +125,33 @@ fn all_peers_know_authentication_key(
         peers.iter().any(|peer| peer.hub == other.id && !peer.limited && Some(peer.roster_version) >= since)
     };
     snapshot.active_hubs().into_iter().filter(|other| other.id != lifecycle.me).all(knows)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::membership::roster::RosterBody;
+
+    use super::super::connection_keys::ensure_next_tls_key;
+    use super::*;
+    use crate::startup::fixture::TestHub;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_key_stays_if_its_roster_arrives_during_the_cleanup() {
+        let hub = TestHub::start(|_| ()).await;
+        let lifecycle = &hub.services.lifecycle;
+        let snapshot = lifecycle.membership.snapshot();
+        let entry = snapshot.roster.hub(&lifecycle.me).unwrap();
+        let current = ConnectionKeys::select_from_key_store(lifecycle, entry).unwrap();
+        let next_key = ensure_next_tls_key(lifecycle, &current).unwrap();
+
+        let mut body = RosterBody { predecessors: vec![snapshot.roster.digest()], ..snapshot.roster.body().clone() };
+        body.version.0 += 1;
+        let next_entry = body.hubs.iter_mut().find(|entry| entry.id == lifecycle.me).unwrap();
+        next_entry.tls_keys.push(p384_spki_digest(&next_key.1));
+        next_entry.tls_keys.sort_unstable();
+        assert!(hub.adopt_roster(&hub.signed_roster(&body)).unwrap());
+
+        ReplacedKeyCleaner::default().destroy_replaced_keys(lifecycle, &snapshot, entry).unwrap();
+        assert!(load_tls_keys(&*lifecycle.keys).unwrap().contains(&next_key));
+    }
 }
