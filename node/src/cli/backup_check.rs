@@ -79,7 +79,7 @@ pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, ou
 
     let findings = check_digests(&directory);
     let has_passed = findings.as_ref().is_ok_and(DigestFindings::is_whole);
-    record_for_monitoring(config.as_ref(), VerificationStage::Digests, has_passed);
+    record_for_monitoring(config.as_ref(), &directory, VerificationStage::Digests, has_passed);
     let mut findings = findings?;
 
     let mut opened = None;
@@ -87,7 +87,8 @@ pub(crate) fn verify_backups(config_file: &Path, arguments: &BackupArguments, ou
     if has_key && let Some(newest) = findings.checks.iter_mut().rfind(|check| check.faults.is_empty()) {
         let outcome = open_objects_if_asked(config_file, arguments, newest);
         let has_passed = outcome.is_ok() && newest.faults.is_empty();
-        record_for_monitoring(config.as_ref(), VerificationStage::Decryption, has_passed);
+        let stage = if arguments.token { VerificationStage::Token } else { VerificationStage::RecoveryKey };
+        record_for_monitoring(config.as_ref(), &directory, stage, has_passed);
         opened = outcome?;
     }
 
@@ -125,13 +126,17 @@ fn check_digests(directory: &Path) -> Result<DigestFindings, NodeError> {
 }
 
 /// Leaves the result of a stage where `status`, `doctor` and the metrics of this machine's hub find it.
-fn record_for_monitoring(config: Option<&Config>, stage: VerificationStage, has_passed: bool) {
+fn record_for_monitoring(config: Option<&Config>, directory: &Path, stage: VerificationStage, has_passed: bool) {
     let Some(config) = config else { return };
     let fence_dir = config.hub.fence_dir();
 
-    let recorded = if has_passed { stage.record_success(&fence_dir) } else { stage.record_failure(&fence_dir) };
+    let recorded = if has_passed {
+        stage.record_success(&fence_dir, directory)
+    } else {
+        stage.record_failure(&fence_dir, directory)
+    };
     if let Err(error) = recorded {
-        tracing::warn!(%error, directory = %fence_dir.display(), "the hub's status will not show this result");
+        tracing::warn!(%error, directory = %fence_dir.display(), "the hub's status may not show this result");
     }
 }
 
@@ -234,5 +239,5 @@ fn describe_verdict(report: &VerificationReport) -> String {
     if report.whole {
         return format!("Checked {}, and found no damage.", pluralise_count(report.backups.len(), "backup"));
     }
-    "Not all backups are whole. Make a new backup or copy, and verify again; see docs/guides/recovery.md.".to_owned()
+    "Not all backups are whole. Make a new backup or copy, delete those that still fail, and verify again; see docs/guides/recovery.md.".to_owned()
 }

@@ -108,7 +108,7 @@ fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Fi
     let mut checks = Vec::new();
     checks.extend(status.and_then(environment::check_disk_fault));
     checks.extend(storage::check_storage(config));
-    checks.extend(storage::check_last_backup(config, status));
+    checks.extend(storage::check_backups(config, status));
     checks.extend(environment::check_data_keys(config, status));
     checks.extend(status.and_then(environment::check_pending_contributions));
     checks.extend(status.and_then(environment::check_attachments));

@@ -1,7 +1,7 @@
 //! Checks the storage back end and its backups.
 
 use cresset_control::disk::backup::read_last_backup_time_beside;
-use cresset_control::status::backups::{check_backup_age, find_failed_verification};
+use cresset_control::status::backups::{check_backup_age, list_failed_verifications};
 use cresset_control::status::types::StatusResponse;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::clock::system_clock;
@@ -25,12 +25,15 @@ pub(super) fn check_storage(config: &Config) -> Vec<Finding> {
     }
 }
 
-/// Reports nothing if there is no database yet, or if it is PostgreSQL and the writer does not answer here.
-pub(super) fn check_last_backup(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
-    if let Some(failure) = find_failed_verification(&config.hub.fence_dir()) {
-        return Some(failure);
-    }
+/// Lists the failed verifications, and judges the age of the last good backup.
+pub(super) fn check_backups(config: &Config, status: Option<&StatusResponse>) -> Vec<Finding> {
+    let mut findings = list_failed_verifications(&config.hub.fence_dir());
+    findings.extend(check_last_backup(config, status));
+    findings
+}
 
+/// Reports nothing if there is no database yet, or if it is PostgreSQL and the writer does not answer here.
+fn check_last_backup(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
     let database = config.hub.database_dir();
     let last = match status {
         Some(status) => status.last_backup,

@@ -28,7 +28,7 @@ pub(super) fn run_core_health_checks(
     checks
         .extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
     checks.extend(status.collect_deadlines().iter().map(|one| convert_to_health_check(check_deadline(one, now))));
-    checks.extend(status.check_last_backup().map(convert_to_health_check));
+    checks.extend(status.check_backups().into_iter().map(convert_to_health_check));
 
     let notice = |fault: String| new_check("Notice", HealthLevel::Warning, fault, "run `cresset doctor` for details");
     checks.extend(status.collect_console_warnings(now).into_iter().map(notice));

@@ -1,12 +1,14 @@
 //! Judges the last backup and the last verification, for `status`, `doctor`, the metrics and the console.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use cresset_hub::text::format_utc_time;
+use cresset_hub::text::{escape_untrusted, format_utc_time};
+use cresset_protocol::domain;
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
+use data_encoding::HEXLOWER;
 
 use super::StatusService;
 use super::checks::Finding;
@@ -15,54 +17,67 @@ const CHECK: &str = "backup";
 /// Daily backups, and one day of grace.
 const AGE_MAX_S: u64 = 2 * SECONDS_PER_DAY;
 const REMEDY: &str = "run `cresset backup DIRECTORY` daily, as cresset-backup.timer does";
+const VERIFICATION_REMEDY: &str = "make a new backup, delete those that still fail, and repeat that check; if the \
+    directory is no longer used, delete that marker from the fence directory";
+const MARKER_PREFIX: &str = "failed-backup-";
 
-/// A stage of `backup --verify`. Each has its own record, so that the nightly check of digests cannot hide a failure to
-/// decrypt.
+/// A stage of `backup --verify`. Each has its own marker for each backup directory, so that no other check can hide a
+/// failure.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum VerificationStage {
     /// Every file is there and unchanged.
     Digests,
-    /// The token or the recovery file opens every object.
-    Decryption,
+    /// The token opens every object.
+    Token,
+    /// The recovery file opens every object.
+    RecoveryKey,
 }
 
 impl VerificationStage {
-    /// Records that this stage has failed. The record is an empty file, which needs neither a running hub nor disk space.
-    pub fn record_failure(self, fence_dir: &Path) -> io::Result<()> {
-        match File::create_new(self.marker_path(fence_dir)) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-            _ => Ok(()),
-        }
+    /// Records that this stage has failed, in a file that names the directory. On a full disk it stays empty, and counts too.
+    pub fn record_failure(self, fence_dir: &Path, backup_dir: &Path) -> io::Result<()> {
+        fs::write(self.marker_path(fence_dir, backup_dir), backup_dir.display().to_string())
     }
 
-    /// Forgets an earlier failure of this stage.
-    pub fn record_success(self, fence_dir: &Path) -> io::Result<()> {
-        match fs::remove_file(self.marker_path(fence_dir)) {
+    /// Forgets an earlier failure of this stage in the same directory.
+    pub fn record_success(self, fence_dir: &Path, backup_dir: &Path) -> io::Result<()> {
+        match fs::remove_file(self.marker_path(fence_dir, backup_dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
-    fn marker_path(self, fence_dir: &Path) -> PathBuf {
-        fence_dir.join(match self {
-            Self::Digests => "failed-backup-digests",
-            Self::Decryption => "failed-backup-decryption",
-        })
+    fn marker_path(self, fence_dir: &Path, backup_dir: &Path) -> PathBuf {
+        let stage = match self {
+            Self::Digests => "digests",
+            Self::Token => "token",
+            Self::RecoveryKey => "recovery-key",
+        };
+
+        // Links are not resolved, because the name must be the same while the directory is missing.
+        let normalised = PathBuf::from_iter(backup_dir.components());
+        let digest = HEXLOWER.encode(&domain::NATIVE.digest(&[normalised.as_os_str().as_encoded_bytes()]));
+        fence_dir.join(format!("{MARKER_PREFIX}{stage}-{digest:.16}"))
     }
 }
 
-/// Warns if a stage of `backup --verify` failed when it last ran on this machine.
-pub fn find_failed_verification(fence_dir: &Path) -> Option<Finding> {
-    if VerificationStage::Digests.marker_path(fence_dir).exists() {
-        let remedy = "make a new backup, and run `cresset backup DIRECTORY --verify` again";
-        return Some(Finding::warn(CHECK, "the last verification of the backups failed", remedy));
-    }
-    if VerificationStage::Decryption.marker_path(fence_dir).exists() {
-        let remedy = "run `cresset backup DIRECTORY --verify` with --token or --recovery-key again";
-        return Some(Finding::warn(CHECK, "the last attempt to decrypt a backup failed", remedy));
-    }
-    None
+/// Warns of each stage of `backup --verify` that failed when it last ran for a directory on this machine.
+pub fn list_failed_verifications(fence_dir: &Path) -> Vec<Finding> {
+    let entries = fs::read_dir(fence_dir).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    let mut markers = Vec::from_iter(names.filter(|name| name.starts_with(MARKER_PREFIX)));
+    markers.sort();
+    markers.iter().map(|marker| describe_failed_verification(fence_dir, marker)).collect()
+}
+
+fn describe_failed_verification(fence_dir: &Path, marker: &str) -> Finding {
+    let place = match fs::read_to_string(fence_dir.join(marker)) {
+        Ok(backup_dir) if !backup_dir.is_empty() => format!(" in {backup_dir}"),
+        _ => String::new(),
+    };
+    let finding = format!("the last verification of the backups failed{place} (marker {marker})");
+    Finding::warn(CHECK, escape_untrusted(&finding), VERIFICATION_REMEDY)
 }
 
 /// Judges the time of the last good backup, in POSIX seconds.
@@ -84,14 +99,16 @@ pub fn check_backup_age(last: Option<u64>, now: UnixSeconds) -> Finding {
 }
 
 impl StatusService {
-    /// Judges this hub's last good backup. `None` on PostgreSQL before the first, because its own tools may be in use.
-    pub fn check_last_backup(&self) -> Option<Finding> {
-        if let Some(failure) = find_failed_verification(self.log.data_dir.fence_dir()) {
-            return Some(failure);
-        }
+    /// Lists the failed verifications, and judges the age of this hub's last good backup.
+    pub fn check_backups(&self) -> Vec<Finding> {
+        let mut findings = list_failed_verifications(self.log.data_dir.fence_dir());
 
+        // PostgreSQL's own tools may be in use.
         let last = self.disk.last_backup_time();
-        (last.is_some() || !self.store.is_postgres()).then(|| check_backup_age(last, self.log.now()))
+        if last.is_some() || !self.store.is_postgres() {
+            findings.push(check_backup_age(last, self.log.now()));
+        }
+        findings
     }
 }
 
@@ -101,19 +118,20 @@ mod tests {
     use crate::status::checks::Verdict;
 
     #[test]
-    fn a_failed_verification_is_reported_until_the_same_stage_passes() {
+    fn a_failed_verification_is_reported_until_the_same_check_passes() {
         let folder = tempfile::tempdir().unwrap();
         let fence_dir = folder.path();
-        for stage in [VerificationStage::Digests, VerificationStage::Digests, VerificationStage::Decryption] {
-            stage.record_failure(fence_dir).unwrap();
-        }
-        assert!(find_failed_verification(fence_dir).unwrap().finding.contains("last verification"));
+        let off_site = Path::new("/mnt/off-site");
+        VerificationStage::RecoveryKey.record_failure(fence_dir, off_site).unwrap();
 
-        VerificationStage::Digests.record_success(fence_dir).unwrap();
-        assert!(find_failed_verification(fence_dir).unwrap().finding.contains("to decrypt"));
+        VerificationStage::RecoveryKey.record_success(fence_dir, Path::new("/var/backups")).unwrap();
+        VerificationStage::Digests.record_success(fence_dir, off_site).unwrap();
+        VerificationStage::Token.record_success(fence_dir, off_site).unwrap();
+        let failures = list_failed_verifications(fence_dir);
+        assert!(failures[0].finding.contains("in /mnt/off-site (marker failed-backup-recovery-key-"), "{failures:?}");
 
-        VerificationStage::Decryption.record_success(fence_dir).unwrap();
-        assert!(find_failed_verification(fence_dir).is_none());
+        VerificationStage::RecoveryKey.record_success(fence_dir, Path::new("/mnt/off-site/")).unwrap();
+        assert!(list_failed_verifications(fence_dir).is_empty());
     }
 
     #[test]

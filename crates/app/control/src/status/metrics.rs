@@ -190,7 +190,7 @@ impl StatusService {
 
             // Background jobs and outside systems.
             last_backup: backup::read_last_backup_time(&self.store).unwrap_or(0),
-            backup_overdue: self.check_last_backup().is_some_and(|finding| finding.verdict != Verdict::Ok),
+            backup_overdue: self.check_backups().iter().any(|finding| finding.verdict != Verdict::Ok),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),

@@ -45,7 +45,7 @@ impl StatusService {
         let peers = self.list_peers();
         let mut findings = checks::check_connections(&peers.peers);
         findings.extend(queued.iter().filter_map(checks::build_stalled_delivery_warning));
-        findings.extend(self.check_last_backup());
+        findings.extend(self.check_backups());
 
         // These are for operators only: the console checks them separately, or must not show them.
         let mut operator_warnings: Vec<String> =
