@@ -30,7 +30,7 @@ const EXPLOITED_MARK: char = '_';
 /// Selects a page of results.
 #[derive(Clone, Debug, Default)]
 pub struct ConcernSelection {
-    /// Earliest storage time, in POSIX seconds.
+    /// Earliest time of storage, or of the return from a quarantine, in POSIX seconds.
     pub since: u64,
     /// The cursor from the previous page, which must have used the same sort order.
     pub cursor: Option<String>,
@@ -157,10 +157,15 @@ impl ConcernService {
         until: u64,
     ) -> Result<Candidates, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(Candidates::new()) };
-        if since > until {
+        let start = self.access.find_search_start(UnixSeconds(since));
+        if start > until {
             return Ok(Candidates::new());
         }
-        candidates::find_candidate_objects_for_assets(reader, assets, &*self.load_exploited_products()?, since..=until)
+
+        let exploited = self.load_exploited_products()?;
+        let mut found = candidates::find_candidate_objects_for_assets(reader, assets, &exploited, start..=until)?;
+        found.retain(|_, handle| handle.stored.0 >= since || reader.find_served_since(handle).0 >= since);
+        Ok(found)
     }
 
     /// Lists a page of the objects that concern an account, in the order of the change feed, after the selection's

@@ -30,6 +30,19 @@ impl AccessService {
         self.log.membership.snapshot().quarantine_transitions.iter().any(|transition| transition.at >= time)
     }
 
+    /// The storage time from which a search finds all that has [arrived](Reader::find_served_since) since `since`.
+    pub fn find_search_start(&self, since: UnixSeconds) -> u64 {
+        let snapshot = self.log.membership.snapshot();
+
+        let mut start = since.0;
+        for transition in snapshot.quarantine_transitions.iter().filter(|transition| transition.at >= since) {
+            // Until the notices are written, or if the store fails, what came back may be of any age.
+            let Ok(Some(oldest)) = self.log.store.cursors.number(&transition.oldest_return_row()) else { return 0 };
+            start = start.min(oldest);
+        }
+        start
+    }
+
     /// Returns a receiver that is notified when this process orders or lifts a quarantine.
     pub fn subscribe_to_quarantines(&self) -> watch::Receiver<u64> {
         self.catalog.quarantine_changes.subscribe()

@@ -49,34 +49,41 @@ fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
         return Ok(());
     }
 
-    append_notices_for_transitions(publisher, &pending)?;
+    let oldest = append_notices_for_transitions(publisher, &pending)?;
+    for transition in pending {
+        cursors.set_cursor(&transition.oldest_return_row(), &oldest.to_be_bytes())?;
+    }
     cursors.set_cursor(LAST_ANNOUNCED, &codec::encode(newest))
 }
 
+/// Returns the earliest storage time of the versions that came back, or `u64::MAX` if none did.
 fn append_notices_for_transitions(
     publisher: &Publisher,
     transitions: &[&QuarantineTransition],
-) -> Result<(), StoreError> {
+) -> Result<u64, StoreError> {
     let is_affected = |copy: &&ObjectRecord| {
         copy.standing == ObjectStatus::Admitted
             && transitions.iter().any(|transition| transition.covers(&copy.origin, &copy.object.log, copy.object.index))
     };
 
+    let mut oldest = u64::MAX;
     let mut affected: Vec<ObjectRecord> = Vec::new();
     for_each_object(publisher.store(), |copies| {
         affected.extend(copies.iter().rfind(is_affected).cloned());
         if affected.len() == OBJECTS_PER_WRITE {
-            append_notices_for_objects(publisher, std::mem::take(&mut affected))?;
+            oldest = oldest.min(append_notices_for_objects(publisher, std::mem::take(&mut affected))?);
         }
         Ok(())
     })?;
-    append_notices_for_objects(publisher, affected)
+    Ok(oldest.min(append_notices_for_objects(publisher, affected)?))
 }
 
-/// Reports what is served now of each object, which is given by its newest affected copy.
-fn append_notices_for_objects(publisher: &Publisher, affected: Vec<ObjectRecord>) -> Result<(), StoreError> {
+/// Reports what is served now of each object, which is given by its newest affected copy. Returns the earliest
+/// storage time of the versions that are served.
+fn append_notices_for_objects(publisher: &Publisher, affected: Vec<ObjectRecord>) -> Result<u64, StoreError> {
+    let mut oldest = u64::MAX;
     if affected.is_empty() {
-        return Ok(());
+        return Ok(oldest);
     }
     let catalog = &publisher.store().catalog;
     let uuids = Vec::from_iter(affected.iter().map(|copy| copy.object.uuid));
@@ -85,6 +92,7 @@ fn append_notices_for_objects(publisher: &Publisher, affected: Vec<ObjectRecord>
     for (copy, current) in affected.into_iter().zip(catalog.currents(&uuids)?) {
         match current {
             CurrentVersion::Live(served) => {
+                oldest = oldest.min(served.stored.0);
                 if let Some(earlier) = find_earlier_version_with_content(publisher, &served)? {
                     notices.push((ChangeKind::Stored, earlier));
                 }
@@ -95,7 +103,11 @@ fn append_notices_for_objects(publisher: &Publisher, affected: Vec<ObjectRecord>
             CurrentVersion::Withdrawn(_) => {}
         }
     }
-    if notices.is_empty() { Ok(()) } else { catalog.append_notices(&notices) }
+
+    if !notices.is_empty() {
+        catalog.append_notices(&notices)?;
+    }
+    Ok(oldest)
 }
 
 /// If a STIX version only removes values, the version that added its content. Streams deliver it at that one's entry.

@@ -80,6 +80,11 @@ pub(crate) struct QuarantineTransition {
 }
 
 impl QuarantineTransition {
+    /// The name of the row with the earliest storage time of the versions that this brought back.
+    pub(crate) fn oldest_return_row(&self) -> String {
+        format!("quarantine/oldest/{}/{}", self.at.0, self.number)
+    }
+
     /// Whether a leaf in a log of `origin` was set aside or released.
     pub(crate) fn covers(&self, origin: &HubId, log: &LogId, index: LeafIndex) -> bool {
         self.hub == *origin && !is_within_sizes(&self.trusted, log, index)

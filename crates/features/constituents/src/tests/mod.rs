@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use cresset_gateway::accounts::{Account, AccountKind};
 use cresset_gateway::fixture::{TestGateway, TestPermission};
+use cresset_hub::startup::breach_fixture::{BreachedHub, find_breach_values};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -201,6 +202,23 @@ async fn a_cursor_gets_each_object_once_and_whatever_comes_later() {
     selection.cursor = Some(first.cursor);
     let second = concerns.list_newest_first(&concerns.operator_reader(), &account, &selection).unwrap();
     assert_eq!((first.items.len(), first.more, second.items.len(), second.more), (4, true, 2, false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_poll_by_time_gets_only_what_a_lifted_quarantine_brought_back() {
+    let (hub, concerns) = start().await;
+    let holder = &hub.hub.services;
+    let breach = BreachedHub::start(&hub.hub, holder).await;
+    misp(&hub, 1, "green", domain("genuine.example")).await;
+    let grid = constituent(&hub, "Grid", &[], &["genuine.example", "invented.example"]);
+    breach.quarantine_at(holder);
+
+    hub.hub.pass(7_200);
+    let lifted = holder.log.now();
+    breach.lift_at(holder);
+    let feed = hub.get(&grid, "/feeds/mine?since=1h").await.text();
+    assert_eq!(find_breach_values(&feed), ["invented.example"], "{feed}");
+    assert!((breach.since.0..lifted.0).contains(&concerns.access.find_search_start(lifted)));
 }
 
 mod slow {

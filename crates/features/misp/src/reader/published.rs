@@ -141,11 +141,9 @@ impl<'a> EventReader<'a> {
             query.format = Some(MISP_MEDIA_TYPE.to_owned());
         }
 
-        // The index has the times of storing, but a quarantine brings back events of any age.
+        // The index has the times of storing, but a quarantine brings back older events.
         let since = UnixSeconds(*query.stored.start());
-        if self.events.access.has_quarantine_changed_since(since) {
-            query.stored = 0..=*query.stored.end();
-        }
+        query.stored = self.events.access.find_search_start(since)..=*query.stored.end();
 
         let is_covered = move |handle: &ObjectHandle| {
             self.handles_kind_of_event(&handle.object.uuid)
