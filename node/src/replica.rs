@@ -26,6 +26,7 @@ use crate::startup::{Node, StartError};
 const LAG_MAX: Duration = Duration::from_secs(5);
 const REFRESH_PERIOD: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+const RESTRICTIONS_FILE: &str = "roster/brake.cbor";
 
 /// The read-only services and features of a gateway process. They are rebuilt whenever the roster or the keys change.
 pub(crate) struct ReplicaView {
@@ -166,6 +167,11 @@ impl ReplicaView {
 impl ReadOnlyDatabaseView for ReplicaView {
     fn is_current(&self) -> bool {
         self.lag().is_some_and(|lag| lag <= LAG_MAX)
+    }
+
+    fn has_latest_restrictions(&self) -> bool {
+        let loaded = self.membership.iter().find(|(name, _)| name == RESTRICTIONS_FILE).map(|(_, content)| content);
+        self.replica.files().get(RESTRICTIONS_FILE).is_ok_and(|stored| stored.as_ref() == loaded)
     }
 
     fn refused_write_count(&self) -> u64 {

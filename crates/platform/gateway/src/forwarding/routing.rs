@@ -32,6 +32,9 @@ pub trait ReadOnlyDatabaseView: Send + Sync {
     /// Whether the view is recent enough to serve requests.
     fn is_current(&self) -> bool;
 
+    /// Whether the view has the quarantines and other restrictions that are in the database now. Blocks the thread.
+    fn has_latest_restrictions(&self) -> bool;
+
     /// How many writes this read-only view has rejected.
     fn refused_write_count(&self) -> u64;
 
@@ -114,6 +117,13 @@ impl ForwardingState {
         self.ensure_view_is_current()?;
         let refused_before = self.view.refused_write_count();
         let local = next.run(copy_request()).await;
+
+        // A view that has missed the start or end of a quarantine would move a polling client past what came back. The
+        // order is stored before its notices, so a check after the read is enough.
+        if local.status().is_success() && !cresset_tasks::block_in_place(|| self.view.has_latest_restrictions()) {
+            drop(local);
+            return self.writer.send(copy_request()).await;
+        }
 
         // The local response is final if no write was refused, and it is not a stream, which may still write later.
         // The count includes concurrent requests, so we may forward unnecessarily, which only costs time.

@@ -28,6 +28,7 @@ const READS: [&str; 3] = ["/plain", "/recorded", "/red"];
 #[derive(Default)]
 struct TestView {
     is_behind: AtomicBool,
+    lacks_restrictions: AtomicBool,
     refused: AtomicU64,
     caught_up: AtomicU64,
 }
@@ -35,6 +36,10 @@ struct TestView {
 impl ReadOnlyDatabaseView for TestView {
     fn is_current(&self) -> bool {
         !self.is_behind.load(Ordering::SeqCst)
+    }
+
+    fn has_latest_restrictions(&self) -> bool {
+        !self.lacks_restrictions.load(Ordering::SeqCst)
     }
 
     fn refused_write_count(&self) -> u64 {
@@ -126,6 +131,10 @@ async fn whatever_writes_goes_to_the_writer_and_other_reads_outlive_it() {
     assert_eq!(view.caught_up.load(Ordering::SeqCst), 1);
     assert_eq!(call(&gateway, request("GET", "/attachments")).await, there);
     assert_eq!(call(&gateway, request("PATCH", "/attachments/uploads/1")).await, there);
+
+    view.lacks_restrictions.store(true, Ordering::SeqCst);
+    assert_eq!(call(&gateway, request("GET", "/plain")).await, there);
+    view.lacks_restrictions.store(false, Ordering::SeqCst);
 
     handle.shutdown();
     serving.await.unwrap().unwrap();
