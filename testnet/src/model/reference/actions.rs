@@ -231,6 +231,13 @@ impl ObjectState {
 
     fn publish_again(&mut self, situation: &Situation) -> Operation {
         let file = self.last_file.clone();
+
+        // A list with an erased value becomes a new edition without it, which a hub with a full disk has to wait for.
+        let has_erased_value = file.values.keys().any(|value| self.erased.contains(&(Member::At, *value)));
+        if has_erased_value && self.object.format == Format::List && situation.has_full_disk(Member::Lu) {
+            self.sent_at = situation.now;
+        }
+
         // Like MISP, the API refuses an edit that is not newer.
         let needs_newer = self.object.uses_misp_api();
         if self.is_withdrawn || needs_newer || file != self.current || !self.holders.contains(&Member::At) {
