@@ -208,7 +208,7 @@ fn check_log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreErr
     keys.ml_dsa_65(&names.ml_dsa_65).map(drop)
 }
 
-/// Times both signatures of a checkpoint. Uses the connection keys, because log keys must sign only checkpoints.
+/// Times both signatures of a checkpoint. Uses the connection keys, because log keys sign no test messages.
 fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     let tls_keys = load_tls_keys(keys).unwrap_or_default();
     let p384 = tls_keys.first().map_or(&names.tls, |(name, _)| name);
