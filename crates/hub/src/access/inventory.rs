@@ -7,6 +7,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::Marking;
+use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Prefetch, StoreError};
 
 use super::handle::ObjectHandle;
@@ -101,8 +102,16 @@ impl AccessService {
 
     /// The current version of an object; `None` if the object is absent or withdrawn.
     pub fn load_live_version(&self, id: &ObjectUuid) -> Result<Option<LiveVersion>, StoreError> {
-        let Some(record) = self.catalog.current_version(id)?.live() else { return Ok(None) };
+        self.catalog.current_version(id)?.live().map(|record| self.describe_live_version(record)).transpose()
+    }
 
+    /// [`Self::load_live_version`] for each of several objects, with a few reads of the store.
+    pub fn load_live_versions(&self, ids: &[ObjectUuid]) -> Result<Vec<Option<LiveVersion>>, StoreError> {
+        let currents = self.log.store.catalog.currents(ids)?.into_iter();
+        currents.map(|current| current.live().map(|record| self.describe_live_version(record)).transpose()).collect()
+    }
+
+    fn describe_live_version(&self, record: ObjectRecord) -> Result<LiveVersion, StoreError> {
         // The record has the strictest marking. Without an embargo in it, the summary need not be decrypted.
         let strictest = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX);
         let now = self.log.now();
@@ -112,7 +121,7 @@ impl AccessService {
 
         let embargoes = classes.iter().flatten().filter_map(|class| class.not_before);
         let embargo_ends = embargoes.filter(|end| *end > now).min();
-        Ok(Some(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends }))
+        Ok(LiveVersion { media_type: record.format.to_string(), handle: record.into(), embargo_ends })
     }
 
     /// If a version came as history, when its origin first released it. Such a version is not news.

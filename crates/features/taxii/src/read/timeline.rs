@@ -143,13 +143,14 @@ impl Timeline {
         }
 
         // Only for speed: load the rows of all changed documents in advance.
-        let slots = self.rows.prefetch(changed.iter().map(slot_by_document_row_key));
-        let mut seen = BTreeSet::new();
-        let _prefetch = slots.and(self.access.prefetch_current_versions(&changed));
+        let _prefetch = self.rows.prefetch(changed.iter().map(slot_by_document_row_key));
 
         // Handle each document once, even if it is listed several times.
-        for document in released.iter().chain(&changed).filter(|document| seen.insert(**document)) {
-            self.assign_or_remove_slot(document, released.contains(document), &mut position.end, &mut writes)?;
+        let mut seen = BTreeSet::new();
+        let documents =
+            Vec::from_iter(released.iter().chain(&changed).copied().filter(|document| seen.insert(*document)));
+        for (document, live) in documents.iter().zip(self.access.load_live_versions(&documents)?) {
+            self.assign_or_remove_slot(document, live, released.contains(document), &mut position.end, &mut writes)?;
         }
 
         // Commit the position together with the slots, so that a crash can neither skip nor repeat a change.
@@ -180,12 +181,12 @@ impl Timeline {
     fn assign_or_remove_slot(
         &self,
         document: &ObjectUuid,
+        live: Option<LiveVersion>,
         is_released: bool,
         end: &mut UnixMicros,
         writes: &mut TimelineWrites,
     ) -> Result<(), StoreError> {
         let old_slot = self.load_slot(document)?;
-        let live = self.access.load_live_version(document)?;
 
         // A document without new content stays where it is, so that clients do not fetch it again.
         if !is_released && self.try_keep_slot(document, old_slot, live.as_ref(), writes)? {
