@@ -67,7 +67,7 @@ pub fn build_api_router(
 
     // Everything else needs an account, even a route that does not exist. The layer added last runs first, so
     // authentication precedes the other two.
-    let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
+    let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), &description));
     let authenticated = merge_protected_routes(protected, state)
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_or_fail_incomplete_response))

@@ -18,6 +18,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::accounts::AccountAdmin;
+use crate::error::HttpError;
 use crate::feature::HubFeature;
 use crate::limits::RateLimit;
 use crate::services::GatewayContext;
@@ -29,9 +30,10 @@ pub(crate) use incomplete::flag_or_fail_incomplete_response;
 pub(crate) use state::BuiltInRouteState;
 
 impl BuiltInRouteState {
-    pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn HubFeature>>, description: OpenApi) -> Self {
+    pub(crate) fn new(context: &GatewayContext, gateways: Vec<Arc<dyn HubFeature>>, description: &OpenApi) -> Self {
         let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
         let account_changes = RateLimit::new(accounts::CHANGES);
+        let description = serde_json::value::to_raw_value(description);
         Self { admin, account_changes, context: context.clone(), gateways, description }
     }
 }
@@ -65,6 +67,7 @@ async fn report_readiness(State(access): State<Arc<AccessService>>) -> Result<&'
 
 /// Returns this OpenAPI description.
 #[utoipa::path(get, path = "/openapi.json", tag = "Server", operation_id = "description", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
-async fn serve_openapi_description(State(state): RouteState) -> Response {
-    Json(&state.description).into_response()
+async fn serve_openapi_description(State(state): RouteState) -> Result<Response, HttpError> {
+    let description = state.description.as_ref().map_err(|error| HttpError::internal(error))?;
+    Ok(Json(description).into_response())
 }

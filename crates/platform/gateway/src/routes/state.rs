@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use cresset_protocol::ids::ObjectUuid;
-use utoipa::openapi::OpenApi;
+use serde_json::value::RawValue;
 
 use crate::accounts::AccountAdmin;
 use crate::feature::HubFeature;
@@ -19,5 +19,6 @@ pub(crate) struct BuiltInRouteState {
     pub(super) account_changes: RateLimit<ObjectUuid>,
     pub(super) context: GatewayContext,
     pub(super) gateways: Vec<Arc<dyn HubFeature>>,
-    pub(super) description: OpenApi,
+    /// The OpenAPI description as text, because its tree takes about 15 MiB.
+    pub(super) description: serde_json::Result<Box<RawValue>>,
 }
