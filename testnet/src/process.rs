@@ -70,6 +70,11 @@ impl Programs {
         &self.directory
     }
 
+    /// Whether they are where Cargo puts the unoptimised programs, whose code is larger than the shipped one.
+    pub(crate) fn are_unoptimised(&self) -> bool {
+        self.directory.ends_with("debug")
+    }
+
     /// Finds the programs, and keeps keys in files instead of tokens.
     pub(crate) fn locate_without_token() -> Result<Self> {
         let beside = || Some(std::env::current_exe().ok()?.parent()?.to_owned());

@@ -23,8 +23,6 @@ use crate::{disk, figures, founding};
 const HUBS: usize = 4;
 const OFFICERS: usize = 3;
 const RESIDENT_MIB_MAX: u64 = 256;
-/// Where Cargo puts the unoptimised programs. Their code is larger than the shipped one, and is not counted.
-const UNOPTIMISED_DIRECTORY: &str = "debug";
 const DEADLINE: Duration = Duration::from_secs(600);
 const ON_DEMAND: &str = "0s";
 
@@ -46,7 +44,7 @@ pub(crate) fn run_large_event_scenario(directory: &Path, attributes: usize) -> R
     let runtime = Runtime::new().context("cannot start the async runtime")?;
     let ends = LineEnds { servers: &servers, clients: &end_clients, runtime: &runtime };
 
-    let is_unoptimised = programs.directory().ends_with(UNOPTIMISED_DIRECTORY);
+    let is_unoptimised = programs.are_unoptimised();
     test_delivery_and_memory_use(&story, &mut network, &ends, attributes, is_unoptimised)?;
     network.stop_all()
 }

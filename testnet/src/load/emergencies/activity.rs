@@ -100,7 +100,10 @@ pub(super) fn measure_reads(pool: &mut Pool<'_>, topology: &Topology, earlier: O
         }
     }
 
-    let memory = pool.report_peak_memory(RECIPIENT);
+    let memory = servers
+        .iter()
+        .zip(["  peak memory", "  peak memory, earlier"])
+        .try_for_each(|(server, name)| pool.report_peak_memory_of_process(name, server.pid));
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     memory
 }

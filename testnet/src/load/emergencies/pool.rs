@@ -27,6 +27,7 @@ const MEMORY_MIB_MAX: f64 = 256.0;
 
 pub(super) struct Pool<'a> {
     story: &'a StepReporter,
+    is_unoptimised: bool,
     pub(super) runtime: &'a Runtime,
     pub(super) network: Network<'a>,
     pub(super) events: usize,
@@ -52,7 +53,7 @@ impl<'a> Pool<'a> {
     ) -> Result<Self> {
         let mut network = Network::start_connected(programs, topology)?;
         network.extend_deadlines(START_DEADLINE);
-        Ok(Self { story, runtime, network, events, figures: Vec::new() })
+        Ok(Self { story, is_unoptimised: programs.are_unoptimised(), runtime, network, events, figures: Vec::new() })
     }
 
     /// Publishes while the recipient is stopped, so that the time of receiving includes no wait for the origin.
@@ -119,11 +120,25 @@ impl<'a> Pool<'a> {
     /// Reports the most resident memory of a hub since its start.
     pub(super) fn report_peak_memory(&mut self, hub: usize) -> Result<()> {
         let pid = self.network.pid(hub).context("the hub is not running")?;
+        self.report_peak_memory_of_process("  peak memory", pid)
+    }
+
+    /// The code of unoptimised programs does not count against the limit.
+    pub(super) fn report_peak_memory_of_process(&mut self, name: &str, pid: u32) -> Result<()> {
         let peak_mib = figures::read_peak_resident_mib(pid).context("cannot read the hub's memory")?;
         let code_mib = figures::read_file_mapped_mib(pid).context("cannot read the hub's memory")?;
 
-        self.report(Figure::new("  peak memory", peak_mib as f64, " MiB").with_reference(MEMORY_MIB_MAX, "at most"));
+        let mut peak = Figure::new(name, peak_mib as f64, " MiB");
+        let mut without_code = Figure::new("    without that code", peak_mib.saturating_sub(code_mib) as f64, " MiB");
+        if self.is_unoptimised {
+            without_code = without_code.with_reference(MEMORY_MIB_MAX, "at most");
+        } else {
+            peak = peak.with_reference(MEMORY_MIB_MAX, "at most");
+        }
+
+        self.report(peak);
         self.report(Figure::new("    of that, mapped code", code_mib as f64, " MiB"));
+        self.report(without_code);
         Ok(())
     }
 
