@@ -1,4 +1,4 @@
-//! Opens many objects with a few reads of the store.
+//! Opens many objects, or decides on them, with a few reads of the store.
 
 use std::sync::Arc;
 
@@ -13,7 +13,46 @@ use super::open::AuthorisedView;
 use super::reader::Reader;
 use crate::catalog::CatalogSummary;
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    /// The grant for each of a few hundred current versions; `None` if it is hidden or unreadable.
+    ///
+    /// Unlike [`Self::resolve_visibility`], this suits a pass over all objects, because it does not fill the cache.
+    pub fn decide_grants<'r>(
+        &'r self,
+        handles: &'r [ObjectHandle],
+    ) -> Result<impl Iterator<Item = Result<Option<ReadGrant>, StoreError>> + use<'r, 'a>, StoreError> {
+        let (positions, records) = list_stored_records(handles);
+        let mut profiles: Vec<Option<Arc<ObjectProfile>>> = vec![None; handles.len()];
+
+        // Returning `None` leaves the objects themselves unopened.
+        self.access.catalog.open_small_versions(&records, |record_index, summary, _| {
+            let position = *positions.get(record_index)?;
+            // After an error the summary is read again, which reports it.
+            *profiles.get_mut(position)? = self.access.new_profile(handles.get(position)?, summary).ok();
+            None::<()>
+        })?;
+
+        // Policy is asked only when the caller takes an item.
+        Ok(handles.iter().zip(profiles).map(move |(handle, profile)| self.decide_grant_prefetched(handle, profile)))
+    }
+
+    /// Caches a profile only if the object had to be opened: for lack of a stored summary, or to index its victims.
+    fn decide_grant_prefetched(
+        &self,
+        handle: &ObjectHandle,
+        prefetched: Option<Arc<ObjectProfile>>,
+    ) -> Result<Option<ReadGrant>, StoreError> {
+        let Some(profile) = prefetched.filter(|_| self.access.cache.get(handle).is_none()) else {
+            return Ok(self.resolve_visibility(handle)?.grant());
+        };
+
+        let grant = self.decide_visibility(handle, profile.clone(), None)?.grant();
+        if profile.has_memos() {
+            self.access.cache.insert(&profile);
+        }
+        Ok(grant)
+    }
+
     /// Opens the objects that are small and show no TLP:RED, so that reading ahead needs little memory and no access log entry.
     /// `None` means that the object was skipped: use [`Self::open`] for it.
     ///

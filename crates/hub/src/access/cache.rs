@@ -6,7 +6,7 @@ use std::any::Any;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_policy::Obligation;
+use cresset_policy::{MarkingClass, Obligation};
 use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::Pap;
@@ -15,11 +15,11 @@ use cresset_provenance::objects::ObjectRef;
 use super::handle::ObjectHandle;
 use crate::catalog::CatalogSummary;
 
-/// Cache capacity: enough for the summaries and list entries of about 40,000 typical events.
+/// Cache capacity: enough for the summaries and list entries of about 30,000 typical events.
 const CACHE_BYTES_MAX: u64 = 96 << 20;
 /// Estimated memory overhead of a cache entry, of a marking class, and of a tag or memo.
-const ENTRY_BYTES: usize = 512;
-const CLASS_BYTES: usize = 384;
+const ENTRY_BYTES: usize = 768;
+const CLASS_BYTES: usize = size_of::<MarkingClass>() + 64;
 const ITEM_BYTES: usize = 96;
 const MEMOS_MAX: usize = 16;
 
@@ -90,11 +90,18 @@ impl ProfileCache {
 impl ObjectProfile {
     pub(super) fn new(
         handle: &ObjectHandle,
-        summary: CatalogSummary,
+        mut summary: CatalogSummary,
         kind: ObjectKind,
         default_pap: Option<Pap>,
         imported_from: Option<Country>,
     ) -> Self {
+        // The cache does not weigh spare capacity, which would be over half of a small object's profile.
+        summary.classes.shrink_to_fit();
+        summary.tags.shrink_to_fit();
+        if let Some(authorship) = &mut summary.authorship {
+            authorship.dates.shrink_to_fit();
+        }
+
         Self {
             object: handle.object,
             is_draft: handle.is_draft(),
@@ -105,6 +112,10 @@ impl ObjectProfile {
             imported_from,
             memos: parking_lot::Mutex::default(),
         }
+    }
+
+    pub(super) fn has_memos(&self) -> bool {
+        !self.memos.lock().is_empty()
     }
 
     pub(super) fn find_memo<T: Memo>(&self, verdict: &ClassVerdicts, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {

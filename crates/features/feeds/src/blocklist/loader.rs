@@ -159,7 +159,7 @@ impl ViewRefreshInputs<'_> {
             (_, None) => (Box::default(), 0),
         };
 
-        part.base = Some(LastAcceptedVersion { revision, version, has_row, replaceable, arrival });
+        part.base = Some(Box::new(LastAcceptedVersion { revision, version, has_row, replaceable, arrival }));
         Ok(())
     }
 

@@ -43,7 +43,8 @@ pub(super) struct BlockListObject {
     pub(super) sighted: Box<[(usize, IndicatorReport)]>,
     pub(super) listing_status: ListingStatus,
     /// The last accepted version. `None` until it is needed to count the values that the current version adds.
-    pub(super) base: Option<LastAcceptedVersion>,
+    /// Boxed, because most objects have none, and it would double their size in every view.
+    pub(super) base: Option<Box<LastAcceptedVersion>>,
 }
 
 impl BlockListObject {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use cresset_hub::access::{Extracted, ObjectHandle, Reader};
+use cresset_hub::access::{Extracted, ObjectHandle, ReadGrant, Reader};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
@@ -25,13 +25,14 @@ pub(super) struct ValueTableRegistry {
 }
 
 impl ValueTableRegistry {
-    /// Checks policy, and returns the table of what the reader sees.
-    pub(super) fn get_or_load_visible_table(
+    /// Returns the table of what the reader sees under its `grant`.
+    fn get_or_load_visible_table(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
+        grant: Option<ReadGrant>,
     ) -> Result<VisibleTable, StoreError> {
-        let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(None) };
+        let Some(grant) = grant else { return Ok(None) };
         let digest = grant.digest();
         let find_loaded = || find_table_for_grant(self.tables.lock().get(&handle.object)?, digest);
 
@@ -45,7 +46,7 @@ impl ValueTableRegistry {
         }
     }
 
-    /// Like [`Self::get_or_load_visible_table`] for each handle, but reads the extracts of new, small objects in one batch.
+    /// Checks policy, and visits the table of each handle. Reads the extracts of new, small objects in one batch.
     pub(super) fn for_each_table(
         &self,
         reader: &Reader<'_>,
@@ -60,8 +61,10 @@ impl ValueTableRegistry {
         for (handle, extracted) in batch.iter().zip(reader.read_extracts::<BlockListExtract>(&batch)?) {
             visit(handle, self.build_and_intern_table(reader, handle, extracted?)?)?;
         }
-        for handle in others.iter().take_while(|_| !reader.is_cancelled()) {
-            visit(handle, self.get_or_load_visible_table(reader, handle)?)?;
+
+        let grants = reader.decide_grants(&others)?;
+        for (handle, grant) in others.iter().take_while(|_| !reader.is_cancelled()).zip(grants) {
+            visit(handle, self.get_or_load_visible_table(reader, handle, grant?)?)?;
         }
         Ok(())
     }
@@ -87,6 +90,7 @@ impl ValueTableRegistry {
         }
 
         variants.retain(|table| table.strong_count() > 0);
+        variants.reserve_exact(1);
         variants.push(Arc::downgrade(&table));
         Ok(Some(table))
     }

@@ -52,6 +52,11 @@ fn readers<'h>(hub: &'h TestGateway, request: &Arc<()>) -> Vec<Reader<'h>> {
 fn compare(reader: &Reader<'_>) -> usize {
     let formats = Formats::default();
     let handles = Vec::from_iter(reader.scan_candidates(&Query::default()).map(Result::unwrap));
+    for (handle, batched) in handles.iter().zip(reader.decide_grants(&handles).unwrap()) {
+        let single = reader.decide_grant_uncached(handle).unwrap();
+        assert_eq!(batched.unwrap().map(|grant| grant.digest()), single.map(|grant| grant.digest()));
+    }
+
     let mut expected = BTreeMap::new();
     for (handle, batched) in handles.iter().zip(reader.read_extracts::<Values>(&handles).unwrap()) {
         let rows = reader.open(handle).unwrap().map(|shown| {
@@ -133,6 +138,22 @@ async fn a_scan_opens_nothing_and_decides_once_for_equal_objects_and_red_is_logg
     assert_eq!(cleared.read_extract::<Values>(&handle).unwrap().unwrap().rows.len(), 3);
     assert_eq!(hub.context.access.read_access_log(0, 10).unwrap().len(), 1);
     assert_eq!(catalog.counters().objects_opened, before.objects_opened);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pass_over_all_objects_does_not_fill_the_cache() {
+    let hub = TestGateway::start().await;
+    hub.account(AccountKind::Person, &[]);
+    let uuid = publish(&hub, 0, 0..2).await;
+    let request = Arc::new(());
+    let reader = readers(&hub, &request).remove(0);
+    let handles = [reader.current_handle(&uuid).unwrap().unwrap()];
+    assert!(reader.decide_grants(&handles).unwrap().next().unwrap().unwrap().is_some());
+
+    let catalog = &hub.hub.services.catalog;
+    let before = settled_counters(catalog).await;
+    assert!(reader.resolve_visibility(&handles[0]).unwrap().grant().is_some());
+    assert!(catalog.counters().summaries_read > before.summaries_read);
 }
 
 #[tokio::test(flavor = "multi_thread")]
