@@ -62,6 +62,13 @@ class Runner(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertRegex(done.stdout, r"(?s)ran early.*== build.*ran late.*jobs left out: broken\n")
 
+    def test_only_a_late_run_takes_a_shard_and_each_shard_has_a_turn(self):
+        for turn, shard in (("0", "1/3"), ("9", "2/3"), ("18", "3/3")):
+            self.assertIn(f"CRESSET_SHARD={shard}", run(self.script, CRESSET_TURN=turn, CRESSET_BUILD_MINUTES="0").stdout)
+        for done in (run(self.script, CRESSET_TURN="0"), run(self.script, "late", CRESSET_BUILD_MINUTES="0")):
+            self.assertIn("ran late", done.stdout)
+            self.assertNotIn("CRESSET_SHARD", done.stdout)
+
     def test_a_job_that_fails_in_the_background_fails_the_run(self):
         done = run(self.script, "--all")
         self.assertEqual(done.returncode, 1)
