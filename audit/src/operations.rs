@@ -44,7 +44,7 @@ pub(crate) struct HubOperations {
     actions: BTreeMap<&'static str, u64>,
     /// The number of sealed ranges of the activity record.
     activity_digests: u64,
-    /// Whether the period has leaves that are not shown, or slots of a release that logged no events.
+    /// Whether the period has leaves that are not shown, slots of a release that logged no events, or a restore.
     partial: bool,
 }
 
@@ -172,6 +172,9 @@ impl HubOperations {
             None => OperationKind::Unknown,
         };
 
+        // The actions between the last slot and the loss of the disk are in no leaf.
+        self.partial |= matches!(kind, OperationKind::Restore { .. });
+
         // A jump ahead would otherwise be listed in the future, after its own end.
         let time = if let OperationKind::ClockJump { from, to } = kind { from.min(to) } else { time.0 };
         self.events.push(Operation { time, kind });
@@ -205,7 +208,7 @@ impl HubOperations {
         let mut text =
             format!("The log seals its activity record with {}.", format_count(self.activity_digests, "digest"));
         if self.partial {
-            text += " There may be more events and actions: some records are not shown, or are from a release that did not log them.";
+            text += " There may be more events and actions: some records are not shown, were lost before a restore, or are from a release that did not log them.";
         }
         text
     }

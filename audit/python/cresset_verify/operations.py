@@ -50,6 +50,8 @@ class HubOperations:
                     sealed.setdefault(event.digest, event)
                 else:
                     self.events.append(_to_operation(time, event, log.chain))
+                    # The actions between the last slot and the loss of the disk are in no leaf.
+                    self.partial |= isinstance(event, Restore)
 
         self.activity_digests += len(sealed)
         if has_block or sealed:

@@ -87,6 +87,17 @@ fn every_report_shows_each_event_once() {
 }
 
 #[test]
+fn a_restore_makes_the_counts_partial() {
+    for (event, is_partial) in [(HubEvent::TokenRecovery, false), (HubEvent::Restore { backup: UnixSeconds(1) }, true)]
+    {
+        let mut traffic = TrafficFixture::begin();
+        let event = encode_now(&traffic, event);
+        log_slot(&mut traffic, &[event]);
+        assert_eq!(json!(audit(&traffic))["operations"][0]["partial"], is_partial);
+    }
+}
+
+#[test]
 fn a_restore_explains_only_the_records_that_it_lost_and_excuses_none() {
     for is_in_recovered_range in [true, false] {
         let mut traffic = TrafficFixture::begin();
