@@ -11,6 +11,7 @@ use crate::benign::{BenignEntryOptions, DeclarationStatus};
 use crate::error::ErrorKind;
 use crate::publish::request::PublishQuery;
 use crate::startup::HubServices;
+use crate::startup::breach_fixture::{impose_quarantine, lift_quarantine};
 use crate::startup::fixture::TestHub;
 use crate::state::orders::OperatorDecision;
 use crate::withdrawal::tests::replicate;
@@ -82,6 +83,29 @@ async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn()
     ee.sites.declare(&values("bank.example")).unwrap();
     deliver(&ee, at);
     assert_eq!(guarded(at, PROBES), "id.bank.example");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_that_an_intruder_declares_is_not_guarded_in_a_quarantine() {
+    const PROBES: &str = "bank.example c2.example";
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    ee.sites.declare(&values("bank.example")).unwrap();
+    deliver(&ee, at);
+
+    hub.pass(10);
+    let since = at.log.now();
+    ee.sites.declare(&values("c2.example")).unwrap();
+    deliver(&ee, at);
+    assert_eq!(guarded(at, PROBES), PROBES);
+
+    impose_quarantine(at, &ee.log.me, since);
+    at.publisher.benign().reload_if_changed().unwrap();
+    assert_eq!(guarded(at, PROBES), "bank.example");
+
+    lift_quarantine(at, &ee.log.me);
+    at.publisher.benign().reload_if_changed().unwrap();
+    assert_eq!(guarded(at, PROBES), PROBES);
 }
 
 #[tokio::test(flavor = "multi_thread")]

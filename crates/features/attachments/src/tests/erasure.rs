@@ -1,5 +1,6 @@
 //! Withdrawal, destruction and backups.
 
+use cresset_hub::startup::breach_fixture::{impose_quarantine, lift_quarantine};
 use futures::StreamExt;
 
 use super::*;
@@ -165,4 +166,22 @@ async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
     hub.pass(7 * 86_400);
     side.upkeep.run_maintenance_round(true).unwrap();
     assert!(!files.iter().any(|file| file.exists()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantine_ends_downloads_and_deletes_nothing() {
+    let pair = Pair::start().await;
+    let origin = pair.origin();
+    let receiver = pair.receiver(&config());
+    let since = pair.ee.log.now();
+    let id = origin.add(new_upload(5)).await;
+    receiver.get(&id).await;
+
+    let breached = pair.at.services.log.me;
+    impose_quarantine(&pair.ee, &breached, since);
+    assert_eq!(receiver.state(&id), None);
+    assert_eq!(kind_of(receiver.read(&id, 0..5).await), Some(ErrorKind::NotFound));
+
+    lift_quarantine(&pair.ee, &breached);
+    assert_eq!(receiver.read(&id, 0..5).await.unwrap(), content(5));
 }

@@ -100,7 +100,7 @@ impl Engine {
         self.received.push(document.to_owned());
         let action = &serde_json::from_str::<Value>(action).unwrap()["index"];
         let id = action["_id"].as_str().unwrap();
-        let version = action["version"].as_u64().unwrap();
+        let version = action.get("version").map_or(0, |version| version.as_u64().unwrap());
         let error = |status: u16, kind| json!({ "status": status, "error": { "type": kind, "reason": document } });
         if self.busy_items > 0 {
             self.busy_items -= 1;

@@ -33,6 +33,12 @@ fn config(settings: Value) -> SiemConfig {
     serde_json::from_value(all).unwrap()
 }
 
+/// The stream of the activity record to the target of `config`. Another one on the same hub simulates a restart.
+fn activity_stream(hub: &TestGateway, config: SiemConfig) -> crate::activity_stream::ActivityStream {
+    let config = SiemConfig { content: crate::StreamContent::Activity, account: String::new(), ..config };
+    SiemGateway::new(&hub.context, &[config]).create_activity_streams().remove(0).1
+}
+
 fn uuid(number: u8) -> String {
     format!("0b1c2d3e-0000-4000-8000-{number:012}")
 }

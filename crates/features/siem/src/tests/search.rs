@@ -331,3 +331,24 @@ async fn the_index_follows_a_quarantine_and_its_end() {
     driven.settle().await.unwrap();
     assert_eq!(server.values(), FORGED_VALUES);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_activity_record_waits_for_a_busy_server_and_has_no_duplicates() {
+    let hub = start_hub().await;
+    let server = MockSearch::start();
+    let mut stream = activity_stream(&hub, server.config());
+    server.engine.lock().exists = true;
+
+    server.engine.lock().busy_items = 1;
+    assert!(matches!(stream.send_next_batch().await, Err(SiemError::Refused { .. })));
+    server.engine.lock().loses_responses = true;
+    assert!(stream.send_next_batch().await.is_err());
+    server.engine.lock().loses_responses = false;
+    stream.send_next_batch().await.unwrap();
+
+    let engine = server.engine.lock();
+    let is_start = |document: &Value| {
+        document["cresset"]["details"]["order"].as_str().is_some_and(|order| order.starts_with("start"))
+    };
+    assert_eq!(engine.documents.values().filter(|(_, document)| is_start(document)).count(), 1);
+}

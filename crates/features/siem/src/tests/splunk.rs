@@ -130,8 +130,7 @@ async fn the_probe_checks_the_token_and_stores_nothing() {
 async fn the_activity_record_waits_through_a_refusal_and_resumes_after_a_restart() {
     let hub = start_hub().await;
     let splunk = MockSplunk::start();
-    let config = SiemConfig { content: crate::StreamContent::Activity, account: String::new(), ..splunk.config() };
-    let start = || SiemGateway::new(&hub.context, std::slice::from_ref(&config)).create_activity_streams().remove(0).1;
+    let start = || activity_stream(&hub, splunk.config());
 
     let mut stream = start();
     splunk.collector.lock().refusal = Some((StatusCode::SERVICE_UNAVAILABLE, json!({ "code": 9 })));

@@ -36,6 +36,10 @@ impl MockSyslog {
 
     /// The messages that arrive while a stream settles.
     async fn receive(&self, driven: &mut SteppedStream) -> Vec<String> {
+        self.receive_during(driven.settle()).await
+    }
+
+    async fn receive_during<T>(&self, work: impl Future<Output = Result<T, SiemError>>) -> Vec<String> {
         let mut bytes = String::new();
         let serve = async {
             loop {
@@ -46,7 +50,7 @@ impl MockSyslog {
         };
         tokio::select! {
             () = serve => {}
-            settled = driven.settle() => settled.unwrap(),
+            done = work => drop(done.unwrap()),
         }
         let mut messages = Vec::new();
         let mut rest = bytes.as_str();
@@ -107,4 +111,19 @@ async fn no_message_exceeds_the_default_size_of_rsyslog() {
         let copies = Vec::from_iter(messages.iter().zip(&urls).map(|(message, url)| message.matches(url).count()));
         assert_eq!(copies, [2, 1, 0], "{name}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_activity_record_is_sent_again_after_an_early_close() {
+    let hub = start_hub().await;
+    let server = MockSyslog::start().await;
+    let mut stream = activity_stream(&hub, server.config());
+
+    let (sent, ()) = tokio::join!(stream.send_next_batch(), server.hang_up());
+    assert!(matches!(sent, Err(SiemError::Interrupted(_))));
+
+    let messages = server.receive_during(stream.send_next_batch()).await;
+    let (_, document) = messages[0].split_once(" cresset - activity - ").unwrap();
+    let document: Value = serde_json::from_str(document).unwrap();
+    assert!(document["cresset"]["details"]["order"].as_str().unwrap().starts_with("start"), "{document}");
 }
