@@ -9,9 +9,30 @@ module=${CRESSET_SOFTHSM:-/usr/lib/softhsm/libsofthsm2.so}
 mkdir "$SCRATCH/exchange" "$SCRATCH/here"
 desk_port=$(cresset-testnet ports 1)
 exec 3>&1 # the log, also while a block's output goes into `printed`
-cp "$(dirname "${BASH_SOURCE[0]}")/../deploy/config/cresset.toml" "$SCRATCH/example.toml"
+cp "${CRESSET_EARLIER:-$ROOT/deploy/config}/cresset.toml" "$SCRATCH/example.toml"
 
-begin() { guide=$1 started=$SECONDS; }
+# With CRESSET_EARLIER, the programs in that folder found the consortium and enrol its hubs. Then all but hub-ee upgrade.
+earlier=${CRESSET_EARLIER:-}
+
+begin() {
+  guide=$1 started=$SECONDS
+  if [[ -n $earlier && $guide != found-a-consortium.md && $guide != join.md ]]; then upgrade_hubs; fi
+}
+
+upgrade_hubs() {
+  local place
+  earlier=
+  for place in hub-at hub-fr hub-lu hub-pt; do
+    machine $place
+    stop_hub
+    start_hub
+  done
+}
+
+programs() { # the folder with the programs of this machine
+  if [[ -n $earlier || (-n ${CRESSET_EARLIER:-} && $home == */hub-ee) ]]; then echo "$CRESSET_EARLIER"; else echo "$CRESSET_BIN"; fi
+}
+
 end() { echo "== $guide: $((SECONDS - started)) s"; }
 
 run_block() { # GUIDE LINE MACHINE...: at each machine; where we are if none is named
@@ -43,6 +64,7 @@ fails_block() { # GUIDE LINE: where we are, and the last command must fail
 }
 
 shown_block() { # GUIDE LINE: the last block printed exactly this; `...` stands for anything, a time for any time
+  [ -z "$earlier" ] || return 0 # the manual shows what this release prints
   if ! python3 - "$SCRATCH/blocks/$1.$2" "$SCRATCH/printed" <<'END'; then
 import re, sys
 shown, printed = (open(name).read().strip() for name in sys.argv[1:])
@@ -126,11 +148,11 @@ python() { "$PYTHON" "$@"; }
 # The programs, with the answers that a person would type.
 cresset-pki() {
   case "$1 ${2:-}" in
-    "init "* | "token init") command cresset-pki "$@" --so-pin-file pin --pin-file pin ;;
-    "continue "*) command cresset-pki "$@" < <(yes yes) ;;
-    "token doctor") command cresset-pki "$@" --pin-file pin ;;
-    "ceremony sign" | "roster sign" | "roster endorse" | "issuing certify") command cresset-pki "$@" --yes ;;
-    *) command cresset-pki "$@" ;;
+    "init "* | "token init") "$(programs)/cresset-pki" "$@" --so-pin-file pin --pin-file pin ;;
+    "continue "*) "$(programs)/cresset-pki" "$@" < <(yes yes) ;;
+    "token doctor") "$(programs)/cresset-pki" "$@" --pin-file pin ;;
+    "ceremony sign" | "roster sign" | "roster endorse" | "issuing certify") "$(programs)/cresset-pki" "$@" --yes ;;
+    *) "$(programs)/cresset-pki" "$@" ;;
   esac
 }
 cresset() {
@@ -140,7 +162,7 @@ cresset() {
     as_somebody_else "$@"
     return
   fi
-  command cresset --config "$home/cresset.toml" "$@"
+  "$(programs)/cresset" --config "$home/cresset.toml" "$@"
 }
 
 second_operator() { # who says the same first, and is told to wait: exit code 3
@@ -159,7 +181,7 @@ configure_hub() { # the example that `cresset init` writes, and what an editor d
 }
 
 start_hub() { # what `systemctl start cresset` does
-  command cresset --config "$home/cresset.toml" run >>hub.log 2>&1 &
+  "$(programs)/cresset" --config "$home/cresset.toml" run >>hub.log 2>&1 &
   echo $! >hub.pid
   eventually 60 hub_answers
 }
@@ -170,6 +192,17 @@ stop_hub() { # what `systemctl stop cresset` does
 }
 
 hub_answers() { cresset status >/dev/null 2>&1; }
+
+audit_hubs() { # HUB...: both verifiers pass what these hubs export
+  local place bundles=()
+  for place in "$@"; do
+    machine "$place"
+    cresset export "$home/audited.tar" || [ $? -eq 3 ]
+    bundles+=("$home/audited.tar")
+  done
+  cresset-audit replay "${bundles[@]}" --consortium "$(cat consortium.id)" --require signed-only
+  "$ROOT/.ci/verifier-python" -m cresset_verify "${bundles[@]}" --consortium "$(cat consortium.id)" || [ $? -eq 10 ]
+}
 
 refused() { # COMMAND...: it must fail; `! COMMAND` would end no run
   if "$@"; then return 1; fi
