@@ -41,6 +41,7 @@ pub use file_intake::assets;
 pub use file_intake::import::{DocumentWithLayout, FileImportOptions, ImportedDocument, ListOptions};
 pub use file_intake::list::{ColumnChoice, ColumnUse, LineOutcome, LineRun, ListLayout, Row, TableRows, read_rows};
 pub use file_intake::list::{ListDate, UnreadLine, date_list, hold_list};
+pub use file_intake::parser_jobs::run_parser_job;
 pub use formats::builtin::{category, check, rebuild};
 pub use formats::correction::{CorrectedDocument, Correction, CorrectionError};
 pub use formats::format::{
@@ -54,8 +55,8 @@ pub use formats::{
 };
 pub use values::timestamps::typed_time;
 pub use values::{
-    background, dates, feature, fields, fingerprint, headline, iep, json, observable, passage, sector, spreadsheet,
-    topic, words,
+    background, dates, feature, fields, fingerprint, headline, iep, json, observable, parser, passage, sector,
+    spreadsheet, topic, words,
 };
 
 pub use self::{

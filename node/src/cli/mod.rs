@@ -52,6 +52,10 @@ use crate::telemetry::{self, LogFormat};
 /// The entry point of the `cresset` program: parses the command line, sets up logging, runs the command and returns
 /// its exit code. With `--json`, results and errors are both printed as JSON for scripts.
 pub fn main() -> ProcessExitCode {
+    if let Some(code) = crate::parser::serve_or_install() {
+        return code;
+    }
+
     let cli: Cli = cresset_cli::parse_arguments_or_exit(&HELP);
     match cli.command {
         Some(Command::Recover(_)) if cli.log_format.is_none() && cli.verbose == 0 => telemetry::init_error_logging(),

@@ -6,9 +6,9 @@ use std::process::Command;
 use cresset_api::ExitCode;
 use cresset_token::isolated::ServeError;
 use rustix::process::{Signal, getpid, kill_process};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::error::{NodeCommandResult, NodeError};
+use crate::stop_signals::ignore_stop_signals;
 
 /// The command that starts the signer. `/proc/self/exe` is the running binary, even after an upgrade has replaced the file.
 pub(super) fn build_signer_process_command() -> Command {
@@ -18,6 +18,7 @@ pub(super) fn build_signer_process_command() -> Command {
 }
 
 pub(super) fn run_signer_process() -> NodeCommandResult {
+    // The hub still has to sign during shutdown.
     ignore_stop_signals().map_err(NodeError::Runtime)?;
     match cresset_token::isolated::serve() {
         // The error was sent to the hub, which reports it.
@@ -27,13 +28,4 @@ pub(super) fn run_signer_process() -> NodeCommandResult {
     // Kill the process, because an orderly exit would hang if a call is stuck in the module.
     let _ = kill_process(getpid(), Signal::KILL);
     Ok(ExitCode::Ok)
-}
-
-/// Ignores SIGTERM and SIGINT, which reach all processes of a service at once: the hub still has to sign during shutdown.
-fn ignore_stop_signals() -> std::io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let _context = runtime.enter();
-    // Tokio never uninstalls a handler, so registering once disables the default action for good.
-    signal(SignalKind::terminate()).map(drop)?;
-    signal(SignalKind::interrupt()).map(drop)
 }

@@ -4,5 +4,6 @@
 
 mod cli;
 mod detectors;
+mod parser;
 mod policy;
 mod repeats;

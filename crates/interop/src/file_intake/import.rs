@@ -169,7 +169,7 @@ impl Formats {
         bytes_max: usize,
     ) -> Result<DetectedFile<'_>, IntakeError> {
         if name.eq_ignore_ascii_case(LIST) {
-            let content = if list::is_archive_document_or_mail(&file) { file } else { decode(file, bytes_max)? };
+            let content = if extract::is_archive_document_or_mail(&file) { file } else { decode(file, bytes_max)? };
             return list_to_document(list::import_list_file(&content, options)?).map(DetectedFile::Imported);
         }
         if options.feed.is_some() {
@@ -191,12 +191,12 @@ impl Formats {
         bytes_max: usize,
     ) -> Result<DetectedFile<'_>, IntakeError> {
         // Archives, office documents, PDF and mail are read as lists, also when they come out of gzip.
-        if list::is_archive_document_or_mail(&file) {
+        if extract::is_archive_document_or_mail(&file) {
             return import_as_list(&file, options, true).map(DetectedFile::Imported);
         }
         refuse_unsupported_file_types(&file)?;
         let text = decode(file, bytes_max)?;
-        if list::is_archive_document_or_mail(&text) {
+        if extract::is_archive_document_or_mail(&text) {
             return import_as_list(&text, options, true).map(DetectedFile::Imported);
         }
 
@@ -378,7 +378,7 @@ fn import_as_list(
     may_be_report: bool,
 ) -> Result<DocumentWithLayout<'static>, IntakeError> {
     refuse_unsupported_file_types(text)?;
-    if text.contains(&0) && !list::is_archive_document_or_mail(text) {
+    if text.contains(&0) && !extract::is_archive_document_or_mail(text) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
     }
 

@@ -1,8 +1,17 @@
 //! Why a file is refused: the cause, where it is, and what to do.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::{Mutex, PoisonError};
 
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
+
+use super::extraction_error::ExtractionError;
+
+/// Limits on the hints that are kept for good. The crate has far fewer and shorter ones.
+const HINTS_MAX: usize = 256;
+const HINT_BYTES_MAX: usize = 512;
 
 /// A place in a text, as an editor shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +67,49 @@ impl IntakeError {
         Self::new(format!("it has more than {limit} {unit}"), "publish it in parts")
     }
 
+    /// The error for a document, such as a `spreadsheet`, whose text cannot be extracted.
+    pub(crate) fn unreadable_error(what: &str, reason: ExtractionError) -> Self {
+        Self::new(format!("the {what} cannot be read: {reason}"), reason.hint())
+    }
+
     pub(crate) fn with_position(self, text: &[u8], offset: usize) -> Self {
         Self { position: Some(Position::from_offset(text, offset)), ..self }
     }
+}
+
+/// Errors come back from the parser process in CBOR.
+impl<C> Encode<C> for IntakeError {
+    fn encode<W: encode::Write>(
+        &self,
+        encoder: &mut Encoder<W>,
+        context: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        let position = self.position.map(|position| (position.line, position.column));
+        (&self.cause, position, self.hint).encode(encoder, context)
+    }
+}
+
+impl<'b, C> Decode<'b, C> for IntakeError {
+    fn decode(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
+        let (cause, position, hint): (String, Option<(usize, usize)>, &str) = decoder.decode_with(context)?;
+        let position = position.map(|(line, column)| Position { line, column });
+        Ok(Self { cause, position, hint: intern_hint(hint) })
+    }
+}
+
+/// Gives a hint from another process the static lifetime that [`IntakeError::hint`] has. Each distinct hint is allocated once.
+fn intern_hint(hint: &str) -> &'static str {
+    static HINTS: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+
+    let mut hints = HINTS.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = hints.get(hint) {
+        return known;
+    }
+    if hints.len() >= HINTS_MAX || hint.len() > HINT_BYTES_MAX {
+        return ExtractionError::Damaged.hint();
+    }
+
+    let hint: &'static str = hint.to_owned().leak();
+    hints.insert(hint);
+    hint
 }

@@ -3,6 +3,7 @@
 //! - Reading: [`json`] keeps exact tokens, and [`fields`], [`dates`] and [`passage`] read an object's units.
 //! - Comparing: [`observable`], [`topic`], [`words`], [`feature`] and [`fingerprint`] give values one canonical form.
 //! - Labels: [`labelling`] and [`iep`] hold the rules that the formats share.
+//! - Isolating: [`parser`] hands documents to another process.
 //! - Reporting: [`error`], [`intake_error`], [`extraction_error`] and [`warning`].
 //!
 //! This is the lowest part of the crate. It imports from neither of the others.
@@ -22,6 +23,7 @@ pub(super) mod intake_error;
 pub mod json;
 pub(super) mod labelling;
 pub mod observable;
+pub mod parser;
 pub mod passage;
 pub(super) mod public_tools;
 pub mod sector;

@@ -19,6 +19,7 @@ mod markings;
 mod matching;
 mod misp;
 mod never_wider;
+mod parser;
 mod registry;
 mod samples;
 mod signs;

@@ -12,6 +12,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("crates/crypto", &["protocol"]),
     ("crates/token", &["protocol", "crypto"]),
     ("crates/pinning", &[]),
+    ("crates/sandbox", &[]),
     ("crates/tasks", &[]),
     ("crates/provenance", &["pinning", "protocol", "crypto", "token"]),
     ("crates/policy", &["protocol"]),
@@ -20,7 +21,7 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("crates/cli", &["protocol"]),
     ("crates/timestamp", &["protocol"]),
     // Its tests send a policy bundle.
-    ("crates/network", &["protocol", "crypto", "token", "policy", "tasks"]),
+    ("crates/network", &["pinning", "protocol", "crypto", "token", "policy", "tasks"]),
     (
         "crates/hub",
         &["protocol", "crypto", "token", "policy", "interop", "provenance", "network", "federation", "tasks"],

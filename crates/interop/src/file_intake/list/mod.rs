@@ -38,12 +38,14 @@ use cresset_protocol::object::marking::Tlp;
 
 pub use amend::{ListDate, date_list, hold_list};
 pub use column::ColumnChoice;
-pub(crate) use decode::{ListFileKind, is_archive_document_or_mail, is_n6_stix1_or_openioc};
+pub(super) use decode::decode_container_in_place;
+pub(crate) use decode::{ListFileKind, is_n6_stix1_or_openioc};
 pub(crate) use labels::describe_restriction_hidden_by_encoding;
 pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 pub use rows::{Row, TableRows, read_rows};
+pub(super) use workbook::read_workbook_in_place;
 
-use crate::formats::extract::CodePage;
+use crate::formats::extract::{CodePage, is_archive_document_or_mail};
 use crate::formats::feed::{FeedHeader, FeedOptions};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::RestrictionSigns;

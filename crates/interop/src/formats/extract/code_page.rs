@@ -6,6 +6,7 @@ use std::str::{FromStr, from_utf8};
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, WINDOWS_1252};
+use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use crate::formats::intake::IntakeError;
 
@@ -85,6 +86,19 @@ impl fmt::Display for CodePage {
             CodePageTable::Standard(encoding) => encoding.name(),
             CodePageTable::Dos { name, .. } => name,
         })
+    }
+}
+
+/// The parser process gets a code page by its name.
+impl<C> Encode<C> for CodePage {
+    fn encode<W: encode::Write>(&self, encoder: &mut Encoder<W>, _: &mut C) -> Result<(), encode::Error<W::Error>> {
+        encoder.str(&self.to_string())?.ok()
+    }
+}
+
+impl<'b, C> Decode<'b, C> for CodePage {
+    fn decode(decoder: &mut Decoder<'b>, _: &mut C) -> Result<Self, decode::Error> {
+        decoder.str()?.parse().map_err(decode::Error::message)
     }
 }
 

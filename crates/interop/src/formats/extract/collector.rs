@@ -1,5 +1,7 @@
 //! The text found in a file, collected within the size limits.
 
+use minicbor::{Decode, Encode};
+
 use crate::values::extraction_error::ExtractionError;
 
 pub(super) type Result<T, E = ExtractionError> = std::result::Result<T, E>;
@@ -10,11 +12,13 @@ pub(super) const TEXT_BYTES_MAX: usize = 64 << 20;
 pub(crate) const INFLATED_BYTES_MAX: usize = 256 << 20;
 
 /// The text extracted from a file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct ExtractedText {
     /// The text fragments found.
+    #[n(0)]
     pub pieces: Vec<TextFragment>,
     /// Why some or all of it could not be read.
+    #[n(1)]
     pub unread: Option<ExtractionError>,
 }
 
@@ -38,11 +42,13 @@ impl ExtractedText {
 }
 
 /// A fragment of text from a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct TextFragment {
     /// Where in the file the text was found.
+    #[n(0)]
     pub place: TextLocation,
     /// The text, with line breaks between paragraphs and rows, and tabs between cells.
+    #[n(1)]
     pub text: String,
 }
 
@@ -53,16 +59,20 @@ impl TextFragment {
 }
 
 /// The part of a file in which a text was found.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum TextLocation {
     /// The content. In a PDF it includes headers and footers.
+    #[n(0)]
     Body,
     /// A header, a footer or a watermark.
+    #[n(1)]
     Margin,
     /// A comment, or a speaker's note.
+    #[n(2)]
     Comment,
     /// A property with its name: `title`, `MSIP_Label_…_Name`, `sheet`.
-    Property(String),
+    #[n(3)]
+    Property(#[n(0)] String),
 }
 
 /// Collects the pieces of one file within the limits.

@@ -27,6 +27,8 @@ pub use text::decode_text;
 pub(crate) use text::{declares_quoted_printable, decode_windows_1252, detect_encoded_content};
 pub(crate) use xml::unescaped_attributes;
 
+use crate::values::parser::ParserJob;
+
 pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
 
 /// Maximum nesting of embedded documents, such as a chart's workbook.
@@ -37,9 +39,32 @@ const IMAGES: [&[u8]; 5] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"II*\0", b"MM
 
 /// Extracts text from any file. For an unknown format, returns the runs of printable characters.
 pub fn read(file: &[u8]) -> ExtractedText {
-    let mut sink = TextCollector::new();
+    extract_text(INFLATED_BYTES_MAX, file).0
+}
+
+/// Whether a file is an archive, an office document, a PDF or a mail. Those go to the [parser process](crate::parser), and can take
+/// far longer than their size suggests.
+pub fn is_archive_document_or_mail(file: &[u8]) -> bool {
+    is_zip(file) || is_pdf(file) || mail::is_mail(file)
+}
+
+/// Returns a file's text, and what is left of the budget for decompressed bytes.
+fn extract_text(inflated_left: usize, file: &[u8]) -> (ExtractedText, usize) {
+    if !is_archive_document_or_mail(file) {
+        return extract_text_in_place(inflated_left, file);
+    }
+
+    ParserJob::ExtractText.run(inflated_left, file, extract_text_in_place).unwrap_or_else(|reason| {
+        let mut sink = TextCollector::new();
+        collect_printable_runs(&mut sink, file, reason);
+        (sink.found, 0)
+    })
+}
+
+pub(crate) fn extract_text_in_place(inflated_left: usize, file: &[u8]) -> (ExtractedText, usize) {
+    let mut sink = TextCollector { inflated_left, ..TextCollector::new() };
     collect_file_text(&mut sink, file);
-    sink.found
+    (sink.found, sink.inflated_left)
 }
 
 /// Extracts text from an object's attachments. They share one file's decompression budget, plus `RATIO` times their size.
@@ -47,25 +72,35 @@ pub fn read(file: &[u8]) -> ExtractedText {
 pub(crate) struct AttachmentExtractor {
     /// Bytes decompressed beyond the `RATIO` allowance.
     overdrawn: usize,
+    /// Whether the parser process has failed. It is not tried again, or each attachment could take its whole time limit.
+    has_failed: bool,
 }
 
 impl AttachmentExtractor {
     /// A compression ratio that ordinary documents do not reach.
     const RATIO: usize = 50;
 
-    /// Extracts the next file's text. Returns `None` if earlier files left too little budget.
+    /// Extracts the next file's text. Returns `None` if earlier files left too little budget, or if the parser process fails.
     pub(crate) fn extract_text(&mut self, file: &[u8]) -> Option<String> {
+        if self.has_failed && is_archive_document_or_mail(file) {
+            return None;
+        }
+
         self.overdrawn = self.overdrawn.saturating_sub(file.len().saturating_mul(Self::RATIO));
         let allowed = INFLATED_BYTES_MAX - self.overdrawn;
-        let mut sink = TextCollector { inflated_left: allowed, ..TextCollector::new() };
-        collect_file_text(&mut sink, file);
-        self.overdrawn += allowed - sink.inflated_left;
-        (sink.inflated_left > 0 || allowed == INFLATED_BYTES_MAX).then(|| sink.found.text())
+        let (found, left) = extract_text(allowed, file);
+        if found.unread.is_some_and(ExtractionError::is_parser_fault) {
+            self.has_failed = true;
+            return None;
+        }
+
+        self.overdrawn += allowed.saturating_sub(left);
+        (left > 0 || allowed == INFLATED_BYTES_MAX).then(|| found.text())
     }
 }
 
 /// Extracts the headers, footers, comments, text boxes and properties of an `.xlsx` or `.ods` file. Every part is decompressed
-/// within the limits, so a successful call also rules out a decompression bomb.
+/// within the limits, so a successful call also rules out a decompression bomb. It parses in the calling process.
 ///
 /// # Errors
 /// Fails if the file is encrypted, damaged, too large, or not an office document.
@@ -128,10 +163,15 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
     };
 
     if let Err(reason) = outcome {
-        sink.record_first_extraction_error(reason);
-        sink.push_within_budget(TextLocation::Body, &text::extract_printable_runs(file))
-            .unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
+        collect_printable_runs(sink, file, reason);
     }
+}
+
+/// Collects what is readable in a file that cannot be parsed for this reason.
+fn collect_printable_runs(sink: &mut TextCollector, file: &[u8], reason: ExtractionError) {
+    sink.record_first_extraction_error(reason);
+    sink.push_within_budget(TextLocation::Body, &text::extract_printable_runs(file))
+        .unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
 }
 
 impl TextCollector {

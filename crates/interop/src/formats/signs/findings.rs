@@ -283,7 +283,7 @@ impl<'f> RestrictionScanner<'f> {
     fn find_signs_in_attachment(&mut self, file: &[u8]) -> RestrictionSigns {
         match self.attachments.extract_text(file) {
             Some(text) => in_text(&text),
-            // Earlier attachments used up the budget, so this one could have any label.
+            // It was not read, so it could have any label.
             None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
         }
     }

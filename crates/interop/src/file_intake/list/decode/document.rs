@@ -1,36 +1,50 @@
 //! The decoders' output, which the list reader consumes.
 
+use minicbor::{Decode, Encode};
+
 use crate::file_intake::list::LIST_BYTES_MAX;
 use crate::file_intake::list::workbook::Sheet;
 use crate::formats::extract::{TextFragment, TextLocation, to_tsv_cell};
 use crate::formats::intake::IntakeError;
 
 /// The type of a decoded file, which affects how its labels and lines are interpreted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
 pub(crate) enum ListFileKind {
     #[default]
+    #[n(0)]
     Text,
+    #[n(1)]
     Pdf,
+    #[n(2)]
     Mail,
+    #[n(3)]
     Workbook,
     /// n6, STIX 1 or OpenIOC.
+    #[n(4)]
     Records,
 }
 
 /// A decoded file. Its labels govern the files in it.
-#[derive(Default)]
-pub(in crate::file_intake::list) struct DecodedFile {
+#[derive(Default, Encode, Decode)]
+pub(in crate::file_intake) struct DecodedFile {
+    #[n(0)]
     pub(in crate::file_intake::list) kind: ListFileKind,
     /// The file's name within its mail or archive.
+    #[n(1)]
     pub(in crate::file_intake::list) name: String,
     /// The subject of a mail.
+    #[n(2)]
     pub(in crate::file_intake::list) subject: String,
     /// The texts that values are read from, with tables as tab-separated lines.
+    #[n(3)]
     pub(in crate::file_intake::list) sheets: Vec<Sheet>,
     /// The texts that are read only for restriction hints.
+    #[n(4)]
     pub(in crate::file_intake::list) metadata: Vec<TextFragment>,
     /// Attachments, forwarded messages, or the members of an archive.
-    pub(in crate::file_intake::list) children: Vec<Self>,
+    #[n(5)]
+    pub(in crate::file_intake::list) children: Vec<DecodedFile>,
 }
 
 impl DecodedFile {

@@ -11,6 +11,8 @@ mod thread;
 mod word;
 mod xml;
 
+use minicbor::{Decode, Encode};
+
 pub(super) use document::DecodedFile;
 pub(crate) use document::ListFileKind;
 
@@ -19,10 +21,11 @@ use super::labels::describe_restriction_hidden_by_encoding;
 use super::{LIST_BYTES_MAX, workbook};
 use crate::formats::extract::mail::{self, MimePartRole};
 use crate::formats::extract::{
-    self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, LegacyText, TextFragment, TextLocation, html, is_pdf,
-    is_zip,
+    self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, LegacyText, TextFragment, TextLocation, html,
+    is_archive_document_or_mail, is_pdf, is_zip,
 };
 use crate::formats::intake::{self, IntakeError, is_blank_or_json_or_xml};
+use crate::values::parser::ParserJob;
 use document::too_much_text_error;
 
 /// Maximum number of attachments, messages and archive members in one file.
@@ -35,11 +38,6 @@ const RULE_ENDINGS: [&str; 5] = [".yar", ".yara", ".yml", ".yaml", ".rules"];
 const PASTED_RECORDS: [&str; 4] = ["\"restriction\":", "\"object_marking_refs\":", "STIX_Package>", "</IndicatorItem>"];
 const BY_ITSELF: &str = "publish it by itself";
 
-/// Whether a file is an archive, an office document, a PDF or a mail.
-pub(crate) fn is_archive_document_or_mail(file: &[u8]) -> bool {
-    is_zip(file) || is_pdf(file) || mail::is_mail(file)
-}
-
 /// Whether JSON or XML is n6, STIX 1 or OpenIOC.
 pub(crate) fn is_n6_stix1_or_openioc(text: &[u8]) -> bool {
     n6::is_n6(text)
@@ -47,19 +45,45 @@ pub(crate) fn is_n6_stix1_or_openioc(text: &[u8]) -> bool {
 }
 
 /// Decodes one file with all that is in it, within one set of limits.
-#[derive(Default)]
-pub(super) struct Decoder {
+#[derive(Default, Encode, Decode)]
+pub(in crate::file_intake) struct Decoder {
     /// The code page given by the publisher.
+    #[n(0)]
     code_page: Option<CodePage>,
+    #[n(1)]
     inflated_left: usize,
+    #[n(2)]
     text_bytes: usize,
+    #[n(3)]
     files: usize,
+    #[n(4)]
     depth: usize,
+    #[n(5)]
     pub(super) notes: Vec<String>,
     /// Reasons to hold the list for review.
+    #[n(6)]
     pub(super) holds: Vec<String>,
     /// The error to give if text in an uncertain code page would be shared.
+    #[n(7)]
     pub(super) uncertain_code_page: Option<IntakeError>,
+}
+
+/// Decodes an archive, a document, a mail or XML records in this process. Returns the decoder with its notes and what is left of
+/// its limits.
+pub(in crate::file_intake) fn decode_container_in_place(
+    mut decoder: Decoder,
+    file: &[u8],
+) -> (Decoder, Result<DecodedFile, IntakeError>) {
+    let document = if is_zip(file) {
+        decoder.decode_zip_file(file)
+    } else if mail::is_mail(file) {
+        decoder.decode_mailbox(file)
+    } else if is_pdf(file) {
+        decoder.decode_pdf(file)
+    } else {
+        decoder.decode_xml_records(&String::from_utf8_lossy(file))
+    };
+    (decoder, document)
 }
 
 impl Decoder {
@@ -69,16 +93,20 @@ impl Decoder {
 
     /// `declared` is the code page that a mail states for the file.
     pub(super) fn decode_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
-        let document = if is_zip(file) {
-            self.decode_zip_file(file)?
-        } else if mail::is_mail(file) {
-            self.decode_mailbox(file)?
-        } else if is_pdf(file) {
-            self.decode_pdf(file)?
+        let document = if is_archive_document_or_mail(file) {
+            self.decode_container(file)?
         } else {
             self.decode_text_file(file, declared)?
         };
         self.count_text_against_limits(document)
+    }
+
+    /// Has the parser process decode a file with all that is in it.
+    fn decode_container(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+        let result = ParserJob::DecodeList.run(std::mem::take(self), file, decode_container_in_place);
+        let (decoder, document) = result.map_err(|reason| IntakeError::unreadable_error("document", reason))?;
+        *self = decoder;
+        document
     }
 
     fn count_text_against_limits(&mut self, document: DecodedFile) -> Result<DecodedFile, IntakeError> {
@@ -153,13 +181,10 @@ impl Decoder {
         if n6::is_n6(text.as_bytes()) {
             return Ok(n6::convert_events_to_table(text.as_bytes())?.finish(&mut self.notes));
         }
-        if is_n6_stix1_or_openioc(text.as_bytes()) {
-            return self.decode_xml_records(&text);
-        }
 
         // A mail with bare carriage returns is recognised only now that its line ends are normalised.
-        if mail::is_mail(text.as_bytes()) {
-            return self.decode_mailbox(text.as_bytes());
+        if is_n6_stix1_or_openioc(text.as_bytes()) || mail::is_mail(text.as_bytes()) {
+            return self.decode_container(text.as_bytes());
         }
         self.decode_html_or_lines(text)
     }
@@ -178,7 +203,7 @@ impl Decoder {
         let mut document = DecodedFile::default();
         if html::is_html(&text) {
             self.require_review_if_strikethrough(&text);
-            let html = html::extract_text(&text).map_err(|reason| unreadable_error("HTML", reason))?;
+            let html = html::extract_text(&text).map_err(|reason| IntakeError::unreadable_error("HTML", reason))?;
             document.add_visible_sheet("", html.text);
             document.add_hidden_text(html.hidden);
         } else if self.depth > 0 && !text.trim().is_empty() && is_blank_or_json_or_xml(text.as_bytes()) {
@@ -240,7 +265,7 @@ impl Decoder {
     fn decode_zip_file(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         let is_workbook = workbook::is_workbook(file);
         let what = if is_workbook { "spreadsheet" } else { "ZIP archive or office document" };
-        let mut archive = Archive::open(file).map_err(|reason| unreadable_error(what, reason))?;
+        let mut archive = Archive::open(file).map_err(|reason| IntakeError::unreadable_error(what, reason))?;
         if !archive.is_office_document() {
             self.decode_archive(&mut archive)
         } else if let Some(body) = archive.find_word_body() {
@@ -265,9 +290,9 @@ impl Decoder {
         let metadata = self.extract_text("Word document", file)?.other;
         let xml = archive
             .decompress_member_within_budget(body, &mut self.inflated_left)
-            .map_err(|reason| unreadable_error("Word document", reason))?;
+            .map_err(|reason| IntakeError::unreadable_error("Word document", reason))?;
         let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
-        word::decode_document(&root, metadata).map_err(|reason| unreadable_error("Word document", reason))
+        word::decode_document(&root, metadata).map_err(|reason| IntakeError::unreadable_error("Word document", reason))
     }
 
     fn decode_archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {
@@ -283,7 +308,7 @@ impl Decoder {
             let file = match archive.decompress_member_within_budget(index, &mut self.inflated_left) {
                 Ok(file) if file.len() <= LIST_BYTES_MAX => file,
                 Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text_error()),
-                Err(reason) => return Err(unreadable_error("ZIP archive", reason)),
+                Err(reason) => return Err(IntakeError::unreadable_error("ZIP archive", reason)),
             };
             document.children.push(self.decode_nested_file(&name, file, None)?);
         }
@@ -292,14 +317,14 @@ impl Decoder {
 
     fn extract_text(&mut self, what: &str, file: &[u8]) -> Result<extract::DocumentText, IntakeError> {
         let content = extract::extract_document_text(file, &mut self.inflated_left)
-            .map_err(|reason| unreadable_error(what, reason))?;
+            .map_err(|reason| IntakeError::unreadable_error(what, reason))?;
         self.holds.extend(content.unread.map(|reason| format!("a part of the {what} cannot be read ({reason})")));
         Ok(content)
     }
 
     fn decode_pdf(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         if !pdf::has_eof_marker(file) {
-            return Err(unreadable_error("PDF document", ExtractionError::Damaged));
+            return Err(IntakeError::unreadable_error("PDF document", ExtractionError::Damaged));
         }
         let content = self.extract_text("PDF document", file)?;
         let text = pdf::join_wrapped_values_and_sentences(&content.body.join("\n"));
@@ -313,7 +338,7 @@ impl Decoder {
     }
 
     fn decode_mailbox(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
-        let messages = mail::split_messages(file).map_err(|reason| unreadable_error("mail", reason))?;
+        let messages = mail::split_messages(file).map_err(|reason| IntakeError::unreadable_error("mail", reason))?;
         if let [message] = messages.as_slice() {
             return self.decode_mail(message);
         }
@@ -326,7 +351,7 @@ impl Decoder {
 
     /// Decodes one mail. Its attachments and the messages that it quotes become nested files.
     fn decode_mail(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
-        let mail = mail::parse_message(file).map_err(|reason| unreadable_error("mail", reason))?;
+        let mail = mail::parse_message(file).map_err(|reason| IntakeError::unreadable_error("mail", reason))?;
         let mut document = DecodedFile { metadata: mail.headers, ..DecodedFile::new(ListFileKind::Mail) };
         document.subject = mail.subject;
 
@@ -387,7 +412,7 @@ impl Decoder {
         document: &mut DecodedFile,
     ) -> Result<String, IntakeError> {
         self.require_review_if_strikethrough(markup);
-        let html = html::extract_text(markup).map_err(|reason| unreadable_error("mail", reason))?;
+        let html = html::extract_text(markup).map_err(|reason| IntakeError::unreadable_error("mail", reason))?;
         document.add_hidden_text(html.hidden);
         Ok(html.text)
     }
@@ -413,14 +438,4 @@ impl Decoder {
 
 fn is_binary(bytes: &[u8]) -> bool {
     bytes.contains(&0) || extract::decode_text(bytes).is_none()
-}
-
-fn unreadable_error(what: &str, reason: ExtractionError) -> IntakeError {
-    let hint = match reason {
-        ExtractionError::Encrypted => "decrypt it, and publish the result",
-        ExtractionError::TooLarge => "publish it in parts",
-        ExtractionError::Compression => "unpack it and publish the files",
-        _ => "check that it was saved or copied whole; `--format file --not-inspected` shares it unchanged",
-    };
-    IntakeError::new(format!("the {what} cannot be read: {reason}"), hint)
 }

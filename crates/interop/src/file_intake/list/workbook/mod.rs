@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io::Cursor;
 
 use calamine::{Data, Ods, Reader, SheetType, SheetVisible, Xlsx};
+use minicbor::{Decode, Encode};
 
 use super::LIST_BYTES_MAX;
 use super::reader::{LINES_MAX, too_many_lines_error};
@@ -14,22 +15,31 @@ use super::record::COLUMNS_MAX;
 use crate::formats::extract::{self, TextFragment};
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
+use crate::values::parser::ParserJob;
 use limits::{CELLS_MAX, SHEETS_MAX, too_large_error, too_many_cells_error, too_much_text_error, unreadable_error};
 use scan::HiddenRows;
 
 /// Days from 1900 to the year 9999.
 const DATE_SERIALS: std::ops::Range<f64> = 1.0..2_958_000.0;
 
-pub(super) struct Workbook {
+#[derive(Encode, Decode)]
+pub(in crate::file_intake) struct Workbook {
+    #[n(0)]
     pub(super) sheets: Vec<Sheet>,
     /// Page headers and footers, comments, text boxes and properties.
+    #[n(1)]
     pub(super) outside_cells: Vec<TextFragment>,
 }
 
+#[derive(Encode, Decode)]
 pub(super) struct Sheet {
+    #[n(0)]
     pub(super) name: String,
+    #[n(1)]
     pub(super) text: String,
+    #[n(2)]
     pub(super) is_hidden: bool,
+    #[n(3)]
     pub(super) hidden_rows: HiddenRows,
 }
 
@@ -47,10 +57,18 @@ fn contains_bytes(bytes: &[u8], name: &[u8]) -> bool {
 
 /// Fails for a file that is damaged, encrypted or beyond a limit.
 pub(super) fn read(file: &[u8]) -> Result<Workbook, IntakeError> {
-    read_within_budget(file, &mut { extract::INFLATED_BYTES_MAX })
+    let result = ParserJob::ReadWorkbook.run(extract::INFLATED_BYTES_MAX, file, read_workbook_in_place);
+    result.map_err(|reason| IntakeError::unreadable_error("spreadsheet", reason))?
 }
 
-/// As [`read`], for a file that shares its budget for decompressed bytes with others.
+pub(in crate::file_intake) fn read_workbook_in_place(
+    mut inflated_left: usize,
+    file: &[u8],
+) -> Result<Workbook, IntakeError> {
+    read_within_budget(file, &mut inflated_left)
+}
+
+/// Reads a workbook in this process, for a file that shares its budget for decompressed bytes with others.
 pub(super) fn read_within_budget(file: &[u8], inflated_left: &mut usize) -> Result<Workbook, IntakeError> {
     // This also bounds what the file unpacks to.
     let outside_cells = extract::extract_text_outside_cells(file, inflated_left).map_err(unreadable_error)?;

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::io::{BufReader, Cursor};
 use std::ops::Range;
 
+use minicbor::{Decode, Encode};
 use quick_xml::XmlVersion;
 use quick_xml::events::{BytesStart, Event};
 use zip::ZipArchive;
@@ -19,8 +20,8 @@ const SETTINGS_MAX: usize = 400_000;
 const STYLE_BYTES_MAX: usize = 600;
 
 /// Sorted ranges of row numbers, starting at 1.
-#[derive(Default)]
-pub(in crate::file_intake::list) struct HiddenRows(Vec<Range<usize>>);
+#[derive(Default, Encode, Decode)]
+pub(in crate::file_intake::list) struct HiddenRows(#[n(0)] Vec<Range<usize>>);
 
 impl HiddenRows {
     pub(in crate::file_intake::list) fn contains(&self, row: usize) -> bool {

@@ -1,0 +1,70 @@
+//! The real parser process, under small limits.
+
+use std::io::Write;
+use std::process::Command;
+use std::sync::Mutex;
+
+use cresset_interop::extract::{self, ExtractionError};
+use cresset_interop::parser::{self, IsolatedParser};
+use cresset_sandbox::{Job, Limits, SandboxError, SandboxOutput};
+use flate2::Compression;
+use flate2::write::ZlibEncoder;
+
+const LIMITS: Limits = Limits { processor_seconds: 30, memory_bytes: 256 << 20, response_bytes: 1 << 20 };
+
+/// The request for a file's text, as the last job had it.
+static REQUEST: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+
+struct RecordingParser;
+
+impl IsolatedParser for RecordingParser {
+    fn run(&self, request: &[u8], file: &[u8]) -> Result<Vec<u8>, ExtractionError> {
+        request.clone_into(&mut REQUEST.lock().unwrap());
+        Ok(run(request, file, LIMITS).unwrap().response)
+    }
+
+    fn list_missing_protections(&self) -> Result<Vec<String>, String> {
+        Err("it is not asked".to_owned())
+    }
+}
+
+fn run(request: &[u8], file: &[u8], limits: Limits) -> Result<SandboxOutput, SandboxError> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cresset"));
+    command.arg("--parser-process");
+    cresset_sandbox::run(command, Job { request, file, limits })
+}
+
+/// A PDF with one page.
+fn pdf(content: &[u8]) -> Vec<u8> {
+    let mut encoder = ZlibEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(content).unwrap();
+    let stream = encoder.finish().unwrap();
+    let start = format!(
+        "%PDF-1.7\n1 0 obj <</Type /Page /Contents 3 0 R /Resources <</Font <</F <</Type /Font /BaseFont /Helvetica \
+         /Encoding /WinAnsiEncoding>> >> >> >> endobj\n3 0 obj <</Filter /FlateDecode /Length {}>> stream\n",
+        stream.len()
+    );
+    [start.as_bytes(), &stream, b"\nendstream endobj\n%%EOF\n"].concat()
+}
+
+#[test]
+fn a_document_is_read_under_seccomp_and_each_limit_ends_its_job() {
+    parser::install(Box::new(RecordingParser));
+    let report = pdf(b"BT /F 10 Tf (evil.example) Tj ET");
+    assert_eq!(extract::read(&report).text().trim(), "evil.example");
+
+    let request = REQUEST.lock().unwrap().clone();
+    assert!(run(&request, &report, LIMITS).unwrap().protections.has_seccomp);
+
+    let operators = pdf(&b"q Q ".repeat(14 << 20));
+    let fails = |file: &[u8], limits| matches!(run(&request, file, limits), Err(SandboxError::Job(_)));
+    assert!(fails(&report, Limits { response_bytes: 8, ..LIMITS }));
+    assert!(fails(&operators, Limits { memory_bytes: 40 << 20, ..LIMITS }));
+    assert!(fails(&operators, Limits { processor_seconds: 1, ..LIMITS }));
+}
+
+#[test]
+fn a_missing_program_is_not_the_fault_of_the_file() {
+    let job = Job { request: &[], file: &[], limits: LIMITS };
+    assert!(matches!(cresset_sandbox::run(Command::new("/bin/true"), job), Err(SandboxError::Start(_))));
+}
