@@ -42,6 +42,7 @@ pub(crate) struct Config {
     pub(crate) hub: HubConfig,
     pub(crate) api: ControlApiConfig,
     pub(crate) metrics: MetricsConfig,
+    pub(crate) tls: TlsConfig,
     pub(crate) timestamps: Option<TimestampConfig>,
     pub(crate) audit_export: Option<AuditExportConfig>,
     /// The HTTPS API for the hub's organisation and constituents.
@@ -90,6 +91,8 @@ struct RawConfigFile {
     api: ControlApiConfig,
     #[serde(default)]
     metrics: MetricsConfig,
+    #[serde(default)]
+    tls: TlsConfig,
     timestamps: Option<TimestampConfig>,
     audit_export: Option<AuditExportConfig>,
     #[serde(default)]
@@ -168,6 +171,7 @@ impl From<RawConfigFile> for Config {
             hub,
             api: file.api,
             metrics: file.metrics,
+            tls: file.tls,
             timestamps: file.timestamps,
             audit_export: file.audit_export,
             national: file.national,
@@ -189,6 +193,14 @@ impl From<RawConfigFile> for Config {
             transfer_in: file.transfer_in,
         }
     }
+}
+
+/// TLS on all connections but those between hubs, which are always hybrid.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct TlsConfig {
+    /// Refuses peers without a hybrid post-quantum key exchange.
+    pub(crate) require_hybrid: bool,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -232,6 +244,9 @@ impl Config {
         }
 
         config.validate(path)?;
+
+        // Every command loads the file before it connects, so none can miss the setting.
+        cresset_pinning::key_exchange::configure_once(config.tls.require_hybrid);
         Ok(config)
     }
 

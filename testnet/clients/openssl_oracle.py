@@ -10,20 +10,25 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from cresset_verify import cbor, note
 from cresset_verify.crypto import P384_SPKI_PREFIX, label, sha256, u64
 from cresset_verify.shapes import RosterBody, RosterFile, SignedRoster
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
-from harness import DEADLINE_S, Hub, Network, check
+from harness import DEADLINE_S, Hub, Network, check, free_port, program
 
 # The first version with ML-KEM and ML-DSA.
 VERSION_MIN = (3, 5)
 # Guards against a loop that has nothing to check.
-EXPECTED_CHECKS = 33
+EXPECTED_CHECKS = 48
 PEER_GROUP = "SecP384r1MLKEM1024"
 HTTPS_GROUP = "X25519MLKEM768"
+HYBRID_GROUPS = HTTPS_GROUP, "SecP256r1MLKEM768", PEER_GROUP
+REQUIRE_HYBRID = "\n[tls]\nrequire_hybrid = true\n"
 # The DER bytes of a SubjectPublicKeyInfo that precede the key.
 SPKI_PREFIXES = {
     "ECDSA P-384": P384_SPKI_PREFIX,
@@ -155,10 +160,62 @@ def check_https(openssl: OpenSsl, hub: Hub) -> None:
     client: Arguments = ["s_client", "-brief", "-verify_return_error", "-connect", f"127.0.0.1:{hub.ports['national']}"]
     trusting = client + trust_only(hub.certificate)
     request = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-    expected = f"group: {HTTPS_GROUP}", "Verification: OK", "HTTP/1.1 "
-    openssl.expect(f"HTTPS: responds over {HTTPS_GROUP}", [*trusting, "-groups", HTTPS_GROUP], *expected, send=request)
+    served = "Verification: OK", "HTTP/1.1 "
+    for group in HYBRID_GROUPS:
+        openssl.expect(f"HTTPS: chooses {group}, although listed last", [*trusting, "-groups", f"X25519:{group}"], f"group: {group}", *served, send=request)
+    openssl.expect("HTTPS: serves a classical client", [*trusting, "-groups", "X25519"], *served, send=request)
     openssl.expect("HTTPS: refuses an unsupported group", [*trusting, "-groups", "MLKEM512"], "alert handshake failure")
     openssl.expect("HTTPS: fails under another root", client + trust_only(hub.network.directory / "ceremony/root.pem"), "certificate verify failed")
+
+    hub.act("stop")
+    config = hub.config.read_text()
+    hub.config.write_text(config + REQUIRE_HYBRID)
+    hub.act("start")
+    openssl.expect("HTTPS, required: serves a hybrid client", [*trusting, "-groups", HTTPS_GROUP], *served, send=request)
+    openssl.expect("HTTPS, required: refuses a classical client", [*trusting, "-groups", "X25519:P-256:P-384"], "alert handshake failure")
+    hub.config.write_text(config)
+
+
+@contextmanager
+def calling(hub: Hub, url: str, ca: Path, settings: str) -> Iterator[None]:
+    """Has a stopped hub call a SIEM again and again. `doctor` does that with the connectors' own client."""
+    config = hub.config.with_name("calling.toml")
+    siem = f'[[siem]]\nname = "oracle"\ncontent = "activity"\nurl = "{url}"\nca = "{ca}"\nnetworks = ["127.0.0.1"]\n'
+    config.write_text(f"{hub.config.read_text()}\n{siem}{settings}")
+    done = threading.Event()
+
+    def call() -> None:
+        while not done.wait(0.1):
+            subprocess.run([program("cresset"), "--config", config, "doctor"], capture_output=True, check=False)
+
+    thread = threading.Thread(target=call)
+    thread.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+def check_outbound_tls(openssl: OpenSsl, stopped: Hub) -> None:
+    certificate = openssl.directory / "server.pem"
+    create: Arguments = ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-subj", "/CN=siem"]
+    subprocess.run([openssl.program, *create, "-keyout", "server.key", "-out", certificate], cwd=openssl.directory, capture_output=True, check=True)
+    port = free_port()
+    server: Arguments = ["s_server", "-brief", "-naccept", "1", "-accept", f"127.0.0.1:{port}", "-cert", certificate, "-key", "server.key", "-groups"]
+
+    with calling(stopped, f"tls://127.0.0.1:{port}", certificate, ""):
+        for group in HYBRID_GROUPS:
+            openssl.expect(f"outbound: connects over {group}", [*server, group], f"Temp Key: {group}")
+        openssl.expect("outbound: prefers hybrid where the server has no preference", [*server, f"X25519:{HTTPS_GROUP}"], f"Temp Key: {HTTPS_GROUP}")
+        openssl.expect("outbound: reaches a classical server", [*server, "P-256"], "Ciphersuite: ")
+        openssl.expect("outbound: reaches a server with TLS 1.2", [*server, "P-256", "-tls1_2"], "Ciphersuite: ")
+        openssl.expect("outbound: fails without a common group", [*server, "MLKEM512"], "no suitable key share")
+
+    with calling(stopped, f"tls://127.0.0.1:{port}", certificate, REQUIRE_HYBRID):
+        openssl.expect("outbound, required: reaches a hybrid server", [*server, PEER_GROUP], f"Temp Key: {PEER_GROUP}")
+        openssl.expect("outbound, required: refuses a classical server", [*server, "X25519:P-256:P-384"], "no suitable key share")
+        openssl.expect("outbound, required: refuses TLS 1.2", [*server, "X25519:P-256:P-384", "-tls1_2"], "no shared cipher")
 
 
 def check_peer_tls(openssl: OpenSsl, hub: Hub, peer: Hub) -> None:
@@ -200,6 +257,7 @@ def main() -> None:
             check_chain(openssl, hub)
             check_https(openssl, hub)
             check_peer_tls(openssl, hub, peer)
+            check_outbound_tls(openssl, peer)
         finally:
             network.stop()
     check(openssl.passed == EXPECTED_CHECKS, f"{openssl.passed} checks ran instead of {EXPECTED_CHECKS}")

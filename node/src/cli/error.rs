@@ -111,7 +111,7 @@ pub(crate) enum NodeError {
     NoCommand,
     #[error("`{}` belongs to the user cresset, which could not read files that root writes there", .0.display())]
     Root(PathBuf),
-    #[error("a change of data_dir, fence_dir, backend, [keys] or [former_keys] needs a restart")]
+    #[error("a change of data_dir, fence_dir, backend, [tls], [keys] or [former_keys] needs a restart")]
     NeedsRestart,
     /// `cresset init` has not run.
     #[error("this hub does not know its consortium yet")]

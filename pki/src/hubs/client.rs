@@ -9,7 +9,6 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Proxy, StatusCode};
 use rustls::ClientConfig;
-use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
@@ -74,7 +73,7 @@ async fn post_and_read_response(
 }
 
 fn build_client(account: &HubAccount) -> Result<Client, Failure> {
-    let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let tls = ClientConfig::builder_with_provider(cresset_pinning::key_exchange::provider())
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(build_verifier(account.ca.as_deref())?))

@@ -11,7 +11,6 @@ mod handshake;
 mod hello;
 mod identity;
 mod idle;
-mod kx;
 mod membership;
 mod profile;
 mod revocation;

@@ -17,7 +17,6 @@ use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, ServerConfig, SignatureScheme, version};
 
-use super::kx;
 use super::membership::{MembershipReader, sha256};
 use super::revocation::Serial;
 use super::signer::TokenKey;
@@ -164,7 +163,7 @@ impl fmt::Debug for CertificateResolver {
 fn build_crypto_provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![cipher_suite::TLS13_AES_256_GCM_SHA384],
-        kx_groups: vec![kx::SECP384R1_MLKEM1024],
+        kx_groups: vec![cresset_pinning::secp384r1_mlkem1024::SECP384R1_MLKEM1024],
         signature_verification_algorithms: SIGNATURE_ALGORITHMS,
         ..default_provider()
     }

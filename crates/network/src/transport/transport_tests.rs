@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use cresset_pinning::secp384r1_mlkem1024::GROUP_CODE;
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
 use cresset_protocol::limits::HELLO_FRAME_BYTES_MAX;
 use cresset_protocol::membership::root_handover::CaCertificates;
@@ -79,8 +80,8 @@ async fn two_hubs_authenticate_over_the_hybrid_group() {
     let (peer_of_b, tls_b) = b.unwrap();
     assert_eq!((peer_of_a.hub, peer_of_b.hub), (consortium.hubs[1].id, consortium.hubs[0].id));
     assert!(!peer_of_a.limited && !peer_of_b.limited);
-    assert_eq!((group_of(&tls_a), group_of(&tls_b)), (kx::GROUP_CODE, kx::GROUP_CODE));
-    assert_eq!(kx::GROUP_CODE, 0x11ed);
+    assert_eq!((group_of(&tls_a), group_of(&tls_b)), (GROUP_CODE, GROUP_CODE));
+    assert_eq!(GROUP_CODE, 0x11ed);
     let cipher = tls_a.get_ref().1.negotiated_cipher_suite().unwrap().suite();
     assert_eq!(cipher, rustls::CipherSuite::TLS13_AES_256_GCM_SHA384);
 }
@@ -463,7 +464,7 @@ async fn only_the_hybrid_group_is_offered_and_no_session_is_resumed_or_logged() 
     let server = listener.credentials().configs.server.clone();
 
     let offered: Vec<u16> = client.crypto_provider().kx_groups.iter().map(|group| group.name().into()).collect();
-    assert_eq!(offered, [kx::GROUP_CODE]);
+    assert_eq!(offered, [GROUP_CODE]);
     assert_eq!((client.enable_early_data, server.max_early_data_size, server.send_tls13_tickets), (false, 0, 0));
     assert_eq!(format!("{:?} {:?}", client.key_log, server.key_log), "NoKeyLog NoKeyLog");
 

@@ -187,7 +187,7 @@ fn read_password(file: &Path) -> Result<Zeroizing<String>, PostgresError> {
 }
 
 fn build_tls_connector(ca_file: Option<&Path>) -> Result<MakeRustlsConnect, PostgresError> {
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+    let config = ClientConfig::builder_with_provider(cresset_pinning::key_exchange::provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| invalid_setting_error("ca_file", error.to_string()))?;
     let config = match ca_file {

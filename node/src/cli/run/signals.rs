@@ -71,6 +71,7 @@ fn needs_restart(current: &Config, next: &Config) -> bool {
     next.hub.data_dir != current.hub.data_dir
         || next.hub.fence_dir() != current.hub.fence_dir()
         || next.hub.storage.backend != current.hub.storage.backend
+        || next.tls != current.tls
         || next.hub.keys != current.hub.keys
         || next.hub.former_keys != current.hub.former_keys
 }

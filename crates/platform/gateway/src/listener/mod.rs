@@ -1,8 +1,8 @@
 //! The HTTPS listener: TLS, with limits on connections and time.
 
 mod certificate;
-mod crypto;
 mod error;
+mod handshake;
 mod renewal;
 mod reverse_proxy;
 #[cfg(test)]
@@ -16,15 +16,16 @@ use std::time::Duration;
 
 use axum::Router;
 use axum_server::Handle;
-use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
 use cresset_hub::state::folder::StateDirectory;
+use cresset_pinning::key_exchange;
 use cresset_protocol::ids::UnixSeconds;
+use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig, version};
 
 use self::certificate::ServerTlsIdentity;
-use self::crypto::crypto_provider;
+use self::handshake::{ServerConfigs, TlsAcceptor};
 use self::reverse_proxy::ReverseProxy;
 use crate::config::{GatewayConfig, TlsVersion};
 use crate::limits::{ConnectionLimit, TrustedProxies};
@@ -49,7 +50,7 @@ pub struct Listener {
     pub(crate) certificate: Vec<u8>,
     wrap: Option<Box<dyn FnOnce(Router) -> Router + Send + Sync>>,
     /// The TLS configuration; `None` means plain HTTP, which is allowed only on a loopback address.
-    tls: Option<(Arc<ServerConfig>, Arc<ServerCertificate>)>,
+    tls: Option<(ServerConfigs, Arc<ServerCertificate>)>,
     connections: ConnectionLimit,
     reverse_proxy: Option<ReverseProxy>,
 }
@@ -70,7 +71,7 @@ impl Listener {
 
         let presented = ServerCertificate::new(identity, config)?;
         let certificate = presented.leaf();
-        let tls = Some((Arc::new(build_tls_config(presented.clone(), config)?), presented));
+        let tls = Some((build_tls_configs(&presented, config)?, presented));
 
         let proxies = TrustedProxies::new(&config.trusted_proxies);
         let connections = ConnectionLimit::new(config.connections_per_address).with_trusted_proxies(proxies);
@@ -84,7 +85,7 @@ impl Listener {
             return Ok(());
         }
         match load_configured_identity(config)? {
-            Some(identity) => build_tls_config(ServerCertificate::new(identity, config)?, config).map(drop),
+            Some(identity) => build_tls_configs(&ServerCertificate::new(identity, config)?, config).map(drop),
             None => build_client_verifier(config.client_ca.as_deref()).map(drop),
         }
     }
@@ -143,8 +144,8 @@ impl Listener {
         // Without TLS, serve plain HTTP. Either way `self.connections` limits the open connections, before any
         // handshake.
         let Some((tls, presented)) = self.tls else { return server.acceptor(self.connections).serve(service).await };
-        let acceptor = RustlsAcceptor::new(RustlsConfig::from_config(tls)).handshake_timeout(HANDSHAKE_TIMEOUT);
-        let serving = server.acceptor(acceptor.acceptor(self.connections)).serve(service);
+        let acceptor = TlsAcceptor { connections: self.connections, configs: tls, timeout: HANDSHAKE_TIMEOUT };
+        let serving = server.acceptor(acceptor).serve(service);
 
         // Watch for a renewed certificate for as long as the server runs. The watcher itself never returns.
         tokio::select! {
@@ -163,11 +164,22 @@ fn load_configured_identity(config: &GatewayConfig) -> Result<Option<ServerTlsId
     }
 }
 
+fn build_tls_configs(
+    certificate: &Arc<ServerCertificate>,
+    config: &GatewayConfig,
+) -> Result<ServerConfigs, ListenerError> {
+    Ok(ServerConfigs {
+        hybrid: Arc::new(build_tls_config(key_exchange::hybrid_only_provider(), certificate.clone(), config)?),
+        general: Arc::new(build_tls_config(key_exchange::provider(), certificate.clone(), config)?),
+    })
+}
+
 fn build_tls_config(
+    provider: Arc<CryptoProvider>,
     certificate: Arc<ServerCertificate>,
     config: &GatewayConfig,
 ) -> Result<ServerConfig, ListenerError> {
-    let builder = ServerConfig::builder_with_provider(Arc::new(crypto_provider()));
+    let builder = ServerConfig::builder_with_provider(provider);
     let builder = match config.tls_min_version {
         // rustls implements TLS 1.2 only with ECDHE and AEAD.
         TlsVersion::Tls12 => builder.with_protocol_versions(&[&version::TLS13, &version::TLS12])?,
@@ -183,7 +195,7 @@ fn build_client_verifier(authorities: Option<&Path>) -> Result<Arc<dyn ClientCer
     let Some(path) = authorities else { return Ok(WebPkiClientVerifier::no_client_auth()) };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(read_pem_certificates(path)?);
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(crypto_provider()));
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), key_exchange::provider());
     // A client certificate is optional: an API key or token identifies a caller, too.
     verifier.allow_unauthenticated().build().map_err(|_| ListenerError::ClientAuthority { path: path.to_owned() })
 }

@@ -11,7 +11,6 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::certificate::ServerTlsIdentity;
-use super::crypto::crypto_provider;
 use super::error::ListenerError;
 use crate::config::GatewayConfig;
 
@@ -98,7 +97,7 @@ fn format_with_cause(error: ListenerError) -> String {
 
 /// Fails unless the key belongs to the certificate.
 fn to_certified_key(identity: ServerTlsIdentity) -> Result<Arc<CertifiedKey>, ListenerError> {
-    Ok(Arc::new(CertifiedKey::from_der(identity.chain, identity.key, &crypto_provider())?))
+    Ok(Arc::new(CertifiedKey::from_der(identity.chain, identity.key, &cresset_pinning::key_exchange::provider())?))
 }
 
 #[cfg(test)]

@@ -82,6 +82,27 @@ async fn tls_1_2_works_only_where_it_is_allowed() {
 }
 
 #[tokio::test]
+async fn a_client_that_has_a_hybrid_group_gets_it_whatever_it_prefers() {
+    let served = Served::start(json!({}));
+    let groups = cresset_pinning::key_exchange::provider().kx_groups.clone();
+    let x25519 = rustls::crypto::aws_lc_rs::kx_group::X25519;
+
+    for group in groups {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from(served.certificate.clone())).unwrap();
+        let provider = rustls::crypto::CryptoProvider { kx_groups: vec![x25519, group], ..default_provider() };
+        let tls = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
+        let tls = tls.unwrap().with_root_certificates(roots).with_no_client_auth();
+
+        let socket = tokio::net::TcpStream::connect(served.address).await.unwrap();
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
+        let stream = connector.connect(served.address.ip().into(), socket).await.unwrap();
+        let expected = if cresset_pinning::key_exchange::is_hybrid(group.name()) { group } else { x25519 };
+        assert_eq!(stream.get_ref().1.negotiated_key_exchange_group().unwrap().name(), expected.name());
+    }
+}
+
+#[tokio::test]
 async fn only_a_trusted_proxy_states_the_client() {
     let served = Served::start(json!({ "trusted_proxies": [PROXY], "url": "https://CTI.cert.example:443/" }));
     assert_eq!(served.seen(PROXY, "192.0.2.1").await, "192.0.2.1 https://cti.cert.example/path");

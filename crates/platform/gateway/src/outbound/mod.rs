@@ -6,6 +6,7 @@
 
 mod allow_list;
 mod error;
+mod fallback;
 mod secret;
 mod section;
 mod stream;
@@ -19,10 +20,12 @@ use std::time::Duration;
 use reqwest::header::{HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Proxy, RequestBuilder, StatusCode};
+use rustls::ClientConfig;
 use url::{Host, Url};
 
 use crate::body::BoundedBuffer;
 use error::{BlockedName, QUOTE_CHARS_MAX};
+use fallback::{WithFallback, may_be_rejected_hello};
 
 pub use allow_list::{AllowList, deserialise_networks};
 pub use error::OutboundError;
@@ -72,7 +75,7 @@ pub struct OutboundClient {
     allow_list: Arc<AllowList>,
     is_proxied: bool,
     idle_timeout: Duration,
-    http: Client,
+    http: WithFallback<Client>,
 }
 
 /// A complete response.
@@ -135,20 +138,21 @@ impl OutboundClient {
         };
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
 
-        let resolver = allow_list::AllowListResolver { allow_list: allow_list.clone(), proxy: proxy_host };
+        let resolver = Arc::new(allow_list::AllowListResolver { allow_list: allow_list.clone(), proxy: proxy_host });
         let is_proxied = proxy.is_some();
-        let http = build_http_client(&base, egress, resolver, proxy)?;
+        let http =
+            egress.load_tls_configs()?.try_map(|tls| build_http_client(&base, tls, resolver.clone(), proxy.clone()))?;
         Ok(Self { base, allow_list, is_proxied, idle_timeout: IDLE_TIMEOUT, http })
     }
 
     /// Builds a POST request for the server's URL itself.
     pub fn build_post_request(&self) -> RequestBuilder {
-        self.http.post(self.base.clone())
+        self.http.preferred.post(self.base.clone())
     }
 
     /// Builds a GET request for the server's URL itself.
     pub fn build_get_request(&self) -> RequestBuilder {
-        self.http.get(self.base.clone())
+        self.http.preferred.get(self.base.clone())
     }
 
     /// Builds a request for a path below the server's URL. The path cannot change the host.
@@ -161,7 +165,7 @@ impl OutboundClient {
         let mut url = self.base.clone();
         url.set_query(query);
         url.set_path(&format!("{}/{path}", self.base.path().trim_end_matches('/')));
-        self.http.request(method, url)
+        self.http.preferred.request(method, url)
     }
 
     /// Sends a request and reads a response of at most `bytes_max` after decompression.
@@ -221,26 +225,46 @@ impl OutboundClient {
             // The proxy resolves names itself, so check beforehand what can be checked here.
             self.allow_list.check_resolved_host(&self.base).await?;
         }
-        request.send().await.map_err(OutboundError::from_reqwest)
+
+        let request = request.build().map_err(OutboundError::from_reqwest)?;
+        let (client, fallback) = self.http.choose();
+        let retry = fallback.zip(request.try_clone());
+        let error = match client.execute(request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+
+        // Nothing of the request was sent if connecting failed, so it can be repeated.
+        let is_handshake_fault = self.base.scheme() == "https"
+            && error.is_connect()
+            && (error.is_timeout() || may_be_rejected_hello(&error));
+        match retry {
+            Some((fallback, request)) if is_handshake_fault => {
+                let response = fallback.execute(request).await.map_err(OutboundError::from_reqwest)?;
+                self.http.record_fallback(self.base.host_str().unwrap_or_default());
+                Ok(response)
+            }
+            _ => Err(OutboundError::from_reqwest(error)),
+        }
     }
 }
 
 /// Builds an HTTP client that resolves names only through `resolver`, and follows no redirects.
 fn build_http_client(
     base: &Url,
-    egress: &EgressSettings,
-    resolver: allow_list::AllowListResolver,
+    tls: ClientConfig,
+    resolver: Arc<allow_list::AllowListResolver>,
     proxy: Option<Url>,
 ) -> Result<Client, OutboundError> {
     let mut builder = Client::builder()
-        .use_preconfigured_tls(egress.load_tls_config()?)
+        .use_preconfigured_tls(tls)
         .https_only(base.scheme() == "https")
         .http1_only()
         .redirect(Policy::none())
         .referer(false)
         // Proxy variables of the environment are ignored.
         .no_proxy()
-        .dns_resolver(Arc::new(resolver))
+        .dns_resolver(resolver)
         .user_agent(USER_AGENT)
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(RESPONSE_TIMEOUT);

@@ -1,5 +1,6 @@
 //! Connections for protocols other than HTTP, under the same allow-list and server authentication.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use super::fallback::{WithFallback, may_be_rejected_hello};
 use super::{AllowList, CONNECT_TIMEOUT, EgressSettings, OutboundError};
 
 /// An established TLS connection.
@@ -20,13 +22,13 @@ pub struct TlsEndpoint {
     name: ServerName<'static>,
     port: u16,
     allow_list: AllowList,
-    tls: Arc<ClientConfig>,
+    tls: WithFallback<Arc<ClientConfig>>,
 }
 
 impl TlsEndpoint {
     /// Validates the host (a name or an IP address) and the settings. Nothing is sent yet.
     pub fn new(host: &str, port: u16, egress: &EgressSettings) -> Result<Self, OutboundError> {
-        let tls = egress.load_tls_config()?;
+        let tls = egress.load_tls_configs()?.try_map(|config| Ok::<_, OutboundError>(Arc::new(config)))?;
         if egress.proxy.is_some() {
             return Err(OutboundError::ProxyUnsupported);
         }
@@ -35,12 +37,25 @@ impl TlsEndpoint {
         if bare.parse::<IpAddr>().is_ok_and(|address| !egress.allow_list.allows(address)) {
             return Err(OutboundError::Blocked(bare.to_owned()));
         }
-        Ok(Self { name, port, allow_list: egress.allow_list.clone(), tls: Arc::new(tls) })
+        Ok(Self { name, port, allow_list: egress.allow_list.clone(), tls })
     }
 
     /// Connects and authenticates the server.
     pub async fn connect(&self) -> Result<TlsStream, OutboundError> {
-        self.handshake(self.connect_plain().await?).await
+        let (config, fallback) = self.tls.choose();
+        let error = match self.start_tls(config, self.connect_plain().await?).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => error,
+        };
+
+        match fallback {
+            Some(config) if may_be_rejected_hello(&error) => {
+                let stream = self.start_tls(config, self.connect_plain().await?).await.map_err(handshake_error)?;
+                self.tls.record_fallback(&self.name.to_str());
+                Ok(stream)
+            }
+            _ => Err(handshake_error(error)),
+        }
     }
 
     /// Connects without TLS, for protocols that negotiate it (STARTTLS). Follow with [`TlsEndpoint::handshake`].
@@ -58,9 +73,18 @@ impl TlsEndpoint {
 
     /// Starts TLS on a connection and authenticates the server.
     pub async fn handshake(&self, stream: TcpStream) -> Result<TlsStream, OutboundError> {
-        let handshake = TlsConnector::from(self.tls.clone()).connect(self.name.clone(), stream);
-        let outcome = timeout(CONNECT_TIMEOUT, handshake).await.map_err(|_| OutboundError::Timeout)?;
-        outcome.map_err(|error| OutboundError::Connection(error.to_string()))
+        self.start_tls(self.tls.choose().0, stream).await.map_err(handshake_error)
+    }
+
+    async fn start_tls(&self, config: &Arc<ClientConfig>, stream: TcpStream) -> io::Result<TlsStream> {
+        timeout(CONNECT_TIMEOUT, TlsConnector::from(config.clone()).connect(self.name.clone(), stream)).await?
+    }
+}
+
+fn handshake_error(error: io::Error) -> OutboundError {
+    match error.kind() {
+        io::ErrorKind::TimedOut => OutboundError::Timeout,
+        _ => OutboundError::Connection(error.to_string()),
     }
 }
 

@@ -322,3 +322,45 @@ async fn a_body_that_may_be_cut_off_is_refused_unless_it_is_ignored() {
         "{download:?}"
     );
 }
+
+/// Passes connections on to `server`, but closes those whose first TLS record does not fit into one packet. Counts these.
+async fn start_old_middlebox(server: std::net::SocketAddr) -> (u16, Arc<std::sync::atomic::AtomicUsize>) {
+    let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = socket.local_addr().unwrap().port();
+    let rejected = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let counter = rejected.clone();
+    cresset_tasks::spawn(async move {
+        loop {
+            let (mut client, _) = socket.accept().await.unwrap();
+            let mut header = [0; 5];
+            client.read_exact(&mut header).await.unwrap();
+            if u16::from_be_bytes([header[3], header[4]]) > 1_200 {
+                counter.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+                continue;
+            }
+
+            let mut upstream = tokio::net::TcpStream::connect(server).await.unwrap();
+            tokio::io::AsyncWriteExt::write_all(&mut upstream, &header).await.unwrap();
+            cresset_tasks::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut upstream).await });
+        }
+    });
+    (port, rejected)
+}
+
+#[tokio::test]
+async fn a_hybrid_group_comes_first_and_a_peer_that_rejects_a_large_hello_still_works() {
+    let server = TestServer::start(Router::new().route("/", get(|| async { "served" })));
+    let direct =
+        TlsEndpoint::new("127.0.0.1", server.address.port(), &server.egress()).unwrap().connect().await.unwrap();
+    assert_eq!(direct.get_ref().1.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::X25519MLKEM768);
+
+    let (port, rejected) = start_old_middlebox(server.address).await;
+    let client = OutboundClient::new(&format!("https://127.0.0.1:{port}"), &server.egress()).unwrap();
+    assert_eq!(client.send(client.build_get_request(), LIMIT).await.unwrap().body, b"served");
+
+    let endpoint = TlsEndpoint::new("127.0.0.1", port, &server.egress()).unwrap();
+    for _ in 0..2 {
+        endpoint.connect().await.unwrap();
+    }
+    assert_eq!(rejected.load(std::sync::atomic::Ordering::SeqCst), 2, "each remembers its fallback");
+}

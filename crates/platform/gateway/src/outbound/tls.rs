@@ -3,14 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cresset_pinning::{PinningVerifier, system_ca_bundle_path};
+use cresset_pinning::{PinningVerifier, key_exchange, system_ca_bundle_path};
 use rustls::client::WantsClientCert;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error};
 
+use super::fallback::WithFallback;
 use super::{EgressSettings, OutboundError};
 use crate::listener::ANNOUNCED_CERTIFICATE;
 
@@ -18,8 +19,29 @@ impl EgressSettings {
     /// The TLS settings, also for a client library that makes its own connections to addresses from
     /// [`AllowList::resolve_allowed_addresses`](super::AllowList::resolve_allowed_addresses).
     pub fn load_tls_config(&self) -> Result<ClientConfig, OutboundError> {
-        let builder =
-            client_config_builder(load_server_certificate_verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
+        self.load_tls_config_with(self.load_verifier()?, key_exchange::provider())
+    }
+
+    /// The TLS settings with those for a server that rejects a large ClientHello.
+    pub(super) fn load_tls_configs(&self) -> Result<WithFallback<ClientConfig>, OutboundError> {
+        let verifier = self.load_verifier()?;
+        let load = |provider| self.load_tls_config_with(verifier.clone(), provider);
+        Ok(WithFallback::new(
+            load(key_exchange::provider())?,
+            key_exchange::small_hello_provider().map(load).transpose()?,
+        ))
+    }
+
+    fn load_verifier(&self) -> Result<Arc<PinningVerifier>, OutboundError> {
+        load_server_certificate_verifier(self.ca.as_deref(), self.adds_system_authorities).map(Arc::new)
+    }
+
+    fn load_tls_config_with(
+        &self,
+        verifier: Arc<PinningVerifier>,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<ClientConfig, OutboundError> {
+        let builder = client_config_builder(verifier, provider)?;
         let (certificate, key) = match (&self.certificate, &self.key) {
             (None, None) => return Ok(builder.with_no_client_auth()),
             (Some(certificate), Some(key)) => (certificate, key),
@@ -48,15 +70,18 @@ impl EgressSettings {
 pub(crate) fn pinned_tls_config(certificate: &[u8]) -> Result<ClientConfig, Error> {
     let certificates = [CertificateDer::from(certificate)];
     let verifier = PinningVerifier::new(&certificates, &certificates).ok_or(CertificateError::BadEncoding)?;
-    let mut tls = client_config_builder(verifier)?.with_no_client_auth();
+    let mut tls = client_config_builder(Arc::new(verifier), key_exchange::provider())?.with_no_client_auth();
     tls.alpn_protocols = vec![b"http/1.1".to_vec(), ANNOUNCED_CERTIFICATE.to_vec()];
     Ok(tls)
 }
 
 /// TLS 1.2 or 1.3: national servers may be old.
-fn client_config_builder(verifier: PinningVerifier) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
-    Ok(config.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
+fn client_config_builder(
+    verifier: Arc<PinningVerifier>,
+    provider: Arc<CryptoProvider>,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+    let config = ClientConfig::builder_with_provider(provider);
+    Ok(config.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(verifier))
 }
 
 fn load_server_certificate_verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {

@@ -1,4 +1,4 @@
-//! The one key exchange between hubs: TLS group SecP384r1MLKEM1024 (0x11ed), which rustls 0.23 does not ship.
+//! The TLS group SecP384r1MLKEM1024 (0x11ed), which rustls 0.23 does not ship. It is the only one between hubs.
 //!
 //! Both shares are the P-384 point (97 bytes) followed by the ML-KEM-1024 part (key 1,568 bytes from the client,
 //! ciphertext 1,568 bytes from the server); the secret is the ECDH x coordinate followed by the ML-KEM secret.
@@ -8,9 +8,11 @@ use rustls::crypto::{ActiveKeyExchange, CompletedKeyExchange, SharedSecret, Supp
 use rustls::ffdhe_groups::FfdheGroup;
 use rustls::{Error, NamedGroup, PeerMisbehaved, ProtocolVersion};
 
-pub(crate) const GROUP_CODE: u16 = 0x11ed;
+/// The group's number in the TLS registry.
+pub const GROUP_CODE: u16 = 0x11ed;
 
-pub(crate) static SECP384R1_MLKEM1024: &dyn SupportedKxGroup = &SecP384r1MlKem1024;
+/// The group, for a provider's `kx_groups`.
+pub static SECP384R1_MLKEM1024: &dyn SupportedKxGroup = &SecP384r1MlKem1024;
 
 const POINT_BYTES: usize = 97;
 /// ML-KEM-1024 keys and ciphertexts have the same length.
