@@ -1,10 +1,11 @@
 //! A clock jump destroys nothing, and a full disk stops no restriction.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use cresset_sim::SeededRandom;
+use serde_json::{Value, json};
 
 use super::diagnosis::wait_for_command_output;
 use crate::full_disk::FillableDisk;
@@ -21,6 +22,9 @@ const LUXEMBOURG: usize = 1;
 const HUBS: usize = 2;
 const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(90);
+/// Above the 16 MiB that a hub opens in memory.
+const LARGE_FILE_BYTES: usize = 17 << 20;
+const LARGE_VERSION_VALUE: &str = "large-version.example.org";
 const TRY_LATER: i32 = 6;
 const UNCONFIRMED: &str = "is not confirmed by other hubs";
 
@@ -51,6 +55,7 @@ fn test_full_disk(network: &mut Network<'_>, disk: &FillableDisk) -> Result<()> 
     let hub = network.hub(LUXEMBOURG);
     let kept = share_event(network, AUSTRIA, "kept")?;
     let received = share_event(network, AUSTRIA, "received")?;
+    let grown = share_event(network, AUSTRIA, "grown")?;
     let own = share_event(network, LUXEMBOURG, "own")?;
     let added: Value =
         hub.run_json(&["account", "add", "sensor", "--organisation", "CERT", "--kind", "organisation"])?;
@@ -78,6 +83,12 @@ fn test_full_disk(network: &mut Network<'_>, disk: &FillableDisk) -> Result<()> 
     }
     ensure!(hub.fetch_object(&deferred)?.is_none(), "a new object has used the reserve");
 
+    // A new version ends the earlier one, even if it is too large to be held in memory.
+    network.hub(AUSTRIA).publish(&write_large_version(&hub.site.directory, "grown")?, &["--retention", "30d"])?;
+    network.wait_for(LUXEMBOURG, "the end of the earlier version", DEADLINE, |hub| {
+        Ok(hub.fetch_object(&grown)?.is_none().then_some(()))
+    })?;
+
     // 33 MiB are enough to run, but not to start.
     for free_bytes in [33 << 20, 0] {
         network.stop_hub(LUXEMBOURG)?;
@@ -87,7 +98,30 @@ fn test_full_disk(network: &mut Network<'_>, disk: &FillableDisk) -> Result<()> 
     }
 
     disk.make_room()?;
-    wait_for_event(network, LUXEMBOURG, &deferred)
+    wait_for_event(network, LUXEMBOURG, &deferred)?;
+    network.wait_for(LUXEMBOURG, "the large version", DEADLINE, |hub| {
+        Ok((hub.count_search_hits(LARGE_VERSION_VALUE)? == 1).then_some(()))
+    })
+}
+
+/// Writes a later version of the event `name`, with another value and a file that does not compress.
+fn write_large_version(directory: &Path, name: &str) -> Result<PathBuf> {
+    let time = "1790000100";
+    let mut random = SeededRandom::new(1);
+    let content = Vec::from_iter((0..LARGE_FILE_BYTES / 8).flat_map(|_| random.next().to_le_bytes()));
+
+    let mut attachment = fixture::attribute("large file", "dump.bin", time);
+    attachment["type"] = json!("attachment");
+    attachment["category"] = json!("External analysis");
+    attachment["data"] = json!(data_encoding::BASE64.encode(&content));
+
+    let (_, mut event) = fixture::small(name);
+    event["Event"]["timestamp"] = json!(time);
+    event["Event"]["Attribute"] = json!([fixture::attribute("large version", LARGE_VERSION_VALUE, time), attachment]);
+
+    let file = directory.join("large-version.json");
+    std::fs::write(&file, event.to_string())?;
+    Ok(file)
 }
 
 fn test_clock_jump(network: &mut Network<'_>, clock: &ShiftedClock) -> Result<()> {

@@ -42,8 +42,9 @@ impl<'a> Reader<'a> {
         handle: &ObjectHandle,
         prefetched: Option<Arc<ObjectProfile>>,
     ) -> Result<Option<ReadGrant>, StoreError> {
-        let Some(profile) = prefetched.filter(|_| self.access.cache.get(handle).is_none()) else {
-            return Ok(self.resolve_visibility(handle)?.grant());
+        let profile = match prefetched {
+            Some(profile) if self.access.cache.get(handle).is_none() => profile,
+            _ => return Ok(self.resolve_visibility(handle)?.grant()),
         };
 
         let grant = self.decide_visibility(handle, profile.clone(), None)?.grant();

@@ -16,13 +16,15 @@ use super::ingress_policy::{AdmissionDecision, evaluate_ingress_policy};
 use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::{ownership, superseded};
-use crate::publish::erasure::redaction::contains_matching_value;
+use crate::publish::erasure::redaction::search_view;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
+use crate::suppression::SearchOutcome;
 use crate::{sightings, withdrawal};
 
 /// The object's owner is sent only the code `policy`, and so learns nothing of the erasure.
 const HAS_ERASED_VALUE: &str = "it has a value that was erased here for a data subject";
+const HAS_UNSEARCHED_FILE: &str = "the parser failed on an embedded file, which may have a value that was erased here";
 
 /// Another hub's view, with the final decision on it.
 struct DecidedView {
@@ -83,7 +85,7 @@ impl IngestBatch<'_> {
             return Err(ReceiveError::ReviewFull);
         }
 
-        if erased != ErasedValues::Absent {
+        if erased.is_found() {
             tracing::info!(object = uuid.hyphenated(), "a received object has a value that was erased here");
             // The envelope has the value too, so other hubs must fetch it elsewhere.
             reception.destroyed = Some(received.digest());
@@ -256,11 +258,25 @@ fn decide_content_admission(
     if erased == ErasedValues::Inseparable {
         return Ok(AdmissionDecision::Refuse(NotAcceptedReason::Policy, HAS_ERASED_VALUE.to_owned()));
     }
-    if !matches!(decision, AdmissionDecision::Admit) {
-        return Ok(decision);
-    }
 
-    Ok(check_marking_size_and_format(ingest, share, view.units().len() as u64, format_fault))
+    let decision = match decision {
+        AdmissionDecision::Admit => {
+            check_marking_size_and_format(ingest, share, view.units().len() as u64, format_fault)
+        }
+        other => other,
+    };
+    Ok(if erased == ErasedValues::Unknown { hold_for_unsearched_file(decision) } else { decision })
+}
+
+/// The reviewer must learn of the file, whatever else the view is held for.
+fn hold_for_unsearched_file(decision: AdmissionDecision) -> AdmissionDecision {
+    match decision {
+        AdmissionDecision::Admit => AdmissionDecision::Hold(NotAcceptedReason::Format, HAS_UNSEARCHED_FILE.to_owned()),
+        AdmissionDecision::Hold(reason, explanation) => {
+            AdmissionDecision::Hold(reason, format!("{explanation}; {HAS_UNSEARCHED_FILE}"))
+        }
+        refusal @ AdmissionDecision::Refuse(..) => refusal,
+    }
 }
 
 /// Keeps a reviewer's decision on an object that arrives again. `status` is that of the stored copy.
@@ -301,7 +317,8 @@ pub fn find_conflict_with_stored(
 
 /// The reason, if the policy in force or an erasure now refuses an object that is held for review.
 pub fn find_refusal_reason(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
-    if contains_matching_value(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) {
+    // A file that cannot be searched is named in the case, and the reviewer decides on it.
+    if search_view(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) == SearchOutcome::Found {
         return Some(HAS_ERASED_VALUE.to_owned());
     }
     match evaluate_ingress_policy(ingest, origin, leaf, view) {

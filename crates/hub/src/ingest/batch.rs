@@ -12,7 +12,7 @@ use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::decrypted::{DecryptionOutcome, ErasedValues};
+use super::decrypted::DecryptionOutcome;
 use super::keys::{self, AudienceKeys};
 use super::open;
 use super::{
@@ -57,8 +57,7 @@ impl<'a> IngestBatch<'a> {
         // since.
         let opened = opened.and_then(|opened| self.update_stale_decryption_outcome(&received, opened));
         let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
-        let has_erased_value =
-            matches!(&opened, Ok(DecryptionOutcome::View(view)) if view.erased != ErasedValues::Absent);
+        let has_erased_value = matches!(&opened, Ok(DecryptionOutcome::View(view)) if view.erased.is_found());
 
         // Act on the content, and schedule another attempt if that could not be finished.
         let mut reception = ProcessedLeaf::nothing(received.log, received.index);
@@ -241,20 +240,26 @@ impl<'a> IngestBatch<'a> {
             DecryptionOutcome::NotForUs => IngestOutcome::NotForUs,
             DecryptionOutcome::AwaitsKey => IngestOutcome::AwaitsKey,
 
-            // It is large, or has to wait. Store it unopened, and put it in the inbox of unfinished work, due at
-            // once.
-            DecryptionOutcome::KeptFirst => {
-                let later = inbox::build_next_retry_entry(
-                    self.ingest,
-                    &received.log,
-                    received.index,
-                    InboxWaitReason::Opening,
-                )?;
-                reception.awaits = Some(InboxEntry { next_try: self.ingest.log.confirmed_now(), ..later });
-                IngestOutcome::KeptFirst
+            // It is large, has to wait, or may take long.
+            DecryptionOutcome::KeptFirst => self.leave_to_inbox(received, reception)?,
+            DecryptionOutcome::HasDocuments => {
+                self.ingest.with_documents.lock().insert(received.digest());
+                self.leave_to_inbox(received, reception)?
             }
             DecryptionOutcome::Known | DecryptionOutcome::Erased => IngestOutcome::Known,
         })
+    }
+
+    /// Stores an envelope unopened, and puts it in the inbox of unfinished work, due at once.
+    fn leave_to_inbox(
+        &self,
+        received: &ReceivedEnvelope,
+        reception: &mut ProcessedLeaf,
+    ) -> Result<IngestOutcome, StoreError> {
+        let later =
+            inbox::build_next_retry_entry(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
+        reception.awaits = Some(InboxEntry { next_try: self.ingest.log.confirmed_now(), ..later });
+        Ok(IngestOutcome::KeptFirst)
     }
 
     /// Sets an envelope aside until an upgrade. If its record could be decrypted, it replaces earlier versions now.
@@ -375,13 +380,19 @@ pub fn receive_envelope(ingest: &IngestService, received: ReceivedEnvelope) -> R
     receive_envelopes(ingest, vec![received])?.pop().unwrap_or(Ok(IngestOutcome::Known))
 }
 
-/// [`receive_envelope`] for a large envelope from the inbox.
-pub(crate) fn receive_large_envelope(
+/// [`receive_envelope`] for an envelope that the inbox has offered to be opened alone.
+pub(crate) fn receive_envelope_alone(
     ingest: &IngestService,
     received: ReceivedEnvelope,
 ) -> Result<IngestOutcome, ReceiveError> {
     // Postpone first, so that a failure below is not retried at once.
     let later = inbox::build_next_retry_entry(ingest, &received.log, received.index, InboxWaitReason::Opening)?;
     ingest.store.queues.put_inbox(&[(received.log, received.index, later)])?;
-    receive_envelope(ingest, received)
+
+    let digest = received.digest();
+    let outcome = receive_envelope(ingest, received);
+    if !matches!(outcome, Ok(IngestOutcome::KeptFirst)) {
+        ingest.with_documents.lock().remove(&digest);
+    }
+    outcome
 }

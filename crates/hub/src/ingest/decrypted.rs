@@ -32,6 +32,8 @@ pub(super) enum DecryptionOutcome {
     /// Large: it is stored first, so that hubs which fetch it from here do not wait for the decryption.
     /// An envelope of a blocked hub is stored likewise.
     KeptFirst,
+    /// Its embedded documents must be parsed. It is stored, and the inbox opens it apart from other envelopes.
+    HasDocuments,
     Known,
     /// It was withdrawn or erased.
     Erased,
@@ -54,8 +56,17 @@ pub(super) struct OpenedView {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ErasedValues {
     Absent,
+    /// None was found, but an embedded file could not be searched.
+    Unknown,
     /// The erased values were removed from the copy to be stored.
     Removed,
     /// The erased values cannot be removed, so the object must not be stored.
     Inseparable,
+}
+
+impl ErasedValues {
+    /// Whether the envelope has an erased value, and so must not be kept.
+    pub(super) const fn is_found(self) -> bool {
+        matches!(self, Self::Removed | Self::Inseparable)
+    }
 }

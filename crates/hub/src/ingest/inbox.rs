@@ -27,12 +27,12 @@ pub(crate) const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 
 /// Retries the rows that are due, and returns whether more may be due.
 ///
-/// Missing envelopes go into `queue`, and `open_large` is offered each large one. A leaf stays due if it is offered,
+/// Missing envelopes go into `queue`, and `open_alone` is offered each one that is large or has documents to parse. A leaf stays due if it is offered,
 /// or if the queue has it already or has no room for it.
 pub(crate) fn retry_due_inbox_rows(
     ingest: &IngestService,
     queue: &mut EnvelopeQueue,
-    open_large: impl FnMut(ReceivedEnvelope),
+    open_alone: impl FnMut(ReceivedEnvelope),
 ) -> Result<bool, StoreError> {
     let releases = ingest.ingest_lock.release_count();
     let due = load_due_rows(ingest, queue)?;
@@ -47,7 +47,7 @@ pub(crate) fn retry_due_inbox_rows(
 
     // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
     round.save_postponed_rows(ingest, releases)?;
-    ingest_stored_envelopes(ingest, &round.ready, open_large)?;
+    ingest_stored_envelopes(ingest, &round.ready, open_alone)?;
     Ok(has_more)
 }
 
@@ -186,19 +186,19 @@ pub fn load_entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) 
 }
 
 /// Decrypts and processes encrypted payloads (envelopes) that are already on disk, for example because they arrived
-/// before their key. `leaves` names their log entries. Small ones are handled here in batches, and large ones are
-/// handed to `open_large`. One that cannot be loaded is logged and skipped.
+/// before their key. `leaves` names their log entries. Most are handled here in batches, and those that may take
+/// long are handed to `open_alone`. One that cannot be loaded is logged and skipped.
 fn ingest_stored_envelopes(
     ingest: &IngestService,
     leaves: &[(LogId, LeafIndex)],
-    mut open_large: impl FnMut(ReceivedEnvelope),
+    mut open_alone: impl FnMut(ReceivedEnvelope),
 ) -> Result<(), StoreError> {
     let mut batch = Vec::new();
     let mut batch_bytes = 0;
 
     for (log, index) in leaves {
         match load_envelope(ingest, log, *index) {
-            Ok(received) if received.is_large() => open_large(received),
+            Ok(received) if received.is_opened_alone(ingest) => open_alone(received),
             Ok(received) => {
                 batch_bytes += received.body.len();
                 batch.push(received);

@@ -32,6 +32,7 @@ use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, U
 use cresset_protocol::log::leaf::Leaf;
 use cresset_provenance::large::{CiphertextReader, SpooledBytes};
 use cresset_provenance::{ProcessedLeaf, Store};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use zeroize::Zeroizing;
 
@@ -48,7 +49,7 @@ use crate::withdrawal::Withdrawals;
 
 pub use admit::{find_conflict_with_stored, find_refusal_reason};
 pub use batch::receive_envelope;
-pub(crate) use batch::receive_large_envelope;
+pub(crate) use batch::receive_envelope_alone;
 pub use checks::find_format_fault;
 pub use error::ReceiveError;
 pub use inbox::load_entries;
@@ -56,7 +57,9 @@ pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, mark_missing_env
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
 pub(crate) use receive::receive_envelopes;
-pub(crate) use restrictions::{WaitCause, apply_restrictions, find_waiting_envelope, is_key_missing};
+pub(crate) use restrictions::{
+    WaitCause, apply_restrictions, apply_restrictions_of_large, find_waiting_envelope, is_key_missing,
+};
 pub(crate) use upgrade::{defer_until_upgrade, requeue_deferred_envelopes, requeue_legacy_refusals_once};
 pub use waiting::{PatchFailure, WaitingPatch};
 
@@ -93,6 +96,8 @@ pub struct IngestService {
     pub not_accepted: NotAcceptedCounts,
     /// Wakes the task that expands patches.
     pub(crate) patch_arrived: Notify,
+    /// Stored envelopes whose embedded documents have yet to be parsed. After a restart, the next batch finds them again.
+    pub(crate) with_documents: Mutex<BTreeSet<HeaderDigest>>,
 }
 
 /// A leaf of another hub with the envelope that it binds.
@@ -117,8 +122,13 @@ impl ReceivedEnvelope {
     }
 
     /// Whether the envelope is too large to decrypt as part of a batch.
-    fn is_large(&self) -> bool {
+    pub(crate) fn is_large(&self) -> bool {
         self.body.len() > OPENED_AT_ONCE_BYTES_MAX
+    }
+
+    /// Whether the inbox opens this stored envelope on a thread of its own, so that no other waits for it.
+    fn is_opened_alone(&self, ingest: &IngestService) -> bool {
+        self.is_large() || ingest.with_documents.lock().contains(&self.digest())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Decrypts an envelope according to its addressing. Commits nothing to the store.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, Write};
 
 use cresset_crypto::envelope::{OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaParams};
@@ -11,16 +11,16 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::keys::AudienceKeyInfo;
-use cresset_provenance::large::CiphertextReader;
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
 use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
 use super::keys::{AudienceKeys, active_hub_ids, find_own_encryption_key, find_stanza_roster, is_outside_audience};
 use super::payload::{parse_contact_card, verify_payload_or_defer_patch};
-use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedEnvelope, blocked};
+use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, blocked};
 use crate::catalog::ownership::is_complete_copy;
-use crate::publish::erasure::redaction::{RedactedView, contains_matching_value};
+use crate::publish::erasure::redaction::{RedactedView, search_view};
+use crate::suppression::{SearchOutcome, has_embedded_document, limit_parsing};
 use crate::withdrawal;
 
 /// Decrypts and verifies an envelope. A fetched body must match its header even if it is not decrypted, because it
@@ -90,7 +90,7 @@ fn decrypt_unless_handled_or_deferred(
     // Decrypt it; the sink discards an extra copy of the plaintext that is not needed here. An object is then
     // cleared of personal data that was erased at this hub.
     match decrypt_by_addressing(ingest, keys, received, &mut io::sink()) {
-        Ok(DecryptionOutcome::View(opened)) => remove_erased_values(ingest, keys, received, opened),
+        Ok(DecryptionOutcome::View(opened)) => limit_parsing(|| remove_erased_values(ingest, keys, received, opened)),
         Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
             Ok(DecryptionOutcome::Unreadable(error.to_string(), None))
         }
@@ -105,7 +105,7 @@ fn remove_erased_values(
     ingest: &IngestService,
     keys: &AudienceKeys,
     received: &ReceivedEnvelope,
-    opened: Box<OpenedView>,
+    mut opened: Box<OpenedView>,
 ) -> Result<DecryptionOutcome, ReceiveError> {
     let erased_values = ingest.suppressions.erased_values();
     let formats = &ingest.catalog.formats;
@@ -113,8 +113,22 @@ fn remove_erased_values(
     // Only other hubs' objects need this. Our own are erased by a withdrawal, which a restored hub finds in its
     // log.
     let is_foreign = opened.object.as_ref().is_ok_and(|object| object.record.origin != ingest.me);
-    if !is_foreign || !contains_matching_value(formats, &opened.view, &erased_values) {
+    if !is_foreign || erased_values.is_empty() {
         return Ok(DecryptionOutcome::View(opened));
+    }
+
+    // Embedded files are often attackers' files, and one of them must not hold up a batch.
+    if is_in_batch(ingest, received) && opened.view.units().iter().any(|unit| has_embedded_document(&unit)) {
+        return Ok(DecryptionOutcome::HasDocuments);
+    }
+
+    match search_view(formats, &opened.view, &erased_values) {
+        SearchOutcome::Found => {}
+        SearchOutcome::Absent => return Ok(DecryptionOutcome::View(opened)),
+        SearchOutcome::Incomplete => {
+            opened.erased = ErasedValues::Unknown;
+            return Ok(DecryptionOutcome::View(opened));
+        }
     }
 
     // Redacting needs the raw bytes, which were streamed and not kept. Decrypt again, rather than buffer every
@@ -135,6 +149,16 @@ fn remove_erased_values(
         _ => ErasedValues::Inseparable,
     };
     Ok(DecryptionOutcome::View(opened))
+}
+
+/// Whether other envelopes wait for this one, although the inbox could open it alone. A direct delivery and an expanded patch
+/// are not stored, so the inbox cannot.
+fn is_in_batch(ingest: &IngestService, received: &ReceivedEnvelope) -> bool {
+    match (received.arrival, &received.body) {
+        (ArrivalRoute::Delivered | ArrivalRoute::Notice, _) | (_, ReceivedBody::Expanded(..)) => false,
+        (ArrivalRoute::Fetched | ArrivalRoute::Inline, _) => true,
+        (ArrivalRoute::Stored, _) => !received.is_opened_alone(ingest),
+    }
 }
 
 /// Decrypts an envelope according to its addressing. A view's payload is also written to `tee`.
@@ -250,7 +274,7 @@ fn decrypt_direct(
     stanzas: &StanzaParams,
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
-    match decrypt_with_own_key(ingest, received, stanzas)? {
+    match decrypt_with_own_key(ingest, received, received.body.reader(ingest)?, stanzas)? {
         Some(opened) if is_private_contact_card(&received.leaf, &opened.opening) => parse_contact_card(opened),
         Some(opened) => verify_payload_or_defer_patch(ingest, received, opened, None, tee),
         None => Ok(DecryptionOutcome::NotForUs),
@@ -258,11 +282,12 @@ fn decrypt_direct(
 }
 
 /// Decrypts the record of such an envelope, and leaves its payload unread. `None` if it is addressed to other hubs.
-pub(super) fn decrypt_with_own_key<'a>(
+pub(super) fn decrypt_with_own_key<R: Read + Seek>(
     ingest: &IngestService,
-    received: &'a ReceivedEnvelope,
+    received: &ReceivedEnvelope,
+    body: R,
     stanzas: &StanzaParams,
-) -> Result<Option<OpenedEnvelope<CiphertextReader<'a>>>, ReceiveError> {
+) -> Result<Option<OpenedEnvelope<R>>, ReceiveError> {
     let roster = find_stanza_roster(ingest, stanzas)?;
     let Some(pair) = find_own_encryption_key(ingest, &roster, received.leaf.time)? else {
         return Ok(None);
@@ -275,7 +300,7 @@ pub(super) fn decrypt_with_own_key<'a>(
         _ => StanzaChoice::Roster { hubs: &hubs, me: &ingest.me },
     };
 
-    match open_direct(&received.header, &received.leaf, received.body.reader(ingest)?, choice, &pair) {
+    match open_direct(&received.header, &received.leaf, body, choice, &pair) {
         Ok(opened) => Ok(Some(opened)),
         Err(OpenError::NotAddressed) => Ok(None),
         Err(error) => Err(error.into()),

@@ -23,7 +23,7 @@
 //!   cannot be removed, or was dropped by a reviewer before. So is a malformed or oversized patch or contact card.
 //! - **Held** for review, and not served: a view from a forked log, with another hub's UUID, with other content for a
 //!   stored version, with an inconsistent marking, too many units, an unusable format or an unproven origin in a partner
-//!   consortium, one under embargo, and one for which the policy demands a review. A conflict is found first, so such a view
+//!   consortium, one with a file that cannot be searched for erased values, one under embargo, and one for which the policy demands a review. A conflict is found first, so such a view
 //!   is held even if the ingress policy or the limit on markings would refuse it. A view that is already superseded
 //!   gets no review case, and stays hidden.
 //! - **Retried** later: an envelope whose key or roster is missing, whose log is not in the roster, whose origin is blocked
@@ -38,7 +38,8 @@
 //! - Each decision gets a receipt, with the code of its reason but never the text of a national rule.
 //! - Another hub's envelope with classified or erased content is not kept once it is decided. Until then, one that waits for a retry is.
 //!   A view that does not verify is not searched for such content, and its envelope is relayed.
-//!   A fetched envelope over 16 MiB is stored and relayed, encrypted, before it is checked.
+//!   A fetched envelope over 16 MiB is stored and relayed, encrypted, before it is checked. So is one whose embedded
+//!   documents must be searched for erased values.
 //! - A new version supersedes the earlier ones even if it is held or refused, provided that its log record parses.
 //!   Such an unadmitted version hides nothing if its origin is blocked or suspended, or its leaf is behind a fork:
 //!   stolen keys must not hide the past.
@@ -149,6 +150,9 @@ impl<'a> DecryptedSlice<'a> {
             if erased_values_changed {
                 // Decrypt it again, to remove the newly erased values too.
                 decrypted = None;
+
+                // Its documents must not be parsed under the lock, so it goes back to the inbox.
+                ingest.with_documents.lock().remove(&received.digest());
             }
 
             let outcome = match decrypted {

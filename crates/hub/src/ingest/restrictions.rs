@@ -3,7 +3,7 @@
 //! A notice that ends this hub's access has no content, so it is admitted at once. On a full disk any other version hides
 //! its predecessors, as one that is held for review does. In a quarantine it does not, because they are the genuine ones.
 
-use std::io::Read;
+use std::io::{Read, Seek};
 
 use cresset_crypto::envelope::{OpenedEnvelope, open_for_audience};
 use cresset_interop::FormatCategory;
@@ -13,7 +13,6 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::view::{self, compressed};
 use cresset_provenance::StoreError;
-use cresset_provenance::large::CiphertextReader;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::batch::receive_envelope;
@@ -65,8 +64,8 @@ pub(crate) fn find_waiting_envelope(
         return Ok(None);
     }
 
-    let is_wanted = matches!(received.leaf.kind, LeafKind::Publish | LeafKind::KeyGrant)
-        && !received.is_large()
+    let is_grant = received.leaf.kind == LeafKind::KeyGrant && !received.is_large();
+    let is_wanted = (received.leaf.kind == LeafKind::Publish || is_grant)
         && may_fetch_envelope(&ingest.log, received.header.terms().relay)
         && !open::is_erased_or_withdrawn(ingest, &received)?;
     Ok(is_wanted.then_some(received))
@@ -88,22 +87,26 @@ pub(crate) fn apply_restrictions(
         return receive_envelope(ingest, received).map(drop);
     }
 
-    let Some(successor) = WaitingSuccessor::read(ingest, &received, cause)? else { return Ok(()) };
+    let body = received.body.reader(ingest)?;
+    let Some(successor) = WaitingSuccessor::read(ingest, &received, body, cause)? else { return Ok(()) };
 
     // A direct notice comes with a supersession in the log, and must not be kept for other hubs.
     if successor.is_notice && received.arrival != ArrivalRoute::Delivered {
         return receive_envelope(ingest, ReceivedEnvelope { arrival: ArrivalRoute::Notice, ..received }).map(drop);
     }
-    if !successor.hides_predecessors {
-        return Ok(());
-    }
+    successor.hide_predecessors_if_due(ingest, &received)
+}
 
-    let share = successor.share;
-    let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
-    let _intake = ingest.ingest_lock.lock();
-    ingest.withdrawals.hide_predecessors_and_queue_dependents(&object, &share.marking)?;
-    tracing::warn!(object = share.uuid.hyphenated(), "an object is not served until its newer version is admitted");
-    Ok(())
+/// As [`apply_restrictions`] on a full disk, for a version that fits neither on the disk nor into memory. `body` is read once.
+pub(crate) fn apply_restrictions_of_large(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    body: impl Read + Seek,
+) -> Result<(), ReceiveError> {
+    match WaitingSuccessor::read(ingest, received, body, WaitCause::FullDisk)? {
+        Some(successor) => successor.hide_predecessors_if_due(ingest, received),
+        None => Ok(()),
+    }
 }
 
 /// A waiting version that may replace another.
@@ -118,9 +121,10 @@ impl WaitingSuccessor {
     fn read(
         ingest: &IngestService,
         received: &ReceivedEnvelope,
+        body: impl Read + Seek,
         cause: WaitCause,
     ) -> Result<Option<Self>, ReceiveError> {
-        let Some(opened) = decrypt_view(ingest, received)? else { return Ok(None) };
+        let Some(opened) = decrypt_view(ingest, received, body)? else { return Ok(None) };
         let Ok(share) = PublishShare::from_bytes(&opened.opening.share) else { return Ok(None) };
         let category = ingest.catalog.formats.category(&share.media_type);
         let Some(earlier) = find_predecessor(ingest, &received.log, &share)? else {
@@ -141,20 +145,38 @@ impl WaitingSuccessor {
         let is_notice = earlier.units > 1 && category == earlier_category && has_only_container(opened, &share)?;
         Ok(Some(Self { share, is_notice, hides_predecessors }))
     }
+
+    fn hide_predecessors_if_due(
+        &self,
+        ingest: &IngestService,
+        received: &ReceivedEnvelope,
+    ) -> Result<(), ReceiveError> {
+        if !self.hides_predecessors {
+            return Ok(());
+        }
+
+        let share = &self.share;
+        let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+        let _intake = ingest.ingest_lock.lock();
+        ingest.withdrawals.hide_predecessors_and_queue_dependents(&object, &share.marking)?;
+        tracing::warn!(object = share.uuid.hyphenated(), "an object is not served until its newer version is admitted");
+        Ok(())
+    }
 }
 
 /// `None` if this hub has no key for it.
-fn decrypt_view<'a>(
+fn decrypt_view<R: Read + Seek>(
     ingest: &IngestService,
-    received: &'a ReceivedEnvelope,
-) -> Result<Option<OpenedEnvelope<CiphertextReader<'a>>>, ReceiveError> {
+    received: &ReceivedEnvelope,
+    body: R,
+) -> Result<Option<OpenedEnvelope<R>>, ReceiveError> {
     match &received.header.terms().addressing {
         Addressing::Audience { audience } => {
             let keys = AudienceKeys::load(ingest, std::slice::from_ref(received));
             let Some(key) = keys.get(&received.log, audience)? else { return Ok(None) };
-            Ok(Some(open_for_audience(&received.header, &received.leaf, received.body.reader(ingest)?, key)?))
+            Ok(Some(open_for_audience(&received.header, &received.leaf, body, key)?))
         }
-        Addressing::Direct { stanzas } => open::decrypt_with_own_key(ingest, received, stanzas),
+        Addressing::Direct { stanzas } => open::decrypt_with_own_key(ingest, received, body, stanzas),
         Addressing::Grant { .. } => Ok(None),
     }
 }

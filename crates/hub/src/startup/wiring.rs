@@ -270,6 +270,7 @@ fn build_ingest(
         received: Default::default(),
         not_accepted: Default::default(),
         patch_arrived: Notify::new(),
+        with_documents: Default::default(),
     })
 }
 

@@ -145,6 +145,10 @@ impl DataSubjectService {
         // Find the versions that contain the value, and separate this hub's own from received ones.
         let mut unreadable_copies = 0;
         let hits = self.find_matching_versions(uuid, needle, &mut unreadable_copies)?;
+        if hits.is_empty() && unreadable_copies > 0 {
+            let error = ServiceError::retryable_error(format!("object {} cannot be searched whole now", erased.uuid));
+            return Err(error.with_hint("run `cresset doctor`, and repeat the command"));
+        }
         let is_served = self.is_any_match_served(uuid, &hits)?;
         let (own, received): (Vec<ObjectRecord>, Vec<_>) =
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me());

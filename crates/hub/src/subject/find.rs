@@ -16,6 +16,7 @@ use crate::access::AccessAction;
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::publish::versions::history::ReleaseRecord;
+use crate::suppression::SearchOutcome;
 
 /// A step ends after this time, so that the caller can show progress and stop.
 const STEP_TIME: Duration = Duration::from_secs(2);
@@ -40,15 +41,31 @@ pub(super) struct MatchingVersion {
 }
 
 impl MatchingVersion {
-    /// Finds the units of a stored copy that contain the value; `None` if there is none.
-    fn search_view(record: ObjectRecord, view: &VerifiedView, needle: &SubjectValueMatcher) -> Option<Self> {
+    /// Finds the units of a stored copy that contain the value; `None` if there is none. Counts the copy in `unreadable`
+    /// if the parser process fails on a file in it.
+    fn search_view(
+        record: ObjectRecord,
+        view: &VerifiedView,
+        needle: &SubjectValueMatcher,
+        unreadable: &mut u64,
+    ) -> Option<Self> {
         let mut units = BTreeSet::new();
         let mut places = BTreeSet::new();
+        let mut is_incomplete = false;
         for (position, unit) in (0u32..).zip(view.units().iter()) {
-            if needle.is_in_unit(&unit) {
-                units.insert(position);
-                places.insert(unit.type_name.clone());
+            match needle.search_unit(&unit) {
+                SearchOutcome::Found => {
+                    units.insert(position);
+                    places.insert(unit.type_name.clone());
+                }
+                SearchOutcome::Incomplete => is_incomplete = true,
+                SearchOutcome::Absent => {}
             }
+        }
+
+        if is_incomplete {
+            tracing::warn!(object = record.object.uuid.hyphenated(), "an embedded file cannot be searched");
+            *unreadable += 1;
         }
         if units.is_empty() { None } else { Some(Self { record, units, places }) }
     }
@@ -182,7 +199,7 @@ impl DataSubjectService {
                 *unreadable += 1;
                 continue;
             };
-            hits.extend(MatchingVersion::search_view(record, &view, needle));
+            hits.extend(MatchingVersion::search_view(record, &view, needle, unreadable));
         }
         Ok(hits)
     }

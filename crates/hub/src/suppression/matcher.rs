@@ -4,21 +4,18 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 
-use cresset_interop::extract;
 use cresset_interop::fields::text;
 use cresset_interop::observable::{Observable, Token, TokenKind, is_file_extension, tokens};
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
-use data_encoding::BASE64_MIME;
 use minicbor::{Decode, Encode};
 
+use super::decoded_forms::DecodedForms;
 use super::key::{KeyedDigest, SuppressionKey};
 use crate::error::ServiceError;
 
 /// Shorter values match too much to be erased safely.
 const CHARS_MIN: usize = 3;
 const CHARS_MAX: usize = 512;
-/// Shortest text that may be an attachment in Base64.
-const ATTACHMENT_CHARS_MIN: usize = 16;
 /// Tokens after a mailbox in which the extension of a file name is looked for.
 const TAIL_TOKENS_MAX: usize = 32;
 
@@ -89,7 +86,32 @@ fn digest_tokens<'t>(key: &SuppressionKey, tokens: impl Iterator<Item = &'t Toke
     key.digest("tokens", tokens.flat_map(|token| [token.text.as_str(), "\0"]).collect::<String>().as_bytes())
 }
 
+/// The result of a search, in ascending order of precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SearchOutcome {
+    Absent,
+    /// Not found, but the parser process failed on an embedded file, which may have the value.
+    Incomplete,
+    Found,
+}
+
+impl SearchOutcome {
+    /// The outcome for a whole, from those of its parts. Stops at the first that has the value.
+    pub(crate) fn combine(parts: impl Iterator<Item = Self>) -> Self {
+        let mut whole = Self::Absent;
+        for part in parts {
+            whole = whole.max(part);
+            if whole == Self::Found {
+                break;
+            }
+        }
+        whole
+    }
+}
+
 /// Matches values as whole words, in every spelling that search knows. It has no `Debug`, so that it cannot be logged.
+///
+/// For the `is_in_` methods, an embedded file on which the parser fails has every value, so that no erasure leaves it behind.
 #[derive(Clone)]
 pub struct SubjectValueMatcher {
     key: SuppressionKey,
@@ -130,16 +152,27 @@ impl SubjectValueMatcher {
         self.is_in_text(&document)
             || split_quoted_spans(&document).any(|token| match token.contains('\\') {
                 true => serde_json::from_str(token).is_ok_and(|text: String| self.is_in_content(&text)),
-                false => list_decoded_forms(token.trim_matches('"')).iter().any(|text| self.is_in_text(text)),
+                false => self.search_decoded_forms(token.trim_matches('"')) != SearchOutcome::Absent,
             })
     }
 
     pub(crate) fn is_in_unit(&self, unit: &Unit) -> bool {
-        unit.attributes.iter().any(|field| self.is_in_field(field))
+        self.search_unit(unit) != SearchOutcome::Absent
+    }
+
+    pub(crate) fn search_unit(&self, unit: &Unit) -> SearchOutcome {
+        SearchOutcome::combine(unit.attributes.iter().map(|field| self.search_field(field)))
     }
 
     pub(crate) fn is_in_field(&self, field: &Attribute) -> bool {
-        self.is_in_path(field) || text(field).is_some_and(|text| self.is_in_content(&text))
+        self.search_field(field) != SearchOutcome::Absent
+    }
+
+    fn search_field(&self, field: &Attribute) -> SearchOutcome {
+        if self.is_in_path(field) {
+            return SearchOutcome::Found;
+        }
+        text(field).map_or(SearchOutcome::Absent, |text| self.search_content(&text))
     }
 
     /// Whether a key or tag name in a field's path contains a value.
@@ -149,7 +182,25 @@ impl SubjectValueMatcher {
 
     /// Whether `text` contains a value, literally or once decoded.
     pub(crate) fn is_in_content(&self, text: &str) -> bool {
-        self.is_in_text(text) || list_decoded_forms(text).iter().any(|text| self.is_in_text(text))
+        self.search_content(text) != SearchOutcome::Absent
+    }
+
+    pub(super) fn search_content(&self, text: &str) -> SearchOutcome {
+        if self.is_in_text(text) {
+            return SearchOutcome::Found;
+        }
+        self.search_decoded_forms(text)
+    }
+
+    fn search_decoded_forms(&self, text: &str) -> SearchOutcome {
+        let forms = DecodedForms::new(text);
+        if forms.texts.iter().any(|text| self.is_in_text(text)) {
+            SearchOutcome::Found
+        } else if forms.is_incomplete {
+            SearchOutcome::Incomplete
+        } else {
+            SearchOutcome::Absent
+        }
     }
 
     /// The digests of the spellings that occur in a unit.
@@ -159,7 +210,7 @@ impl SubjectValueMatcher {
         for field in &unit.attributes {
             let content = text(field).unwrap_or_default();
             path_names(field).chain([&*content]).for_each(&mut search);
-            list_decoded_forms(&content).iter().for_each(|text| search(text));
+            DecodedForms::new(&content).texts.iter().for_each(|text| search(text));
         }
         found
     }
@@ -267,26 +318,6 @@ fn path_names(field: &Attribute) -> impl Iterator<Item = &str> {
         PathStep::Key(name) | PathStep::Tag(name) => Some(name.as_str()),
         _ => None,
     })
-}
-
-/// The decoded forms of a text: as a Base64 file, without transfer encoding or markup, or as a canonical URL.
-fn list_decoded_forms(text: &str) -> Vec<String> {
-    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
-    let may_be_file = text.as_bytes().get(..ATTACHMENT_CHARS_MIN).is_some_and(|start| start.iter().all(is_base64))
-        && !text.bytes().all(|byte| byte.is_ascii_hexdigit());
-
-    let mut variants = Vec::new();
-    if may_be_file && let Ok(file) = BASE64_MIME.decode(text.as_bytes()) {
-        variants.extend(extract::read(&file).pieces.into_iter().map(|piece| piece.text));
-    } else if text.contains('=') || text.contains("</") {
-        variants.extend(extract::read(text.as_bytes()).pieces.into_iter().map(|piece| piece.text));
-    }
-    if text.contains("//") && !text.contains(char::is_whitespace) {
-        variants.push(Observable::read(text).to_string());
-    }
-
-    variants.retain(|variant| variant != text.trim_end());
-    variants
 }
 
 /// Every span between two quotes, inclusive. Spans between JSON strings count too, since binary data may precede the JSON.

@@ -6,6 +6,7 @@
 mod backup;
 mod cause;
 mod corrections;
+mod decoded_forms;
 mod entry;
 mod hits;
 mod journal;
@@ -34,7 +35,9 @@ use crate::log::LocalLog;
 
 pub use backup::{copy_to_backups, count_entries_in_backups, merge_from_backups};
 pub use cause::{SuppressionCause, SuppressionMatch};
+pub(crate) use decoded_forms::{has_embedded_document, limit_parsing};
 pub(crate) use key::SuppressionKey;
+pub(crate) use matcher::SearchOutcome;
 pub use matcher::SubjectValueMatcher;
 pub(crate) use screening::ScreeningContext;
 pub use screening::SuppressionScreener;

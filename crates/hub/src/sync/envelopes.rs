@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cresset_network::{EnvelopeRange, RequestError};
 use cresset_protocol::envelope::EnvelopeHeader;
@@ -40,7 +40,7 @@ pub(super) struct EnvelopeFetcher {
     /// The inbox holds leaves that the queue had no room for.
     more_in_inbox: bool,
     ticks: u32,
-    /// Opens a large envelope of a log; one at a time.
+    /// Opens envelopes of a log that are large or have documents to parse; one at a time.
     opening: Option<(LogId, BlockingTask<()>)>,
 }
 
@@ -168,27 +168,36 @@ impl EnvelopeFetcher {
 
         // Check first, so that the inbox cannot offer the envelope that is just being finished.
         let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
-        let mut large = Vec::new();
-        match ingest::retry_due_inbox_rows(&self.sync.ingest, &mut self.queue, |received| large.push(received)) {
+        let mut slow = Vec::new();
+        match ingest::retry_due_inbox_rows(&self.sync.ingest, &mut self.queue, |received| slow.push(received)) {
             Ok(more) => self.more_in_inbox = more,
             Err(error) => tracing::error!(%error, "cannot process the inbox"),
         }
         if is_free {
-            self.open_next_large_envelope(large);
+            self.open_slow_envelopes(slow);
         }
     }
 
-    /// Opens one large envelope. Logs are served round-robin, so that no hub can starve another.
-    fn open_next_large_envelope(&mut self, large: Vec<ReceivedEnvelope>) {
+    /// Opens envelopes of one log on another thread, for about a tick. Logs are served round-robin, so that no hub can
+    /// starve another.
+    fn open_slow_envelopes(&mut self, mut slow: Vec<ReceivedEnvelope>) {
         let last = self.opening.as_ref().map(|(log, _)| *log);
-        let turn = |received: &ReceivedEnvelope| (Some(received.log) <= last, received.log);
-        let Some(received) = large.into_iter().min_by_key(turn) else { return };
+        let Some(log) = slow.iter().map(|received| received.log).min_by_key(|log| (Some(*log) <= last, *log)) else {
+            return;
+        };
+        slow.retain(|received| received.log == log);
 
         let sync = self.sync.clone();
-        let ReceivedEnvelope { log, index, .. } = received;
         let open = move || {
-            if let Err(error) = ingest::receive_large_envelope(&sync.ingest, received) {
-                tracing::warn!(%log, %index, %error, "cannot process an envelope");
+            let start = Instant::now();
+            for received in slow {
+                let index = received.index;
+                if let Err(error) = ingest::receive_envelope_alone(&sync.ingest, received) {
+                    tracing::warn!(%log, %index, %error, "cannot process an envelope");
+                }
+                if start.elapsed() >= TICK || sync.log.disk.is_full() {
+                    break;
+                }
             }
         };
         self.opening = Some((log, cresset_tasks::spawn_blocking(open)));

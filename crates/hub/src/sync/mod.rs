@@ -11,6 +11,7 @@ mod heads;
 pub mod heartbeat;
 pub(crate) mod lanes;
 pub(crate) mod patches;
+mod remote_body;
 pub mod replicate;
 mod roster_push;
 pub mod serve;

@@ -3,16 +3,20 @@
 //! Bodies and progress stay in memory, so a full hub writes nothing for an envelope that replaces nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cresset_network::EnvelopeRange;
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_provenance::StoreError;
-use cresset_tasks::block_in_place;
+use cresset_tasks::{BlockingTask, block_in_place};
+use tokio::runtime::Handle;
 
 use super::Replicator;
-use crate::ingest::{self, ArrivalRoute, ReceiveError, WaitCause};
+use super::remote_body::RemoteBody;
+use crate::ingest::{self, ArrivalRoute, ReceiveError, ReceivedEnvelope, WaitCause};
 use crate::log::relay::is_log_owner;
 
 /// The pause between rounds, and the time after which a log gives way to the next.
@@ -48,7 +52,7 @@ pub(crate) async fn run_restriction_checks(sync: Arc<Replicator>) {
 }
 
 /// Gives a turn to each log whose new leaves have to wait.
-async fn check_logs(sync: &Replicator, logs: &mut BTreeMap<LogId, LogProgress>) -> Result<(), StoreError> {
+async fn check_logs(sync: &Arc<Replicator>, logs: &mut BTreeMap<LogId, LogProgress>) -> Result<(), StoreError> {
     let first_rows = block_in_place(|| sync.store.queues.due_inbox(UnixSeconds(u64::MAX), 1))?;
     for (log, first, _) in first_rows {
         let size = block_in_place(|| sync.store.logs.log_size(&log))?.0;
@@ -71,6 +75,7 @@ struct LogProgress {
     next: u64,
     /// Earliest first.
     retries: BTreeSet<Attempt>,
+    large: LargeVersionCheck,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -82,11 +87,11 @@ struct Attempt {
 }
 
 impl LogProgress {
-    async fn check_due_leaves(&mut self, sync: &Replicator, log: &LogId, size: u64) {
+    async fn check_due_leaves(&mut self, sync: &Arc<Replicator>, log: &LogId, size: u64) {
         let start = Instant::now();
         while start.elapsed() < TICK {
             let Some(Attempt { index, pause, .. }) = self.take_due_attempt(size, start) else { return };
-            let is_done = check_leaf(sync, log, index).await.unwrap_or_else(|error| {
+            let is_done = check_leaf(sync, log, index, &mut self.large).await.unwrap_or_else(|error| {
                 tracing::warn!(%log, %index, %error, "cannot check a waiting version for restrictions");
                 error.is_permanent()
             });
@@ -112,18 +117,29 @@ impl LogProgress {
 }
 
 /// Applies the restrictions of one leaf. Returns `false` if it must be checked again.
-async fn check_leaf(sync: &Replicator, log: &LogId, index: LeafIndex) -> Result<bool, ReceiveError> {
+async fn check_leaf(
+    sync: &Arc<Replicator>,
+    log: &LogId,
+    index: LeafIndex,
+    large: &mut LargeVersionCheck,
+) -> Result<bool, ReceiveError> {
     let Some(mut received) = block_in_place(|| ingest::find_waiting_envelope(&sync.ingest, log, index))? else {
         return Ok(true);
     };
-    if WaitCause::find(&sync.ingest, log, index).is_none() {
-        return Ok(false);
+    let Some(cause) = WaitCause::find(&sync.ingest, log, index) else { return Ok(false) };
+
+    // In a quarantine only a notice restricts anything, and a notice is small.
+    if cause == WaitCause::Quarantine && received.is_large() {
+        return Ok(true);
     }
     if block_in_place(|| ingest::is_key_missing(&sync.ingest, &received))? {
         return Ok(false);
     }
 
     let is_stored = block_in_place(|| sync.store.envelopes.holds_envelope(&received.digest()))?;
+    if !is_stored && received.is_large() {
+        return large.start_or_collect(sync, received).await;
+    }
     if !is_stored {
         let Some(body) = fetch_into_memory(sync, log, &received.header).await else { return Ok(false) };
         received.body = body.into();
@@ -136,18 +152,95 @@ async fn check_leaf(sync: &Replicator, log: &LogId, index: LeafIndex) -> Result<
     Ok(true)
 }
 
-/// Asks the origin, and then the other hubs, for a body that matches `header`. Hubs in quarantine come last.
+/// The download of one large version of a log. It runs on a thread of its own, so that no notice waits for it.
+#[derive(Default)]
+struct LargeVersionCheck {
+    running: Option<(LeafIndex, BlockingTask<Result<bool, ReceiveError>>)>,
+    /// Leaves whose check ended while another one asked.
+    checked: BTreeSet<LeafIndex>,
+}
+
+impl LargeVersionCheck {
+    /// Returns whether the restrictions of `received` are applied. If not, starts its check unless one is running.
+    async fn start_or_collect(
+        &mut self,
+        sync: &Arc<Replicator>,
+        received: ReceivedEnvelope,
+    ) -> Result<bool, ReceiveError> {
+        if let Some((index, task)) = self.running.take_if(|(_, task)| task.is_finished()) {
+            match task.await {
+                Ok(Ok(true)) => self.checked.extend([index]),
+                Ok(Err(error)) if index == received.index => return Err(error),
+                // Its leaf asks again.
+                _ => {}
+            }
+        }
+        if self.checked.remove(&received.index) {
+            return Ok(true);
+        }
+
+        if self.running.is_none() {
+            let sync = sync.clone();
+            self.running =
+                Some((received.index, cresset_tasks::spawn_blocking(move || check_large_version(&sync, &received))));
+        }
+        Ok(false)
+    }
+}
+
+/// Streams a large version from the first hub that has it, and applies its restrictions. Returns whether one had it.
+fn check_large_version(sync: &Replicator, received: &ReceivedEnvelope) -> Result<bool, ReceiveError> {
+    let snapshot = sync.membership.snapshot();
+    for hub in list_sources(sync, &received.log) {
+        // An intruder could stretch this download over many slow responses.
+        if snapshot.quarantine_of(&hub).is_some() && !is_log_owner(&sync.log, hub, &received.log) {
+            continue;
+        }
+
+        let fetch =
+            |offset, length| Handle::current().block_on(fetch_range(sync, hub, received.digest(), offset, length));
+        let body = RemoteBody::new(received.body.len(), fetch);
+        match ingest::apply_restrictions_of_large(&sync.ingest, received, body) {
+            Err(error @ ReceiveError::Open(_)) if error.is_damaged_copy() => {
+                tracing::debug!(%hub, %error, "cannot read a waiting version from this hub");
+            }
+            result => return result.map(|()| true),
+        }
+    }
+    Ok(false)
+}
+
+async fn fetch_range(
+    sync: &Replicator,
+    hub: HubId,
+    header: HeaderDigest,
+    offset: u64,
+    length: u64,
+) -> io::Result<Vec<u8>> {
+    let range = EnvelopeRange { header, offset, length };
+    let mut responses = sync.network.fetch_envelopes(hub, vec![range]).await.map_err(io::Error::other)?;
+    match responses.pop() {
+        Some(Ok(part)) => Ok(part.bytes),
+        _ => Err(io::ErrorKind::NotFound.into()),
+    }
+}
+
+/// The hubs to ask for an envelope: the origin, and then the others. Hubs in quarantine come last.
+fn list_sources(sync: &Replicator, log: &LogId) -> Vec<HubId> {
+    let snapshot = sync.membership.snapshot();
+    let mut hubs = Vec::from_iter(sync.network.peers().iter().filter(|peer| !peer.limited).map(|peer| peer.hub));
+    hubs.sort_by_key(|hub| (snapshot.quarantine_of(hub).is_some(), !is_log_owner(&sync.log, *hub, log)));
+    hubs
+}
+
+/// Asks each hub in turn for a body that matches `header`.
 async fn fetch_into_memory(sync: &Replicator, log: &LogId, header: &EnvelopeHeader) -> Option<Vec<u8>> {
     let snapshot = sync.membership.snapshot();
-    let mut peers = sync.network.peers();
-    peers.retain(|peer| !peer.limited);
-    peers.sort_by_key(|peer| (snapshot.quarantine_of(&peer.hub).is_some(), !is_log_owner(&sync.log, peer.hub, log)));
-
     let bytes = header.terms().layout().body_bytes();
-    for peer in peers {
+    for hub in list_sources(sync, log) {
         let mut body: Vec<u8> = Vec::new();
-        let fetch = sync.network.fetch_envelope(peer.hub, header.digest(), bytes, &mut body);
-        let is_fetched = if snapshot.quarantine_of(&peer.hub).is_some() {
+        let fetch = sync.network.fetch_envelope(hub, header.digest(), bytes, &mut body);
+        let is_fetched = if snapshot.quarantine_of(&hub).is_some() {
             matches!(tokio::time::timeout(QUARANTINED_PEER_TIMEOUT, fetch).await, Ok(Ok(())))
         } else {
             fetch.await.is_ok()

@@ -194,8 +194,13 @@ fn build_request_template(value: String, rest: &RemainderAction, reason: &str) -
     SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() }
 }
 
-/// Only a correction can fail: an obstacle to publishing again does not stop an erasure.
+/// An obstacle to publishing again fails a correction, but does not stop an erasure. A version that could not be searched may
+/// still have the value.
 fn choose_exit_code(rest: &RemainderAction, found: &SubjectSearchResults, report: &ErasureReport) -> ExitCode {
+    if found.unreadable > 0 {
+        return ExitCode::Integrity;
+    }
+
     let is_correction = matches!(rest, RemainderAction::Replace(_));
     if is_correction && has_unpublishable_object(found, report) { ExitCode::Failure } else { ExitCode::Ok }
 }

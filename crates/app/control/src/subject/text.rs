@@ -16,7 +16,8 @@ pub fn render_findings(found: &SubjectSearchResults) -> String {
     let mut text =
         format!("Searched {} versions. Objects with the value: {objects}. Other items: {items}.\n", found.searched);
     if found.unreadable > 0 {
-        text.push_str(&format!("warning: {} versions cannot be read; run `cresset log fsck`\n", found.unreadable));
+        let remedy = "run `cresset log fsck`, and look for `an embedded file cannot be searched` in the service log";
+        text.push_str(&format!("warning: {} versions cannot be read whole; {remedy}\n", found.unreadable));
     }
 
     text.extend(found.objects.iter().map(render_object_match));

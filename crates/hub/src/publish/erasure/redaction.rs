@@ -12,18 +12,24 @@ use cresset_provenance::objects::{NewObject, ObjectRecord};
 
 use super::eraser::{ErasureMethod, UnitEdit, ValueEraser, enclosing_elements, matches_top_level_fields};
 use crate::catalog::{Catalog, stored_view};
-use crate::suppression::SubjectValueMatcher;
+use crate::suppression::{SearchOutcome, SubjectValueMatcher};
 
 pub(crate) struct RedactedView {
     pub(crate) payload: Vec<u8>,
     pub(crate) view: VerifiedView,
 }
 
-/// Whether a view has one of the values. Internal formats do not count: their pseudorandom bytes would match a short value by chance.
+/// Whether a view has one of the values, or a file that cannot be searched for them.
 pub(crate) fn contains_matching_value(formats: &Formats, view: &VerifiedView, matcher: &SubjectValueMatcher) -> bool {
-    !matcher.is_empty()
-        && formats.category(&view.share().media_type) != FormatCategory::Internal
-        && view.units().iter().any(|unit| matcher.is_in_unit(&unit))
+    search_view(formats, view, matcher) != SearchOutcome::Absent
+}
+
+/// Searches a view for the values. Internal formats do not count: their pseudorandom bytes would match a short value by chance.
+pub(crate) fn search_view(formats: &Formats, view: &VerifiedView, matcher: &SubjectValueMatcher) -> SearchOutcome {
+    if matcher.is_empty() || formats.category(&view.share().media_type) == FormatCategory::Internal {
+        return SearchOutcome::Absent;
+    }
+    SearchOutcome::combine(view.units().iter().map(|unit| matcher.search_unit(&unit)))
 }
 
 impl RedactedView {
