@@ -16,7 +16,7 @@ use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     attachments, clock_and_disk, dead_token, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light,
     fork, formats, health, history, large, matching, members, national, policy, policy_examples, renewal, restore,
-    restrictions, ring, standing, ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
+    restrictions, ring, roster_split, standing, ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
 };
 use crate::topology::{absolute_path, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
@@ -216,6 +216,8 @@ enum Scenario {
     Diagnosis,
     /// A clock jump destroys nothing, and a full disk stops no restriction.
     ClockAndDisk,
+    /// One officer signs two chains of rosters; the hubs name the conflict, and the one that was split off returns.
+    RosterSplit,
     /// Readiness while an HSM is locked or signs wrongly, and backups that are verified and pruned.
     Health,
     /// Two hubs that only dial, one of them through Squid, exchange TLP:RED and an attachment through a carrier.
@@ -343,6 +345,9 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
             run_in_scratch_directory(dir, "restrictions", keep, restrictions::run_restrictions_scenario)
         }
         Scenario::Health => run_in_scratch_directory(dir, "health", keep, health::run_health_scenario),
+        Scenario::RosterSplit => {
+            run_in_scratch_directory(dir, "roster-split", keep, roster_split::run_roster_split_scenario)
+        }
         Scenario::ClockAndDisk => {
             run_in_scratch_directory(dir, "clock-and-disk", keep, clock_and_disk::run_clock_and_disk_scenario)
         }

@@ -7,6 +7,7 @@ mod environment;
 mod escrow;
 mod membership;
 mod misp;
+mod parser;
 mod siem;
 mod storage;
 mod targets;
@@ -55,6 +56,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     checks.extend(token::check_key_store(&config, &data_dir));
     checks.extend(escrow::check_escrow(&config, &data_dir));
     checks.extend(membership::check_membership(&data_dir, &config.hub.network.networks));
+    checks.extend(status.map(membership::check_roster_conflicts).unwrap_or_default());
     checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
 
     // Other hubs, about which only a running daemon knows.
@@ -77,6 +79,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     checks.push(environment::check_clock(&data_dir, &peers));
     checks.extend(status.and_then(|status| check_confirmed_time(status.clock_unconfirmed_s)));
     checks.extend(check_disks_and_ports(&config, &daemon));
+    checks.push(parser::check_parser(&client, is_running));
     checks.extend(check_external_systems(&config, &client, status));
     if let Some(status) = status {
         checks.extend(list_further_warnings(status, &checks));

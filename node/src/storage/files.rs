@@ -24,6 +24,7 @@ const NAMES: [&[&str]; 4] = [
         "consortium",
         "unconfirmed",
         "chain.cbor",
+        "rivals.cbor",
         "certificates.cbor",
         "revocations.cbor",
         "suspensions.cbor",

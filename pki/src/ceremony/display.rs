@@ -32,9 +32,20 @@ pub(super) fn describe_draft(draft: &CeremonyDraft) -> Vec<String> {
         format!("  desk           {}", renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
         format!("  wire version   {}", body.versions.min),
         format!("  quorum         {} of {} officers", body.quorum, body.officers.len()),
+        format!("  withstands     {}", describe_stolen_key_tolerance(body.quorum as usize, body.officers.len())),
     ];
     lines.extend(body.officers.iter().map(|officer| format!("    {}", format_officer(officer))));
     lines
+}
+
+/// Says how many stolen officers' keys a quorum withstands. Two quorums of m among n share 2m - n officers, so that many can sign
+/// two rosters of one version, each with the help of honest officers who see only one.
+pub(super) fn describe_stolen_key_tolerance(quorum: usize, officers: usize) -> String {
+    match (2 * quorum).saturating_sub(officers + 1) {
+        0 => "no stolen key: one officer who signs twice can split the hubs; 3 of 4 or 4 of 5 is safer".to_owned(),
+        1 => "1 stolen officer's key".to_owned(),
+        count => format!("{count} stolen officers' keys"),
+    }
 }
 
 pub(super) fn format_officer(officer: &Officer) -> String {
@@ -124,4 +135,16 @@ pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
 
 pub(super) fn format_digest(head: &TranscriptDigest) -> String {
     HEXLOWER.encode(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bare_majority_withstands_no_stolen_key() {
+        for (quorum, officers, start) in [(2, 3, "no "), (3, 5, "no "), (3, 4, "1 "), (4, 5, "2 ")] {
+            assert!(describe_stolen_key_tolerance(quorum, officers).starts_with(start), "{quorum} of {officers}");
+        }
+    }
 }

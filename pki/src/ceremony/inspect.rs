@@ -24,6 +24,10 @@ pub(crate) fn inspect_plan(_: &Path, bytes: &[u8]) -> InspectResult {
         format!("Plan to found `{}`", plan.name),
         format!("  officers  {}", plan.officers.join(", ")),
         format!("  quorum    {} of {}", plan.quorum, plan.officers.len()),
+        format!(
+            "            withstands {}",
+            super::display::describe_stolen_key_tolerance(plan.quorum as usize, plan.officers.len())
+        ),
         format!("  validity  {} days", plan.days),
         format!("  wire      version {}", plan.wire_version),
         format!("  desk      {}", plan.renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),

@@ -27,6 +27,7 @@ pub(crate) mod renewal;
 pub(crate) mod restore;
 pub(crate) mod restrictions;
 pub(crate) mod ring;
+pub(crate) mod roster_split;
 pub(crate) mod standing;
 pub(crate) mod ten_years;
 pub(crate) mod token_faults;

@@ -26,16 +26,19 @@
 //! - Valid rosters before a refused one are kept, because they may prove a conflict.
 //! - Two valid rosters of the newest version (*twins*) are both kept. Until the officers resolve the conflict, the version
 //!   before them is in force, and a hub that either does not list as active is suspended.
+//! - A twin of a final version is kept beside the chain, as evidence (`conflicts.rs`).
 //! - A known roster changes nothing, and causes no write.
 
 use cresset_crypto::Verifier;
 use cresset_network::transport;
-use cresset_protocol::ids::{RosterDigest, UnixSeconds};
+use cresset_protocol::ids::{HubId, RosterDigest, UnixSeconds};
 use cresset_protocol::membership::chain::{RosterAcceptance, RosterChain};
+use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::membership::verify::RosterError;
 
+use super::conflicts::RosterConflict;
 use super::{LATER, Membership, MembershipError};
 
 impl Membership {
@@ -52,6 +55,9 @@ impl Membership {
         // 1. Verify the rosters on a copy, so that a failure below changes nothing.
         let mut next = state.clone();
         let extension = extend_chain(&mut next.chain, &state.chain, rosters, now);
+        for rival in &extension.rivals {
+            self.rivals.add(rival, &self.data_dir);
+        }
         if !extension.has_changed {
             return extension.into_result();
         }
@@ -75,6 +81,21 @@ impl Membership {
         extension.into_result()
     }
 
+    /// The roster conflicts that need an operator's attention.
+    pub fn list_roster_conflicts(&self) -> Vec<RosterConflict> {
+        self.rivals.list_conflicts(&self.state.lock().chain)
+    }
+
+    /// The valid rosters that conflict with final versions of this hub's chain. Each is evidence for any hub with that chain.
+    pub(crate) fn list_rival_rosters(&self) -> Vec<SignedRoster> {
+        self.rivals.list()
+    }
+
+    /// Whether the rosters that `hub` has sent show that it follows another chain. If so, the alarm names it.
+    pub(crate) fn check_peer_follows_rival(&self, hub: HubId, its_rosters: &[SignedRoster]) -> bool {
+        self.rivals.check_follower(hub, its_rosters, &self.state.lock().chain)
+    }
+
     /// Remembers whether the last roster failed for its wire version, so that operators can be told to upgrade.
     fn record_unsupported_version(&self, error: Option<&MembershipError>) {
         *self.unsupported.lock() = match error {
@@ -87,6 +108,8 @@ impl Membership {
 /// The result of adding rosters to a chain.
 struct ChainExtension {
     has_changed: bool,
+    /// Valid rosters that conflict with a version of the chain, and that the chain does not keep.
+    rivals: Vec<SignedRoster>,
     /// Why a roster was refused. Those after it were not examined.
     refusal: Option<RosterError>,
 }
@@ -110,6 +133,7 @@ fn extend_chain(
     now: UnixSeconds,
 ) -> ChainExtension {
     let mut has_changed = false;
+    let mut rivals = Vec::new();
 
     for signed in rosters {
         match chain.accept(signed, now, &Verifier) {
@@ -128,12 +152,15 @@ fn extend_chain(
                 );
                 // A conflict in an older version changes nothing, however often it is sent.
                 has_changed |= roster_digests(chain).ne(roster_digests(original));
+                if chain.by_digest(&roster_digest(&signed.body)).is_none() {
+                    rivals.push(signed.clone());
+                }
             }
-            Err(error) => return ChainExtension { has_changed, refusal: Some(error) },
+            Err(error) => return ChainExtension { has_changed, rivals, refusal: Some(error) },
         }
     }
 
-    ChainExtension { has_changed, refusal: None }
+    ChainExtension { has_changed, rivals, refusal: None }
 }
 
 fn roster_digests(chain: &RosterChain) -> impl Iterator<Item = RosterDigest> {

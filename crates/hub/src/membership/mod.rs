@@ -4,6 +4,7 @@
 
 mod accept;
 mod block;
+mod conflicts;
 pub mod first_contact;
 pub(crate) mod history;
 pub mod portions;
@@ -30,11 +31,13 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
 
+use self::conflicts::RivalRosters;
 use self::snapshot::{EncryptionKeys, StoredMembership, build_snapshot, build_transport_membership};
 use crate::state::data_dir::{DataDir, DataDirError};
 use crate::state::orders::OperatorRestrictions;
 
 pub use crate::membership::block::{BlockedHubs, HubBlockReason};
+pub use crate::membership::conflicts::RosterConflict;
 pub use crate::membership::snapshot::MembershipSnapshot;
 
 /// The time for re-verifying stored rosters and suspensions, which were checked against the clock when accepted. A clock that was
@@ -55,6 +58,7 @@ pub struct Membership {
     /// The wire version of a valid roster that was rejected because this build does not support that version.
     unsupported: Mutex<Option<u16>>,
     importing: Mutex<()>,
+    rivals: RivalRosters,
 }
 
 impl Membership {
@@ -93,6 +97,7 @@ impl Membership {
 
         Ok(Self {
             me,
+            rivals: RivalRosters::load(&data_dir),
             data_dir,
             root,
             keys: RwLock::new(keys),
@@ -119,6 +124,7 @@ impl Membership {
 
     pub(crate) fn record_peer_roster_confirmation(&self, hub: HubId, version: RosterVersion) {
         self.agreeing.lock().insert(hub, version);
+        self.rivals.forget_follower(&hub);
     }
 
     /// Whether every other active hub has confirmed that it has the roster in force.

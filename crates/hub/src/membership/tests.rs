@@ -422,3 +422,35 @@ fn what_is_known_is_confirmed_by_another_hub_than_the_one_it_is_about() {
     assert!(!membership.is_confirmed_by_other_than(&scene.other), "its own word does not count");
     assert!(membership.is_confirmed_by_other_than(&scene.me));
 }
+
+#[test]
+fn a_rival_of_a_final_version_is_an_alarm_until_its_signer_has_new_keys() {
+    let scene = scene();
+    let membership = scene.open(NOW);
+    let follow = |body: &RosterBody| RosterBody {
+        version: RosterVersion(body.version.0 + 1),
+        predecessors: vec![roster_digest(&codec::encode(body))],
+        ..body.clone()
+    };
+    let second = scene.successor(|_| ());
+    let third = follow(&second);
+    membership.verify_and_apply_rosters(&[&second, &third].map(|body| scene.sign_roster(body)), NOW).unwrap();
+    assert_eq!(membership.list_roster_conflicts(), []);
+
+    let rival = [scene.sign_roster(&scene.successor(|hub| hub.status = HubStatus::Suspended))];
+    assert!(!membership.check_peer_follows_rival(scene.other, &rival), "it is not verified yet");
+    assert!(!membership.verify_and_apply_rosters(&rival, NOW).unwrap());
+
+    let membership = scene.open(NOW);
+    let [conflict] = membership.list_roster_conflicts().try_into().unwrap();
+    assert_eq!((conflict.version, conflict.officers), (RosterVersion(2), vec![ROLE.to_owned()]));
+
+    let replacement = RosterBody { officers: vec![officer(&scene.next_officer)], ..follow(&third) };
+    membership.verify_and_apply_rosters(&[scene.sign_roster(&replacement)], NOW).unwrap();
+    assert_eq!(membership.list_roster_conflicts(), []);
+
+    assert!(membership.check_peer_follows_rival(scene.other, &rival));
+    assert_eq!(membership.list_roster_conflicts()[0].split_hubs, ["ee.hub.example"]);
+    membership.record_peer_roster_confirmation(scene.other, replacement.version);
+    assert_eq!(membership.list_roster_conflicts(), []);
+}

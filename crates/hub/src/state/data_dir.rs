@@ -13,6 +13,7 @@ use cresset_protocol::log::bundle;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
+use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_protocol::signing::{EncryptionPublicKey, SignatureVerifier};
@@ -42,6 +43,9 @@ const NEXT_MANIFEST: &str = "next-manifest-";
 /// The file name of the log's manifest, in the key directory. No hub starts without it.
 pub const MANIFEST: &str = "manifest.cbor";
 const FIRST_CONTACT: &str = "unconfirmed";
+const RIVAL_ROSTERS: &str = "rivals.cbor";
+/// How many rosters that conflict with the chain are kept as evidence.
+pub(crate) const RIVAL_ROSTERS_MAX: usize = 4;
 const SUSPENSIONS: &str = "suspensions.cbor";
 const PAST_SUSPENSIONS: &str = "past-suspensions.cbor";
 const BRAKE: &str = "brake.cbor";
@@ -146,6 +150,16 @@ impl DataDir {
 
     pub(crate) fn save_roster_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
         self.roster.write("chain.cbor", &chain.to_file().to_bytes())
+    }
+
+    /// Rosters that were verified to conflict with final versions of the chain.
+    pub(crate) fn load_rival_rosters(&self) -> Result<Vec<SignedRoster>, DataDirError> {
+        let file: Option<RosterFile> = self.roster.read_and_decode(RIVAL_ROSTERS, ROSTER_CHAIN_BYTES_MAX)?;
+        Ok(file.map(|file| file.rosters).unwrap_or_default())
+    }
+
+    pub(crate) fn save_rival_rosters(&self, rosters: &[SignedRoster]) -> Result<(), DataDirError> {
+        self.roster.write(RIVAL_ROSTERS, &RosterFile { rosters: rosters.to_vec() }.to_bytes())
     }
 
     /// Whether the roster from the welcome bundle is still unconfirmed.

@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_network::{PeerRosterState, RequestError, RequestRejection, RosterRequest, RosterResponse};
+use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion};
-use cresset_protocol::limits::SUSPENSIONS_PER_MESSAGE_MAX;
+use cresset_protocol::limits::{ROSTER_BYTES_MAX, SUSPENSIONS_PER_MESSAGE_MAX};
+use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::roster::{RosterBody, SignedRoster};
 use cresset_protocol::membership::suspension::SignedSuspension;
 use tokio::task::JoinHandle;
 
@@ -31,7 +34,15 @@ impl Drop for PushTask {
 impl PushTask {
     /// Starts without any knowledge of what the hub has.
     pub(super) fn start(sync: Arc<Replicator>, hub: HubId) -> Self {
-        Self(cresset_tasks::spawn(RosterPusher { sync, hub, roster: None, sent_suspensions: Vec::new() }.run()))
+        let pusher = RosterPusher {
+            sync,
+            hub,
+            roster: None,
+            sent_suspensions: Vec::new(),
+            sent_rivals: Vec::new(),
+            search: None,
+        };
+        Self(cresset_tasks::spawn(pusher.run()))
     }
 }
 
@@ -42,6 +53,22 @@ struct RosterPusher {
     /// The roster that the hub last reported.
     roster: Option<RosterDigest>,
     sent_suspensions: Vec<SignedSuspension>,
+    sent_rivals: Vec<RosterDigest>,
+    /// Kept between rounds, because the peer's rate limit may interrupt it.
+    search: Option<SplitSearch>,
+}
+
+/// A binary search for the first version in which a peer's chain differs from this hub's.
+#[derive(Clone, Copy)]
+struct SplitSearch {
+    /// The rosters in force, here and at the peer, for which the bounds hold.
+    heads: [RosterDigest; 2],
+    /// The peer's roster of this version follows one that this hub has.
+    attached: u64,
+    /// Its roster of this version does not.
+    detached: u64,
+    /// Whether the peer has shown a valid rival, so that there is nothing left to exchange.
+    is_proven: bool,
 }
 
 impl RosterPusher {
@@ -107,10 +134,11 @@ impl RosterPusher {
             let peer_state = self.push_suspensions(Vec::new()).await?;
             if peer_state == own_state {
                 self.sent_suspensions.clone_from(&snapshot.suspensions);
+                self.push_unsent_rivals().await;
                 return Ok(true);
             }
             if peer_state.digest != own_state.digest || unsent.is_empty() {
-                self.exchange_rosters(peer_state.version).await?;
+                self.exchange_rosters(peer_state.version, [own_state.digest, peer_state.digest]).await?;
             }
         }
 
@@ -136,42 +164,121 @@ impl RosterPusher {
     }
 
     /// Exchanges missing rosters, starting at the last version that both should have, so that a conflict there is
-    /// found.
-    async fn exchange_rosters(&self, peer_version: RosterVersion) -> Result<(), RequestError> {
+    /// found. If the chains part earlier, finds that version. `heads` are the rosters in force here and at the peer.
+    async fn exchange_rosters(
+        &mut self,
+        peer_version: RosterVersion,
+        heads: [RosterDigest; 2],
+    ) -> Result<(), RequestError> {
+        self.search.take_if(|search| search.heads != heads);
+        if let Some(search) = self.search {
+            return self.continue_split_search(search).await;
+        }
+
         let membership = &self.sync.membership;
         let own_version = membership.snapshot().roster.version();
-        let start_after = RosterVersion(peer_version.min(own_version).0.saturating_sub(1));
+        let first = peer_version.min(own_version).0.max(1);
 
         // Conflicting rosters are stored above the version in force. A hub that refuses one has accepted those before
         // it.
+        let mut is_refused = false;
         if peer_version <= membership.newest_version() {
-            self.push_rosters_after(start_after).await?;
+            is_refused = !self.push_rosters(membership.rosters_after(RosterVersion(first - 1))).await?;
+        }
+        if peer_version < own_version && !is_refused {
+            return Ok(());
         }
 
-        if peer_version >= own_version {
-            let response = self.sync.network.roster(self.hub, RosterRequest::After(start_after)).await?;
-            self.accept_peer_rosters(response);
+        let rosters = self.fetch_rosters_from(first).await?;
+        if self.is_attached(&rosters) {
+            self.accept_peer_rosters(&rosters);
+            return Ok(());
         }
-        Ok(())
+
+        // Version 1 follows the founding roster, which the consortium's id fixes.
+        self.continue_split_search(SplitSearch { heads, attached: 1, detached: first, is_proven: false }).await
     }
 
-    /// Verifies the rosters in the peer's response, and puts them in force. A refusal is only logged.
-    fn accept_peer_rosters(&self, response: RosterResponse) {
-        let RosterResponse::Rosters(rosters) = response else { return };
-        let accept = || self.sync.membership.verify_and_apply_rosters(&rosters, self.sync.log.now());
-        if let Err(error) = cresset_tasks::block_in_place(accept) {
-            tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
+    /// Narrows the search down to the peer's rival of one of this hub's rosters, and accepts that as evidence.
+    async fn continue_split_search(&mut self, mut search: SplitSearch) -> Result<(), RequestError> {
+        if search.is_proven {
+            return Ok(());
+        }
+
+        self.search = Some(search);
+        while search.detached.saturating_sub(search.attached) > 1 {
+            let middle = search.attached.midpoint(search.detached);
+            if self.is_attached(&self.fetch_rosters_from(middle).await?) {
+                search.attached = middle;
+            } else {
+                search.detached = middle;
+            }
+            self.search = Some(search);
+        }
+
+        let rosters = self.fetch_rosters_from(search.attached).await?;
+        search.is_proven = self.accept_peer_rosters(&rosters);
+        self.search = search.is_proven.then_some(search);
+        if !search.is_proven {
+            return Ok(());
+        }
+
+        // A hub of release 0.4.0 does not search by itself, but logs the conflict if it is shown.
+        let own_rosters = self.sync.membership.list_roster_page_after(RosterVersion(search.attached - 1));
+        self.push_rosters(own_rosters.into_iter().take(1).collect()).await.map(drop)
+    }
+
+    /// One message of the peer's rosters, from `version` on.
+    async fn fetch_rosters_from(&self, version: u64) -> Result<Vec<SignedRoster>, RequestError> {
+        let request = RosterRequest::After(RosterVersion(version - 1));
+        match self.sync.network.roster(self.hub, request).await? {
+            RosterResponse::Rosters(rosters) => Ok(rosters),
+            RosterResponse::Refused(rejection) => Err(RequestError::Refused(rejection)),
+            _ => Err(RequestError::UnexpectedAnswer),
         }
     }
 
-    /// Pushes the rosters after `version`, and goes on if the peer finds that one does not verify.
-    async fn push_rosters_after(&self, version: RosterVersion) -> Result<(), RequestError> {
-        for message in split_into_messages(self.sync.membership.rosters_after(version)) {
+    /// Whether this hub has the predecessors of the first roster. What cannot be decoded is left for verification to refuse.
+    fn is_attached(&self, rosters: &[SignedRoster]) -> bool {
+        let Some(Ok(body)) = rosters.first().map(|first| codec::decode::<RosterBody>(&first.body, ROSTER_BYTES_MAX))
+        else {
+            return true;
+        };
+        body.predecessors.iter().all(|digest| self.sync.membership.roster_by_digest(digest).is_some())
+    }
+
+    /// Verifies the peer's rosters, and puts them in force. A refusal is only logged. Returns whether they prove that the peer
+    /// follows another chain.
+    fn accept_peer_rosters(&self, rosters: &[SignedRoster]) -> bool {
+        let membership = &self.sync.membership;
+        cresset_tasks::block_in_place(|| {
+            if let Err(error) = membership.verify_and_apply_rosters(rosters, self.sync.log.now()) {
+                tracing::warn!(hub = %self.hub, %error, "rejected a peer's roster");
+            }
+            membership.check_peer_follows_rival(self.hub, rosters)
+        })
+    }
+
+    /// Passes the evidence of conflicts on to a hub with the same chain, which may never meet a hub that follows the rival.
+    async fn push_unsent_rivals(&mut self) {
+        for rival in self.sync.membership.list_rival_rosters() {
+            let digest = roster_digest(&rival.body);
+            if !self.sent_rivals.contains(&digest) && self.push_rosters(vec![rival]).await.is_ok() {
+                self.sent_rivals.push(digest);
+            }
+        }
+    }
+
+    /// Pushes rosters, and goes on if the peer finds that one does not verify. Returns whether it has accepted all.
+    async fn push_rosters(&self, rosters: Vec<SignedRoster>) -> Result<bool, RequestError> {
+        let mut is_accepted = true;
+        for message in split_into_messages(rosters) {
             match self.sync.network.push_roster(self.hub, message).await {
-                Ok(_) | Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => {}
+                Ok(_) => {}
+                Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => is_accepted = false,
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
+        Ok(is_accepted)
     }
 }

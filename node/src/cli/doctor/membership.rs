@@ -1,5 +1,6 @@
 //! Checks the consortium id, roster and certificate on disk.
 
+use cresset_control::status::types::StatusResponse;
 use cresset_crypto::Verifier;
 use cresset_hub::membership::load_suspensions;
 use cresset_hub::state::clock::system_clock;
@@ -52,6 +53,12 @@ pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<F
     findings.extend(check_emergency_stops(data_dir));
     findings.extend(check_certificate_in_roster(data_dir, &roster));
     findings
+}
+
+/// Fails for each roster version that the running hub has seen signed twice.
+pub(super) fn check_roster_conflicts(status: &StatusResponse) -> Vec<Finding> {
+    let remedy = "call the officers, and see \"A roster conflict\" in docs/guides/emergencies.md";
+    status.roster_conflicts.iter().map(|conflict| Finding::fail("conflict", conflict, remedy)).collect()
 }
 
 /// Returns the finding for a roster that is missing or does not load.

@@ -101,7 +101,11 @@ pub struct StatusService {
 }
 
 pub(crate) fn build_router(service: StatusService) -> Router {
-    Router::new().route("/v1/status", get(handle_status)).route("/v1/peers", get(handle_list_peers)).with_state(service)
+    Router::new()
+        .route("/v1/status", get(handle_status))
+        .route("/v1/peers", get(handle_list_peers))
+        .route("/v1/parser", get(handle_check_parser))
+        .with_state(service)
 }
 
 async fn handle_status(State(control): State<StatusService>) -> ApiResult<StatusResponse> {
@@ -110,6 +114,10 @@ async fn handle_status(State(control): State<StatusService>) -> ApiResult<Status
 
 async fn handle_list_peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
     Ok(Json(control.list_peers()))
+}
+
+async fn handle_check_parser() -> ApiResult<types::ParserResponse> {
+    Ok(Json(cresset_tasks::block_in_place(types::ParserResponse::probe)))
 }
 
 impl StatusService {
@@ -235,6 +243,7 @@ impl StatusService {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
             history: self.history.progress()?.retain_unfinished_or_recent(now),
+            roster_conflicts: self.log.membership.list_roster_conflicts().iter().map(ToString::to_string).collect(),
             consortium_id: self.log.consortium.to_string(),
             quarantines: list_quarantined_hubs(&snapshot),
             roster_version: snapshot.roster.version().0,

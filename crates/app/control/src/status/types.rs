@@ -15,6 +15,28 @@ use serde::{Deserialize, Serialize};
 use crate::disk::types::DiskState;
 use crate::quarantine::types::QuarantinedHub;
 
+/// `GET /v1/parser`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ParserResponse {
+    /// Why the parser process does not work.
+    pub fault: Option<String>,
+    /// The protections that the kernel does not give it.
+    pub missing: Vec<String>,
+}
+
+impl ParserResponse {
+    /// Starts this program's parser process once. Blocks.
+    pub fn probe() -> Self {
+        let Some(parser) = cresset_interop::parser::installed() else {
+            return Self { fault: Some("this program has no parser process".to_owned()), ..Self::default() };
+        };
+        match parser.list_missing_protections() {
+            Ok(missing) => Self { fault: None, missing },
+            Err(fault) => Self { fault: Some(fault), ..Self::default() },
+        }
+    }
+}
+
 /// `GET /v1/peers`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PeersResponse {
@@ -211,6 +233,9 @@ pub struct StatusResponse {
     pub listening: Vec<std::net::SocketAddr>,
     /// Seconds since the start.
     pub uptime_s: u64,
+    /// Each roster version that was signed twice and needs attention, as text.
+    #[serde(default)]
+    pub roster_conflicts: Vec<String>,
 }
 
 cresset_hub::states! {

@@ -18,6 +18,8 @@ use super::types::QueuedObjects;
 use super::{StatusService, checks, targets};
 use crate::disk::describe_missing_attachments_and_remedy;
 
+const ROSTER_CONFLICT_REMEDY: &str = "call the officers, and see \"A roster conflict\" in docs/guides/emergencies.md";
+
 fn describe_unwritten_activity(counts: ActivityCounts) -> Option<String> {
     let ActivityCounts { stuck, lost, .. } = counts;
     if stuck > 0 {
@@ -78,6 +80,8 @@ impl StatusService {
         // Problems of storage, membership and other hubs' logs come first.
         let mut warnings = self.collect_storage_warnings();
         warnings.extend(describe_unwritten_activity(self.log.activity.counts()));
+        let conflicts = self.log.membership.list_roster_conflicts();
+        warnings.extend(conflicts.iter().map(|conflict| format!("{conflict}; {ROSTER_CONFLICT_REMEDY}")));
         warnings.extend(orders::list_restriction_warnings(&snapshot, &self.log.me));
         warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_frozen_log(hub)));
 
