@@ -1,16 +1,17 @@
 //! The dates by which somebody must act. Hubs and key holders take every threshold and text about them from here.
 
-use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
+use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use serde::{Deserialize, Serialize};
+
+use crate::keys::{self, HubKey};
 
 /// Days before a deadline at which a warning is repeated.
 const REMINDER_DAYS: [u64; 7] = [180, 90, 60, 30, 14, 7, 1];
 /// How often a warning is repeated after the deadline.
 const OVERDUE_REMINDER_S: u64 = 7 * SECONDS_PER_DAY;
-/// How long a hub uses each encryption key.
-const KEY_PERIOD_S: u64 = 31 * SECONDS_PER_DAY;
 /// The least time that officers get to renew a roster.
 const ROSTER_NOTICE_S_MIN: u64 = 14 * SECONDS_PER_DAY;
 
@@ -38,15 +39,40 @@ pub enum DeadlineKind {
     HttpsCertificate,
     /// The yearly proof that the offline token of an officer or of the root still works.
     TokenCheck,
+    /// The keys that sign a hub's log.
+    LogKeyPair,
+    /// A hub's authentication key.
+    AuthenticationKey,
+    /// The key of a hub's certificate.
+    TlsKey,
+    /// A hub's offline recovery key.
+    RecoveryKey,
+    /// The key to which partners encrypt their transfer files.
+    TransferKey,
 }
 
 impl DeadlineKind {
+    /// The key that must be replaced by this date, if there is one.
+    pub const fn key(self) -> Option<&'static HubKey> {
+        match self {
+            Self::LogKeyPair => Some(&keys::LOG),
+            Self::AuthenticationKey => Some(&keys::AUTHENTICATION),
+            Self::TlsKey => Some(&keys::TLS),
+            Self::EncryptionKeys => Some(&keys::ENCRYPTION),
+            Self::RecoveryKey => Some(&keys::RECOVERY),
+            Self::TransferKey => Some(&keys::TRANSFER),
+            Self::HttpsCertificate => Some(&keys::HTTPS),
+            _ => None,
+        }
+    }
+
     /// How many days ahead warnings begin. Whatever renews itself does so earlier, and so causes no warning.
     pub const fn advance_warning_days(self) -> u64 {
         match self {
             Self::RevocationList => 1,
             Self::Certificate | Self::HttpsCertificate => 21,
             Self::Vetting | Self::EncryptionKeys | Self::TokenCheck => 30,
+            Self::LogKeyPair | Self::AuthenticationKey | Self::TlsKey | Self::RecoveryKey | Self::TransferKey => 30,
             Self::Roster => 60,
             Self::IssuingCa | Self::Root | Self::IssuingService => 365,
         }
@@ -65,6 +91,11 @@ impl DeadlineKind {
             Self::IssuingService => "issuing service",
             Self::HttpsCertificate => "HTTPS certificate",
             Self::TokenCheck => "token check",
+            Self::LogKeyPair => "log key pair",
+            Self::AuthenticationKey => "authentication key",
+            Self::TlsKey => "TLS key",
+            Self::RecoveryKey => "recovery key",
+            Self::TransferKey => "transfer key",
         }
     }
 
@@ -92,7 +123,12 @@ impl DeadlineKind {
             }
             Self::EncryptionKeys => "the hub runs `cresset renew`, and keeps using its last key until then",
             Self::IssuingService => "tell the issuing CA, and check this hub's firewall or proxy",
-            Self::HttpsCertificate => "replace its files: docs/guides/operator.md#deadlines",
+            Self::HttpsCertificate => keys::HTTPS.replacement.text(),
+            Self::LogKeyPair => keys::LOG.replacement.text(),
+            Self::AuthenticationKey => keys::AUTHENTICATION.replacement.text(),
+            Self::TlsKey => keys::TLS.replacement.text(),
+            Self::RecoveryKey => keys::RECOVERY.replacement.text(),
+            Self::TransferKey => keys::TRANSFER.replacement.text(),
             Self::TokenCheck => "its holder runs `cresset-pki token check`, and passes on the packet",
         }
     }
@@ -103,6 +139,7 @@ impl DeadlineKind {
             Self::Certificate | Self::IssuingCa | Self::Root | Self::IssuingService | Self::HttpsCertificate => Some(0),
             Self::Roster => Some(ROSTER_GRACE_SECONDS),
             Self::RevocationList | Self::Vetting | Self::EncryptionKeys | Self::TokenCheck => None,
+            Self::LogKeyPair | Self::AuthenticationKey | Self::TlsKey | Self::RecoveryKey | Self::TransferKey => None,
         }
     }
 }
@@ -157,12 +194,43 @@ impl Deadline {
     /// The deadlines in a hub's roster entry.
     pub fn list_for_hub(hub: &HubEntry) -> Vec<Self> {
         let mut all = Vec::from_iter(hub.vet_again.map(|at| Self::new(DeadlineKind::Vetting, &hub.domain, at)));
-        // A hub with a single key has not started monthly keys.
-        if let [_, .., last] = hub.encryption_keys.as_slice() {
-            let end = UnixSeconds(last.active_from.0.saturating_add(KEY_PERIOD_S));
+        if let Some(last) = hub.encryption_keys.last() {
+            // A hub from an earlier release, or on a new token, has a single key until its first renewal.
+            let is_single = hub.encryption_keys.len() == 1;
+            let life = if is_single { keys::YEAR_DAYS * SECONDS_PER_DAY } else { keys::ENCRYPTION_PERIOD_S };
+            let end = UnixSeconds(last.active_from.0.saturating_add(life));
             all.push(Self::new(DeadlineKind::EncryptionKeys, &hub.domain, end));
         }
         all
+    }
+
+    /// The end of the lifetime of a key that began at `since`; `None` if the table of keys gives no number of days.
+    pub fn from_key_start(kind: DeadlineKind, subject: &str, since: UnixSeconds) -> Option<Self> {
+        Some(Self::new(kind, subject, kind.key()?.compute_expiry(since)?))
+    }
+
+    /// The deadlines of a hub's newest signing keys and of its recovery key. Their age follows from the roster chain.
+    pub fn list_for_listed_keys(chain: &RosterChain, id: &HubId) -> Vec<Self> {
+        let roster = chain.effective();
+        let Some(hub) = roster.hub(id) else { return Vec::new() };
+        let versions = chain.in_force();
+        let find_listing = |has_key: &dyn Fn(&HubEntry) -> bool| {
+            let first = versions.iter().find(|version| version.hub(id).is_some_and(has_key))?;
+            Some(first.body().issued)
+        };
+
+        let log_period = hub.current_log().and_then(|log| log.keys.last());
+        let tls_listings = hub.tls_keys.iter().filter_map(|key| find_listing(&|entry| entry.tls_keys.contains(key)));
+        let starts = [
+            (DeadlineKind::LogKeyPair, log_period.map(|period| period.from)),
+            (
+                DeadlineKind::AuthenticationKey,
+                find_listing(&|entry| entry.authentication_key == hub.authentication_key),
+            ),
+            (DeadlineKind::TlsKey, tls_listings.max()),
+            (DeadlineKind::RecoveryKey, find_listing(&|entry| entry.recovery_key == hub.recovery_key)),
+        ];
+        starts.into_iter().filter_map(|(kind, since)| Self::from_key_start(kind, &hub.domain, since?)).collect()
     }
 
     /// Whether somebody must act.

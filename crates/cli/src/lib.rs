@@ -1,4 +1,4 @@
-//! Internal command-line support for Cresset's programs: help, completions, error output, countries, file kinds, periods and deadlines.
+//! Internal command-line support for Cresset's programs: help, completions, error output, countries, file kinds, periods, keys and deadlines.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
@@ -8,6 +8,7 @@ pub mod deadlines;
 mod error;
 mod file_kind;
 mod help;
+pub mod keys;
 pub mod period;
 
 use std::io::Write;

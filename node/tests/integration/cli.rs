@@ -237,6 +237,10 @@ fn a_request_proves_every_key_and_can_be_made_again() {
     let again = again.body();
     assert_eq!((first.hub, &first.log_manifest), (again.hub, &again.log_manifest));
     assert_eq!((&first.encryption_keys, &first.recovery_key), (&again.encryption_keys, &again.recovery_key));
+    let starts = Vec::from_iter(first.encryption_keys.iter().map(|key| key.active_from.0));
+    assert_eq!(starts, Vec::from_iter((0..12).map(|month| starts[0] + month * 31 * 86_400)));
+    let recovery_file = fs::read_to_string(hub.path("recovery.key")).unwrap();
+    assert_eq!(recovery_file.matches("encryption key of period").count(), 12);
     assert!(is_private(&hub.path("recovery.key")) && is_private(&hub.path("data/keys/manifest.cbor")));
 }
 

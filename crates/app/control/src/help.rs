@@ -103,6 +103,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset next-generation --reason forked -o next.request",
     "cresset renew --keys log,encryption,tls,authentication --recovery-out recovery.supplement",
     "cresset renew --recovery-out recovery.supplement -o renewal.request",
+    "cresset renew --after-leak --recovery-out recovery.supplement -o renewal.request",
     "cresset roster import roster.cbor",
     "cresset roster consent next.body --digest HEX -o hub-at.consent",
     "cresset crl import issuing.crl",

@@ -20,6 +20,7 @@ const SHOWN_MAX: usize = 10;
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
     "cresset transfer key --out inside.key",
+    "cresset transfer key --replace --out inside.key",
     "cresset transfer status",
     "cresset transfer resend inside --from 412",
     "cresset transfer resume north --reason \"their hub was restored from a backup\"",
@@ -34,6 +35,9 @@ pub enum TransferCommand {
         /// The key file to give to the sender. Repeating the command writes the same key.
         #[arg(long, short, value_name = "FILE")]
         out: PathBuf,
+        /// Make a new key first. Files that are encrypted to the present one no longer open, and must be resent.
+        #[arg(long)]
+        replace: bool,
     },
     /// Show the partners, and for each transfer its last file and what is missing, set aside or skipped.
     Status,
@@ -65,7 +69,10 @@ pub enum TransferCommand {
 /// Runs `cresset transfer`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run_transfer_command(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
     match command {
-        TransferCommand::Key { out } => write_public_key(client, out, output),
+        TransferCommand::Key { out, replace: false } => write_public_key(client, "/v1/transfers/key", out, output),
+        TransferCommand::Key { out, replace: true } => {
+            write_public_key(client, "/v1/transfers/key/replace", out, output)
+        }
         TransferCommand::Status => output.print_success(&client.get::<TransferStatus>("/v1/transfers")?, format_status),
         TransferCommand::Resend { name, from } => request_resend(client, name, *from, output),
         TransferCommand::Resume { partner, reason } => resume_import(client, partner, reason, output),
@@ -73,9 +80,9 @@ pub fn run_transfer_command(client: &ControlClient, command: &TransferCommand, o
     }
 }
 
-/// Writes the key to which senders encrypt their files.
-fn write_public_key(client: &ControlClient, out: &Path, output: Output) -> CommandResult {
-    let response: TransferKeyResponse = client.post("/v1/transfers/key", &())?;
+/// Writes the key to which senders encrypt their files, as `route` returns it.
+fn write_public_key(client: &ControlClient, route: &str, out: &Path, output: Output) -> CommandResult {
+    let response: TransferKeyResponse = client.post(route, &())?;
     files::write(out, response.key.as_bytes())?;
     output.print_success(&response, |response| {
         format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)

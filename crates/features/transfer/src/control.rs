@@ -43,6 +43,7 @@ pub(crate) fn routes(transfers: Arc<TransferService>) -> Router {
     Router::new()
         .route("/v1/transfers", get(handle_status))
         .route("/v1/transfers/key", post(handle_get_or_generate_key))
+        .route("/v1/transfers/key/replace", post(handle_replace_key))
         .route("/v1/transfers/resend", post(handle_resend))
         .route("/v1/transfers/resume", post(handle_resume))
         .route("/v1/transfers/{partner}/roster", post(handle_import_roster))
@@ -55,6 +56,11 @@ async fn handle_status(State(transfers): State<Arc<TransferService>>) -> Json<Tr
 
 async fn handle_get_or_generate_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
     let key = run_blocking(move || transfers.get_or_generate_public_key()).await?;
+    Ok(Json(TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
+}
+
+async fn handle_replace_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
+    let key = run_blocking(move || transfers.replace_key()).await?;
     Ok(Json(TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
 }
 

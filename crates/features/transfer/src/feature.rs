@@ -34,6 +34,9 @@ impl HubFeature for TransferService {
         let imports = connector::run_connectors_until_stopped(self.imports.iter().map(polls).collect(), stop.clone());
         // The future keeps `self` alive, because the status service holds only a weak reference.
         Box::pin(async move {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.load_key_start()) {
+                tracing::warn!(%error, "the key for transfers has no deadline until the next start");
+            }
             tokio::join!(imports, self.exports.clone().run_background_work(stop));
         })
     }

@@ -6,16 +6,21 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 const SEED: &str = "seed";
+/// When the key's lifetime began, in POSIX seconds.
+const START: &str = "start";
 
 pub(crate) struct TransferKey {
     receiver: ReceivingHub,
     values: KeyValueStore,
     /// Prevents concurrent first calls from generating different keys.
     generation_lock: Mutex<()>,
+    /// A copy of the row [`START`], so that the status needs no database.
+    start: Mutex<Option<UnixSeconds>>,
 }
 
 impl TransferKey {
@@ -24,6 +29,7 @@ impl TransferKey {
             receiver: ReceivingHub { consortium: context.hub.membership().consortium(), hub: context.hub.id() },
             values: context.storage.key_value_store(Dataset::TransferKey).to_encrypted(),
             generation_lock: Mutex::new(()),
+            start: Mutex::new(None),
         }
     }
 
@@ -36,18 +42,59 @@ impl TransferKey {
         Ok(ReceiverKeyPair { receiver: self.receiver, pair: pair.map_err(ServiceError::integrity_error)? })
     }
 
-    pub(crate) fn get_or_generate(&self) -> Result<ReceiverKeyPair, ServiceError> {
+    pub(crate) fn get_or_generate(&self, now: UnixSeconds) -> Result<ReceiverKeyPair, ServiceError> {
         let _making = self.generation_lock.lock();
         if self.load_seed()?.is_none() {
-            let pair = EncryptionKeyPair::generate().map_err(ServiceError::internal)?;
-            self.values.commit_changes([(SEED.to_owned(), Some(pair.to_secret_bytes().to_vec()))])?;
+            self.generate_and_store(now)?;
         }
         self.load_key_pair()
+    }
+
+    /// Generates a key in place of the present one.
+    pub(crate) fn replace(&self, now: UnixSeconds) -> Result<ReceiverKeyPair, ServiceError> {
+        let _making = self.generation_lock.lock();
+        self.generate_and_store(now)?;
+        self.load_key_pair()
+    }
+
+    pub(crate) fn exists(&self) -> Result<bool, ServiceError> {
+        Ok(self.load_seed()?.is_some())
+    }
+
+    pub(crate) fn start(&self) -> Option<UnixSeconds> {
+        *self.start.lock()
+    }
+
+    /// Loads the start of the key's lifetime. Earlier releases stored none, so that of their key begins `now`.
+    pub(crate) fn load_or_record_start(&self, now: UnixSeconds) -> Result<(), ServiceError> {
+        let _making = self.generation_lock.lock();
+        if !self.exists()? {
+            return Ok(());
+        }
+
+        let stored: Option<u64> = self.values.get_json(START)?;
+        if stored.is_none() {
+            self.values.commit_changes([build_start_row(now)])?;
+        }
+        *self.start.lock() = Some(stored.map_or(now, UnixSeconds));
+        Ok(())
+    }
+
+    fn generate_and_store(&self, now: UnixSeconds) -> Result<(), ServiceError> {
+        let pair = EncryptionKeyPair::generate().map_err(ServiceError::internal)?;
+        let seed_row = (SEED.to_owned(), Some(pair.to_secret_bytes().to_vec()));
+        self.values.commit_changes([seed_row, build_start_row(now)])?;
+        *self.start.lock() = Some(now);
+        Ok(())
     }
 
     fn load_seed(&self) -> Result<Option<Zeroizing<Vec<u8>>>, ServiceError> {
         Ok(self.values.get(SEED)?.map(Zeroizing::new))
     }
+}
+
+fn build_start_row(start: UnixSeconds) -> (String, Option<Vec<u8>>) {
+    (START.to_owned(), Some(start.0.to_string().into_bytes()))
 }
 
 fn missing_key_error() -> ServiceError {

@@ -7,7 +7,7 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::startup::HubServices;
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
@@ -116,7 +116,27 @@ impl TransferService {
 
     /// Returns the public key that senders encrypt to, generating it on the first call. Blocking.
     pub fn get_or_generate_public_key(&self) -> Result<ReceiverKey, ServiceError> {
-        Ok(self.key.get_or_generate()?.public_key())
+        Ok(self.key.get_or_generate(self.log.now())?.public_key())
+    }
+
+    /// Replaces the key, and returns the new public key. Files for the former one no longer open. Blocking.
+    pub fn replace_key(&self) -> Result<ReceiverKey, ServiceError> {
+        Ok(self.key.replace(self.log.now())?.public_key())
+    }
+
+    /// Whether this hub has a key that senders encrypt to. Blocking.
+    pub fn has_key(&self) -> Result<bool, ServiceError> {
+        self.key.exists()
+    }
+
+    /// When the lifetime of that key began; `None` without a key.
+    pub fn key_start(&self) -> Option<UnixSeconds> {
+        self.key.start()
+    }
+
+    /// Loads what [`Self::key_start`] returns. Blocking.
+    pub(crate) fn load_key_start(&self) -> Result<(), ServiceError> {
+        self.key.load_or_record_start(self.log.now())
     }
 
     /// Schedules a resend for the outgoing transfer with this name or receiver hub id. Blocking.

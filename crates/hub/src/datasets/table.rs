@@ -142,7 +142,7 @@ datasets! {
         RolledBack("ask partners to resend what `cresset transfer status` lacks"),
         Shared;
     TransferKey = "the transfer key" at "transfer-key/":
-        Absent("a key"), RolledBack("if created after the backup, it is lost: send partners the new key"), Shared;
+        Absent("a key"), RolledBack("if created or replaced after the backup, replace it and send partners the new key"), Shared;
     TransferMembers = "suspensions of partners' hubs" at "transfer-members/":
         RowsReported("the value is in a suspension that a partner's officer has signed"), Replayed, Shared;
     WriterAddresses = "the writer's addresses" at "writer/":

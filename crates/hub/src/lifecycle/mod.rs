@@ -38,6 +38,7 @@ pub mod audit_bundle;
 mod common_prefix;
 pub mod current_log;
 pub mod enrol;
+mod key_periods;
 pub mod leaving;
 mod losses;
 pub mod new_token;

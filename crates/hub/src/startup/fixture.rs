@@ -35,7 +35,7 @@ use super::{HubDependencies, HubServices};
 use crate::catalog::stored_view;
 use crate::config::HubConfig;
 use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, receive_envelope};
-use crate::lifecycle::enrol::request::{EnrolmentParams, build_designation_evidence, ensure_keys_and_build_request};
+use crate::lifecycle::enrol::request::{EnrolmentParams, build_designation_evidence, build_request_with_key_supply};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
 use crate::review::GatewayDrafts;
@@ -119,6 +119,11 @@ impl TestConsortium {
         let config = config(self.directory.path(), country);
         DataDir::new(&config).save_roster_chain(&self.chain).unwrap();
         start_services(&config, self, formats).await
+    }
+
+    /// Starts a hub from existing files, on the same clock. Does not wait for its log.
+    pub async fn start_with_config(&self, config: &HubConfig) -> HubServices {
+        start_unsigned(config, self, Formats::default()).await
     }
 
     /// The keys of AT.
@@ -348,7 +353,8 @@ fn enrol(
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
     };
     let keys = FileKeyStore::open(directory.join(format!("{country}-keys"))).unwrap();
-    let (_, request) = ensure_keys_and_build_request(&data_dir, &keys, order, NOW).unwrap();
+    // One key is quicker to make, and does not change when a test moves the clock.
+    let (_, request) = build_request_with_key_supply(&data_dir, &keys, order, NOW, 1).unwrap();
     let leaf = authority.issue(&hub_params(&domain), request.body().tls_key.as_bytes());
     let chain = [&leaf, &authority.issuing, &authority.root].map(|der| CertificateDer(der.to_vec()));
     data_dir.set_certificates(&chain).unwrap();

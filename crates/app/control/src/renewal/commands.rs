@@ -13,6 +13,11 @@ use serde::de::IgnoredAny;
 use super::recovery_file::NewRecoveryFile;
 use super::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
 
+const LEAK_NOTICE: &str = "
+The leaked keys open what other hubs send until those have the new roster.
+Some keys stay, such as those for stored data: see `cresset keys` and docs/guides/rotate.md#after-a-leak.
+";
+
 #[derive(Debug, Subcommand)]
 pub enum CrlCommand {
     /// Import a certificate revocation list. The hub rejects the listed certificates, unless a newer roster lists their keys again.
@@ -33,6 +38,13 @@ pub struct RenewArguments {
     /// Use the new encryption key as soon as the roster lists it, without waiting for the current one to expire.
     #[arg(long)]
     pub(crate) at_once: bool,
+    /// Somebody may have a copy of this hub or its token: change the log, encryption, TLS, authentication and transfer
+    /// keys, and use the new ones as soon as possible.
+    #[arg(long, conflicts_with_all = ["at_once", "certificate_only", "keys"])]
+    pub(crate) after_leak: bool,
+    /// With --after-leak: destroy the keys of an earlier request. A roster that lists them would lock this hub out.
+    #[arg(long, requires = "after_leak")]
+    pub(crate) discard_waiting_keys: bool,
     /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery_out: Option<PathBuf>,
@@ -47,7 +59,10 @@ pub struct RenewArguments {
 pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, output: Output) -> CommandResult {
     let mut keys = if arguments.certificate_only { Vec::new() } else { arguments.keys.clone() };
     let recovery_file = arguments.recovery_key_out.as_deref().map(NewRecoveryFile::read_or_create).transpose()?;
-    if recovery_file.is_some() {
+    if let Some(file) = &recovery_file {
+        if arguments.after_leak {
+            file.require_unused()?;
+        }
         keys.extend([KeyKind::Recovery, KeyKind::Encryption]);
     } else if keys.contains(&KeyKind::Encryption) && arguments.recovery_out.is_none() {
         return Err(CommandError::RecoveryOutMissing);
@@ -59,7 +74,13 @@ pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, o
     }
 
     let recovery_key = recovery_file.as_ref().map(NewRecoveryFile::to_public_hex);
-    let renewal = KeyRenewalRequest { keys, at_once: arguments.at_once, recovery_key };
+    let renewal = KeyRenewalRequest {
+        keys,
+        at_once: arguments.at_once,
+        recovery_key,
+        after_leak: arguments.after_leak,
+        discard_waiting_keys: arguments.discard_waiting_keys,
+    };
     let answer: KeyRenewalResponse = client.post("/v1/renewal", &renewal)?;
 
     // Write the recovery data first, so that no request exists for keys that cannot be recovered.
@@ -105,7 +126,8 @@ fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, argu
     add_recovery_row(&mut table, answer, arguments);
 
     let [first, second, third] = list_next_steps(answer, arguments);
-    format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n", table.render())
+    let leak_notice = if arguments.after_leak { LEAK_NOTICE } else { "" };
+    format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n{leak_notice}", table.render())
 }
 
 /// Adds a row for each kind of key, which says whether it changes and when.
@@ -114,21 +136,22 @@ fn add_key_rows(table: &mut Table, answer: &KeyRenewalResponse, request: &KeyRen
         "log keys",
         if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" },
     ]);
-    let periods = match answer.encryption_periods.as_slice() {
-        [] => "none: the roster already lists keys for a year".to_owned(),
-        [first, .., last] => format!("{first} to {last}"),
-        [one] => one.to_string(),
-    };
-    let wants_periods = request.keys.contains(&KeyKind::Encryption);
-    let encryption = match request.recovery_key {
-        Some(_) => format!("{} new; in use as soon as they are listed", answer.encryption_periods.len()),
-        None if wants_periods => format!("periods {periods}"),
-        None => "stay".to_owned(),
+    let count = answer.encryption_periods.len();
+    let encryption = if count == 0 {
+        "stay".to_owned()
+    } else if request.at_once || request.after_leak || request.recovery_key.is_some() {
+        format!("{count} new; in use as soon as they are listed")
+    } else {
+        format!("{count} new; they replace all keys after that of the current month")
     };
     table.add_row(["encryption keys", &encryption]);
     table.add_row(["TLS key", if answer.tls_key { "new; used once its certificate is installed" } else { "stays" }]);
     let authentication = if answer.authentication_key { "new; in use as soon as it is listed" } else { "stays" };
     table.add_row(["authentication key", authentication]);
+    if let Some(fingerprint) = &answer.transfer_key {
+        let remedy = "give each sender the file from `cresset transfer key`";
+        table.add_row(["transfer key", &format!("replaced by {fingerprint}; {remedy}")]);
+    }
 }
 
 /// Says where the encrypted copy of the new keys (the supplement) was written, or warns that it was not.
@@ -164,6 +187,12 @@ fn list_next_steps(answer: &KeyRenewalResponse, arguments: &RenewArguments) -> [
     let finish = "Run `cresset enrol finish` with what they send back; the running hub loads it.";
     let changes_roster = has_new_signing_keys(answer) || !answer.encryption_periods.is_empty();
     match arguments.out {
+        // Repeating this request would destroy its keys.
+        None if arguments.after_leak => [
+            "Tell the officers the digest over a second channel.",
+            "They run `cresset-pki continue`, connected to a hub.",
+            "This hub changes its keys when the roster lists them. The new TLS key also waits for its certificate.",
+        ],
         None => [
             "Tell the officers the digest over a second channel.",
             "They run `cresset-pki continue`. If they have not connected to a hub, repeat this command with --out FILE.",

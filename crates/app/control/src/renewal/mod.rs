@@ -24,14 +24,16 @@ use cresset_protocol::signing::EncryptionPublicKey;
 use data_encoding::HEXLOWER;
 
 use self::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
+use crate::status::monitors::TransferMonitor;
 
-pub(crate) fn build_router(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Router {
+pub(crate) fn build_router(lifecycle: Arc<LifecycleService>, transfers: Arc<TransferMonitor>) -> Router {
     Router::new()
         .route("/v1/crl", post(handle_import_crl))
-        .with_state(log)
+        .with_state(lifecycle.log.clone())
         .route("/v1/welcome", post(handle_import_welcome_bundle))
+        .with_state(lifecycle.clone())
         .route("/v1/renewal", post(handle_prepare_renewal))
-        .with_state(lifecycle)
+        .with_state((lifecycle, transfers))
 }
 
 async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
@@ -57,11 +59,11 @@ async fn handle_import_welcome_bundle(
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
 async fn handle_prepare_renewal(
-    State(lifecycle): State<Arc<LifecycleService>>,
+    State((lifecycle, transfers)): State<(Arc<LifecycleService>, Arc<TransferMonitor>)>,
     body: Body,
 ) -> ApiResult<KeyRenewalResponse> {
     let request: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let wants = |kind: KeyKind| request.keys.contains(&kind);
+    let wants = |kind: KeyKind| request.after_leak || request.keys.contains(&kind);
     let options = RenewalOptions {
         log: wants(KeyKind::Log),
         encryption: wants(KeyKind::Encryption),
@@ -69,9 +71,11 @@ async fn handle_prepare_renewal(
         authentication: wants(KeyKind::Authentication),
         at_once: request.at_once,
         recovery_key: parse_recovery_key(&request)?,
+        after_leak: request.after_leak,
+        discard_waiting_keys: request.discard_waiting_keys,
     };
 
-    Ok(Json(run_blocking(move || build_renewal_response(&lifecycle, &options)).await?))
+    Ok(Json(run_blocking(move || build_renewal_response(&lifecycle, &transfers, &options)).await?))
 }
 
 fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPublicKey>, ServiceError> {
@@ -88,15 +92,26 @@ fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPu
 
 fn build_renewal_response(
     lifecycle: &LifecycleService,
+    transfers: &TransferMonitor,
     options: &RenewalOptions,
 ) -> Result<KeyRenewalResponse, ServiceError> {
     let prepared = prepare_renewal(lifecycle, options).map_err(|error| match error {
         RenewalError::RecoveryKeyUsed => ServiceError::usage_error(error),
+        RenewalError::KeysWait => ServiceError::usage_error(error).with_hint(
+            "call the officers: if they have signed that request, import their roster; otherwise tell them never to sign \
+             it, and add --discard-waiting-keys",
+        ),
         error => ServiceError::internal(error),
     })?;
     let manifest = match options.recovery_key {
         Some(_) => Some(HEXLOWER.encode(lifecycle.log.data_dir.load_manifest()?.bytes())),
         None => None,
+    };
+
+    // No roster lists the key for transfers, so it changes now.
+    let transfer_key = match transfers.service() {
+        Some(transfers) if options.after_leak && transfers.has_key()? => Some(transfers.replace_key()?),
+        _ => None,
     };
 
     Ok(KeyRenewalResponse {
@@ -108,5 +123,6 @@ fn build_renewal_response(
         request: HEXLOWER.encode(&prepared.request),
         supplement: prepared.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
         manifest,
+        transfer_key: transfer_key.map(|key| key.fingerprint().to_string()),
     })
 }

@@ -24,6 +24,17 @@ impl<'a> NewRecoveryFile<'a> {
         Ok(Self { path, pair })
     }
 
+    /// Refuses the file of an earlier request, whose key may have leaked. That of a refused attempt has no manifest.
+    pub(super) fn require_unused(&self) -> Result<(), CommandError> {
+        let file = recovery::read(self.path).map_err(|error| recovery_file_error(self.path, error))?;
+        if file.manifest.is_none() {
+            return Ok(());
+        }
+
+        let cause = "an earlier request has used this recovery key; choose a new path for --recovery-key-out";
+        Err(CommandError::file_error(self.path, io::Error::other(cause)))
+    }
+
     pub(super) fn to_public_hex(&self) -> String {
         HEXLOWER.encode(self.pair.public().as_bytes())
     }

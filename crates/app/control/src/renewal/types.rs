@@ -1,5 +1,7 @@
 //! New keys, certificates and revocation lists.
 
+use std::ops::Not;
+
 use serde::{Deserialize, Serialize};
 
 /// Keys of a hub that change through the roster.
@@ -29,11 +31,23 @@ pub struct KeyRenewalRequest {
     /// With `recovery` in `keys`: the public half of the new recovery key, in hexadecimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_key: Option<String>,
+    /// Replace the log, encryption, TLS, authentication and transfer keys, and reuse none that exists.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub after_leak: bool,
+    /// With `after_leak`: destroy the signing keys of an earlier request.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub discard_waiting_keys: bool,
 }
 
 impl Default for KeyRenewalRequest {
     fn default() -> Self {
-        Self { keys: vec![KeyKind::Log, KeyKind::Encryption], at_once: false, recovery_key: None }
+        Self {
+            keys: vec![KeyKind::Log, KeyKind::Encryption],
+            at_once: false,
+            recovery_key: None,
+            after_leak: false,
+            discard_waiting_keys: false,
+        }
     }
 }
 
@@ -58,6 +72,9 @@ pub struct KeyRenewalResponse {
     /// With a new recovery key: the log's manifest in hexadecimal, for the new recovery file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
+    /// After a leak: the fingerprint of the new key for transfers, if the hub had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer_key: Option<String>,
 }
 
 /// The response of `POST /v1/crl`, which imports the issuing CA's revocation list.

@@ -17,6 +17,7 @@ pub fn collect_stored_deadlines(home: &DataDir, chain: &RosterChain, me: &HubId,
     let own = roster.hub(me);
     let mut all = vec![Deadline::from_roster(roster.body())];
     all.extend(own.into_iter().flat_map(Deadline::list_for_hub));
+    all.extend(Deadline::list_for_listed_keys(chain, me));
     all.extend(revocation::next_update_time(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
 
     let Ok(files) = home.load_certificates() else { return all };

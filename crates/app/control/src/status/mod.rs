@@ -8,6 +8,7 @@ pub mod deadlines;
 pub mod metrics;
 pub mod monitors;
 pub(crate) mod patches;
+mod roster_chain;
 pub mod service_log;
 pub mod targets;
 pub mod text;
@@ -195,6 +196,7 @@ impl StatusService {
     pub fn collect_deadlines(&self) -> Vec<Deadline> {
         let mut all = deadlines::collect_current_deadlines(&self.lifecycle);
         all.extend(self.https_certificates.list_expiry_deadlines());
+        all.extend(self.transfers.find_key_deadline());
         all.sort_by_key(|deadline| deadline.at);
         all
     }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_feeds::control::{GROWTH_REMEDY, format_growth_warning};
 use cresset_feeds::{BlockLists, SourceStatus};
 use cresset_transfer::{TransferService, TransferStatus};
@@ -40,7 +41,15 @@ impl TransferMonitor {
 
     /// The current status of the transfers.
     pub fn status(&self) -> TransferStatus {
-        let transfers = self.0.lock().upgrade();
-        transfers.map(|transfers| transfers.collect_status()).unwrap_or_default()
+        self.service().map(|transfers| transfers.collect_status()).unwrap_or_default()
+    }
+
+    pub(crate) fn service(&self) -> Option<Arc<TransferService>> {
+        self.0.lock().upgrade()
+    }
+
+    /// When the key for transfers must be replaced, if the hub has one.
+    pub(super) fn find_key_deadline(&self) -> Option<Deadline> {
+        Deadline::from_key_start(DeadlineKind::TransferKey, "this hub", self.service()?.key_start()?)
     }
 }

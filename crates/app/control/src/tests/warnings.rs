@@ -1,6 +1,13 @@
 //! What a hub without connections says about its releases and deadlines.
 
 use cresset_api::output::publish::format_published_object as publish_text;
+use cresset_cli::deadlines::DeadlineKind;
+use cresset_crypto::Verifier;
+use cresset_hub::lifecycle::renewal::request::{RenewalOptions, prepare_renewal};
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::roster::RosterBody;
+use cresset_tasks::block_in_place;
 
 use super::intake::{EVENT, event, publish};
 use crate::fixture::TestNode;
@@ -56,4 +63,36 @@ async fn status_warns_before_and_after_the_roster_expires() {
         let warnings = status.collect_status().await.unwrap().warnings;
         assert!(warnings.iter().any(|warning| warning.starts_with(text)), "{warnings:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_listed_key_falls_due_at_the_end_of_its_lifetime() {
+    use DeadlineKind::{AuthenticationKey, EncryptionKeys, LogKeyPair, RecoveryKey, TlsKey};
+
+    let hub = TestNode::start(|_| ()).await;
+    let log = &hub.services.log;
+    let founded = log.now().0;
+    let list_days = || {
+        let deadlines = hub.control.status.collect_deadlines();
+        [LogKeyPair, AuthenticationKey, TlsKey, EncryptionKeys, RecoveryKey].map(|kind| {
+            let deadline = deadlines.iter().find(|deadline| deadline.kind == kind).unwrap();
+            (deadline.at - founded + SECONDS_PER_DAY / 2) / SECONDS_PER_DAY
+        })
+    };
+    assert_eq!(list_days(), [366, 366, 366, 366, 1_830]);
+
+    hub.pass(10 * SECONDS_PER_DAY);
+    let options = RenewalOptions { log: true, encryption: true, tls: true, ..Default::default() };
+    let prepared = block_in_place(|| prepare_renewal(&hub.services.lifecycle, &options)).unwrap();
+    let roster = log.membership.snapshot().roster.clone();
+    let request = RenewalRequest::from_bytes(&prepared.request).unwrap();
+    let renewal = request.check(&roster, log.now(), &Verifier).unwrap();
+    let mut body = RosterBody { predecessors: vec![roster.digest()], issued: log.now(), ..roster.body().clone() };
+    body.version.0 += 1;
+    let entry = body.hubs.iter_mut().find(|entry| entry.id == log.me).unwrap();
+    renewal.apply(entry, UnixSeconds(log.now().0 + 7 * SECONDS_PER_DAY));
+    assert!(hub.adopt_roster(&hub.signed_roster(&body)).unwrap());
+
+    // Twelve months follow the first, and the keys that stayed keep their dates.
+    assert_eq!(list_days(), [383, 366, 376, 13 * 31, 1_830]);
 }

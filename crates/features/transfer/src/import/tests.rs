@@ -282,6 +282,27 @@ async fn an_object_and_its_withdrawal_cross_and_a_repeated_file_brings_nothing_b
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_key_opens_no_file_and_a_resend_under_the_new_one_fills_the_gap() {
+    let (sender, receiver, first) = start().await;
+    receiver.deliver(&[&first]);
+    let under_way = sender.publish(1).await;
+
+    receiver.hub.hub.pass(60);
+    let replaced_at = receiver.hub.hub.services.log.now();
+    let key = receiver.transfers.replace_key().unwrap();
+    receiver.deliver(&[&under_way]);
+    assert!(receiver.after(10).set_aside[0].cause.contains("encrypted to the key with the fingerprint"));
+
+    let receiver = receiver.restart().await;
+    receiver.transfers.load_key_start().unwrap();
+    assert_eq!(receiver.transfers.key_start(), Some(replaced_at));
+
+    fs::write(sender.folder.path().join("inside.key"), key.to_text()).unwrap();
+    receiver.deliver(&[&sender.resend("cresset transfer resend inside --from 2").await]);
+    assert_eq!(receiver.serves(), [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
     let (sender, receiver, first) = start().await;
     receiver.deliver(&[&first]);

@@ -15,6 +15,7 @@ use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
 use cresset_token::{KeyName, KeyStore};
 
 use super::EnrolError;
+use crate::lifecycle::key_periods::{AHEAD_S, plan_periods};
 use crate::log::log_keys::{ensure_ml_dsa_key, ensure_p384_key};
 use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key};
 
@@ -49,6 +50,17 @@ pub fn ensure_keys_and_build_request(
     params: EnrolmentParams,
     now: UnixSeconds,
 ) -> Result<(EnrolmentRequest, CheckedEnrolment), EnrolError> {
+    build_request_with_key_supply(data_dir, keys, params, now, AHEAD_S)
+}
+
+/// [`ensure_keys_and_build_request`] with the encryption keys that begin in the first `supply_s` seconds.
+pub(crate) fn build_request_with_key_supply(
+    data_dir: &DataDir,
+    keys: &dyn KeyStore,
+    params: EnrolmentParams,
+    now: UnixSeconds,
+    supply_s: u64,
+) -> Result<(EnrolmentRequest, CheckedEnrolment), EnrolError> {
     let consortium = data_dir.load_consortium_id()?;
 
     // The origin is the name of the hub's log, and `names` are the labels of its keys in the key store.
@@ -69,6 +81,7 @@ pub fn ensure_keys_and_build_request(
     let log = manifest.value();
     let tls_key = ensure_p384_key(keys, &names.tls)?;
     let authentication_key = ensure_ml_dsa_key(keys, &names.authentication)?;
+    let periods = plan_periods(FIRST_PERIOD, log.created, UnixSeconds(log.created.0.saturating_add(supply_s)));
     let body = EnrolmentBody {
         consortium,
         hub: log.hub,
@@ -81,7 +94,7 @@ pub fn ensure_keys_and_build_request(
         tls_key,
         authentication_key,
         log_manifest: manifest.bytes().to_vec(),
-        encryption_keys: ensure_first_encryption_key(data_dir, keys, &names.wrapping, log.created)?,
+        encryption_keys: ensure_encryption_keys(data_dir, keys, &names.wrapping, &periods)?,
         recovery_key: params.recovery_key,
 
         // How the post-quantum keys are protected, and the evidence that the state has designated this hub.
@@ -144,25 +157,30 @@ fn check_manifest(
     if has_log_keys { Ok(()) } else { Err(EnrolError::OtherLogKeys(log.origin.as_str().to_owned())) }
 }
 
-/// The key pair of the first period, valid since the log was created.
-fn ensure_first_encryption_key(
+/// Lists an encryption key for each of `periods`, or as many as an earlier request has made.
+fn ensure_encryption_keys(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     wrapping: &KeyName,
-    active_from: UnixSeconds,
+    periods: &[(KeyPeriod, UnixSeconds)],
 ) -> Result<Vec<EncryptionKeyEntry>, EnrolError> {
     ensure_wrapping_key(keys, wrapping)?;
 
-    let held = data_dir.unwrap_encryption_keys(keys, wrapping)?;
-    let (period, pair) = match held.into_iter().next() {
-        Some(first) => first,
-        None => {
+    // A repeated request adds none, because the recovery file that must hold them may be offline by now.
+    let mut held = data_dir.unwrap_encryption_keys(keys, wrapping)?;
+    if held.is_empty() {
+        for (period, _) in periods {
             let pair = EncryptionKeyPair::generate()?;
-            data_dir.add_encryption_key(keys, wrapping, FIRST_PERIOD, &pair)?;
-            (FIRST_PERIOD, pair)
+            data_dir.add_encryption_key(keys, wrapping, *period, &pair)?;
+            held.push((*period, pair));
         }
-    };
-    Ok(vec![EncryptionKeyEntry { period, active_from, key: pair.public().clone() }])
+    }
+
+    let mut entries = Vec::new();
+    for ((period, pair), (_, active_from)) in held.into_iter().zip(periods) {
+        entries.push(EncryptionKeyEntry { period, active_from: *active_from, key: pair.public().clone() });
+    }
+    Ok(entries)
 }
 
 #[cfg(test)]

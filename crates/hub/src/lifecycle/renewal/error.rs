@@ -23,6 +23,9 @@ pub enum RenewalError {
     /// The requested recovery key is not new.
     #[error("a roster has listed this recovery key before; choose a new path for --recovery-key-out")]
     RecoveryKeyUsed,
+    /// A renewal after a leak would have to destroy the keys of an earlier request.
+    #[error("the keys of an earlier request wait for the officers, and may have leaked too")]
+    KeysWait,
     /// The escrow has no key to be sealed to.
     #[error("the roster lists a recovery key that this hub did not ask for")]
     ForeignRecoveryKey,

@@ -17,7 +17,10 @@ mod replaced_keys;
 pub mod request;
 mod state;
 pub mod supplement;
+#[cfg(test)]
+mod tests;
 mod validity;
+mod waiting_keys;
 
 use std::sync::Arc;
 use std::time::Duration;

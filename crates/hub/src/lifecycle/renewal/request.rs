@@ -1,10 +1,10 @@
-//! Builds the request for new keys and a new certificate. Idempotent: keys that wait for the officers are reused.
+//! Builds the request for new keys and a new certificate. Idempotent: keys that wait for the officers are reused,
+//! except after a leak.
 
 use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
-use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, SECONDS_PER_DAY, UnixSeconds};
-use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry};
 use cresset_protocol::signing::{EncryptionPublicKey, MlDsa65PublicKey, P384PublicKey};
@@ -17,14 +17,11 @@ use super::connection_keys::{
 };
 use super::listing::meets_listed_key_protection;
 use super::supplement::RecoverySupplement;
-use super::{RenewalError, recovery_key};
+use super::{RenewalError, recovery_key, waiting_keys};
 use crate::lifecycle::LifecycleService;
+use crate::lifecycle::key_periods::{AHEAD_S, PERIOD_S, plan_periods};
 use crate::log::log_keys;
 use crate::state::data_dir::wrapping_key_name;
-
-const PERIOD_S: u64 = 31 * SECONDS_PER_DAY;
-/// How far ahead encryption keys are listed.
-const AHEAD_S: u64 = 366 * SECONDS_PER_DAY;
 
 /// Which keys to renew.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +38,11 @@ pub struct RenewalOptions {
     pub at_once: bool,
     /// Asks for this recovery key. The encryption keys then change at once, because the former recovery file has them.
     pub recovery_key: Option<EncryptionPublicKey>,
+    /// Generates every requested key now, because those that exist may be known to others. The encryption keys then
+    /// change at once.
+    pub after_leak: bool,
+    /// With `after_leak`: destroys the signing keys of an earlier request, which the officers must then never list.
+    pub discard_waiting_keys: bool,
 }
 
 /// A renewal request for the officers, with its accompanying data.
@@ -136,7 +138,7 @@ pub(super) fn build_certificate_request_for_keys(
 /// selects which kinds of key are renewed. Blocks on the HSM token.
 ///
 /// The consortium's officers must approve the request before the new keys are used. Calling this again in the
-/// meantime reuses them.
+/// meantime reuses them, except after a leak.
 pub fn prepare_renewal(
     lifecycle: &LifecycleService,
     options: &RenewalOptions,
@@ -160,13 +162,19 @@ fn generate_keys_and_build_request(
         return Err(RenewalError::WeakerCustody);
     }
 
+    let mut current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
+    if options.after_leak {
+        discard_waiting_keys(lifecycle, hub, options)?;
+        // A listed key that waits for its certificate has leaked too.
+        current.next_tls = None;
+    }
+
     let next_recovery_key = options.recovery_key.as_ref();
     if let Some(key) = next_recovery_key {
         recovery_key::record_requested_key(lifecycle, key)?;
     }
 
     // Generate each kind of key that is asked for, or reuse one that still waits to be listed.
-    let current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
     let log = if options.log { ensure_next_log_keys(lifecycle, hub)? } else { None };
     let encryption = ensure_future_encryption_keys(lifecycle, hub, options)?;
     // A key that waits for its certificate stays listed, whatever else is asked for.
@@ -209,6 +217,26 @@ fn generate_keys_and_build_request(
         periods: pairs.into_iter().map(|(period, _)| period).collect(),
         supplement,
     })
+}
+
+/// Destroys the signing keys of earlier requests, so that this one cannot reuse them.
+fn discard_waiting_keys(
+    lifecycle: &LifecycleService,
+    hub: &HubEntry,
+    options: &RenewalOptions,
+) -> Result<(), RenewalError> {
+    // A roster that lists a destroyed key would lock this hub out, and only the operator can ask the officers.
+    let waiting = waiting_keys::list_names(lifecycle, hub)?;
+    if !waiting.is_empty() && !options.discard_waiting_keys {
+        return Err(RenewalError::KeysWait);
+    }
+
+    for name in waiting {
+        lifecycle.keys.destroy(&name)?;
+        lifecycle.renewal.record_key_change();
+        tracing::info!(key = name.as_str(), "a key of an earlier request is destroyed");
+    }
+    Ok(())
 }
 
 /// Packs the new keys that would be lost with the disk into a supplement to the recovery file, if there are any.
@@ -285,34 +313,18 @@ fn ensure_next_log_keys(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
 ) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
-    let Some(log) = hub.current_log() else { return Ok(None) };
-    let is_open = log.keys.last().is_some_and(|period| period.until.is_none());
-    if !is_open {
-        return Ok(None);
-    }
-
-    let Ok(origin) = Origin::parse(&log.origin) else { return Ok(None) };
-    let names = log_keys::key_names_for_period(&origin, log.keys.len())?;
+    let Some((log, names)) = waiting_keys::find_next_log_key_names(hub)? else { return Ok(None) };
     let keys = log_keys::ensure_log_keys(&*lifecycle.keys, &names)?;
-    Ok(Some((NextLogKeys { log: log.id, keys }, names)))
+    Ok(Some((NextLogKeys { log, keys }, names)))
 }
 
-/// Keys for the periods that the roster lacks until a year from now, if `options` asks for them.
+/// Keys for a year from now, if `options` asks for them. The roster lists them in place of all that begin later.
 fn ensure_future_encryption_keys(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
     options: &RenewalOptions,
 ) -> Result<Vec<(EncryptionKeyEntry, Arc<EncryptionKeyPair>)>, RenewalError> {
-    let Some(last) = hub.encryption_keys.last() else { return Ok(Vec::new()) };
-    let now = lifecycle.log.now();
-    let periods = match options.recovery_key {
-        // The caller gets these keys before the officers decide, so no other request may share them.
-        Some(_) => {
-            plan_future_key_periods(lifecycle.log.data_dir.choose_unused_key_period(now)?, last.active_from, now, true)
-        }
-        None if options.encryption => plan_future_key_periods(last.period, last.active_from, now, options.at_once),
-        None => return Ok(Vec::new()),
-    };
+    let periods = plan_future_key_periods(lifecycle, hub, options)?;
 
     let held = lifecycle.membership.encryption_keys();
     let mut keys = Vec::new();
@@ -332,43 +344,28 @@ fn ensure_future_encryption_keys(
     Ok(keys)
 }
 
-/// Numbers and beginnings of the periods after the last one listed, up to a year from now.
+/// Numbers and beginnings of the periods that `options` asks for, up to a year from now.
 fn plan_future_key_periods(
-    last: KeyPeriod,
-    last_from: UnixSeconds,
-    now: UnixSeconds,
-    at_once: bool,
-) -> impl Iterator<Item = (KeyPeriod, UnixSeconds)> {
-    // A period that starts at once replaces those listed for later.
-    let first = if at_once { now.0 } else { last_from.0.saturating_add(PERIOD_S).max(now.0) };
-    let end = now.0.saturating_add(AHEAD_S);
-    let numbers = last.0.saturating_add(1)..;
-    numbers.zip((first..end).step_by(PERIOD_S as usize)).map(|(number, from)| (KeyPeriod(number), UnixSeconds(from)))
-}
+    lifecycle: &LifecycleService,
+    hub: &HubEntry,
+    options: &RenewalOptions,
+) -> Result<Vec<(KeyPeriod, UnixSeconds)>, RenewalError> {
+    let Some(last) = hub.encryption_keys.last() else { return Ok(Vec::new()) };
+    if !options.encryption && options.recovery_key.is_none() {
+        return Ok(Vec::new());
+    }
+    let now = lifecycle.log.now();
+    let until = UnixSeconds(now.0.saturating_add(AHEAD_S));
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn periods(last_from: u64, now: u64, at_once: bool) -> Vec<(u64, u64)> {
-        let periods = plan_future_key_periods(
-            KeyPeriod(4),
-            UnixSeconds(last_from * SECONDS_PER_DAY),
-            UnixSeconds(now * SECONDS_PER_DAY),
-            at_once,
-        );
-        periods.map(|(period, from)| (period.0, from.0 / SECONDS_PER_DAY)).collect()
+    // These share no key with another request. Waiting keys may have leaked, and the caller gets those for a new
+    // recovery file before the officers decide.
+    if options.after_leak || options.recovery_key.is_some() {
+        return Ok(plan_periods(lifecycle.log.data_dir.choose_unused_key_period(now)?, now, until));
     }
 
-    #[test]
-    fn a_year_of_encryption_keys_follows_the_last_one() {
-        let year = periods(100, 110, false);
-        assert_eq!((year.len(), year[0], year[11]), (12, (5, 131), (16, 472)));
-        // Renewal is long overdue, so the next period begins now.
-        assert_eq!(periods(100, 300, false)[0], (5, 300));
-        let at_once = periods(470, 110, true);
-        assert_eq!((at_once.len(), at_once[0]), (12, (5, 110)));
-        // Everything is listed already.
-        assert_eq!(periods(470, 110, false), []);
-    }
+    let from = match hub.encryption_key_at(now) {
+        Some(current) if !options.at_once => UnixSeconds(current.active_from.0.saturating_add(PERIOD_S)).max(now),
+        _ => now,
+    };
+    Ok(plan_periods(KeyPeriod(last.period.0.saturating_add(1)), from, until))
 }
