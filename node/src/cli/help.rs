@@ -36,7 +36,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Monitor", &["console", "status", "peers", "doctor", "notify"]),
     ("Respond to an incident", &["alert", "case", "note", "release", "peer", "impact", "concerns", "contacts"]),
     ("Back up and recover", &["backup", "restore", "recover", "gate", "next-generation"]),
-    ("Membership", &["renew", "proposals", "roster", "crl", "history", "leave"]),
+    ("Membership", &["keys", "renew", "proposals", "roster", "crl", "history", "leave"]),
     ("Audit", &["export", "evidence", "orders", "activity"]),
 ];
 
@@ -53,6 +53,8 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset migrate --to postgres",
     "cresset openapi > openapi.json",
     "cresset doctor",
+    "cresset keys",
+    "cresset keys --cbom > hub.cdx.json",
     "cresset backup /var/backups/cresset --keep 30d",
     "cresset backup /var/backups/cresset --verify",
     "cresset restore /var/backups/cresset --consortium consortium.id",

@@ -9,8 +9,9 @@ mod error;
 mod export;
 mod fsck;
 mod help;
-mod https_deadlines;
+mod hub_deadlines;
 mod init;
+mod keys;
 mod migrate;
 mod owner;
 mod recover;
@@ -262,6 +263,8 @@ pub(crate) enum Command {
     NextGeneration(recovery::commands::NextGenerationArguments),
     /// Request new keys and a new certificate.
     Renew(renewal::commands::RenewArguments),
+    /// List every key of this hub: algorithm, custody, lifetime, and how to replace it.
+    Keys(keys::KeysArguments),
     /// Show which requests and roster proposals wait for which officers.
     Proposals,
     /// Bring a hub back after the loss of its disk or its token.
@@ -289,6 +292,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Init(arguments) => return init::run_init_command(config, arguments, output),
         Command::Config(ConfigCommand::Check) => return config::validate_and_print_config(config, output),
         Command::Doctor => return doctor::run_and_print_checks(config, output),
+        Command::Keys(arguments) => return keys::print_inventory(&Config::load(config)?, arguments, output),
         Command::Enrol(command) => return enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
         Command::Run(arguments) => return run::run_hub_daemon(config, load_config_for_writing(config)?, arguments),
         Command::Migrate(arguments) => {

@@ -230,7 +230,7 @@ fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
 fn check_encryption_keys(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     const CHECK: &str = "encryption keys";
     match home.unwrap_encryption_keys(keys, &names.wrapping) {
-        Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset enrol request` makes the first one"),
+        Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset enrol request` makes them"),
         Ok(held) => Finding::ok(CHECK, format!("{} unwrapped", held.len())),
         Err(DataDirError::KeyStore(error)) => Finding::fail(
             CHECK,
