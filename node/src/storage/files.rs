@@ -25,6 +25,7 @@ const NAMES: [&[&str]; 4] = [
         "unconfirmed",
         "chain.cbor",
         "rivals.cbor",
+        "after-leak.cbor",
         "certificates.cbor",
         "revocations.cbor",
         "suspensions.cbor",

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::codec::{self, Canonical};
-use cresset_protocol::ids::{ConsortiumId, LogId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, KeyPeriod, LogId, UnixSeconds};
 use cresset_protocol::limits::{
     HUBS_MAX, LOG_MANIFEST_BYTES_MAX, OFFICERS_MAX, REASON_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX,
 };
@@ -43,6 +43,7 @@ const NEXT_MANIFEST: &str = "next-manifest-";
 /// The file name of the log's manifest, in the key directory. No hub starts without it.
 pub const MANIFEST: &str = "manifest.cbor";
 const FIRST_CONTACT: &str = "unconfirmed";
+const AFTER_LEAK: &str = "after-leak.cbor";
 const RIVAL_ROSTERS: &str = "rivals.cbor";
 /// How many rosters that conflict with the chain are kept as evidence.
 pub(crate) const RIVAL_ROSTERS_MAX: usize = 4;
@@ -150,6 +151,15 @@ impl DataDir {
 
     pub(crate) fn save_roster_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
         self.roster.write("chain.cbor", &chain.to_file().to_bytes())
+    }
+
+    /// The first encryption key of the latest renewal after a leak, if there was one.
+    pub(crate) fn load_first_period_after_leak(&self) -> Result<Option<KeyPeriod>, DataDirError> {
+        self.roster.read_and_decode(AFTER_LEAK, STATEMENT_BYTES_MAX)
+    }
+
+    pub(crate) fn save_first_period_after_leak(&self, period: KeyPeriod) -> Result<(), DataDirError> {
+        self.roster.write(AFTER_LEAK, &codec::encode(&period))
     }
 
     /// Rosters that were verified to conflict with final versions of the chain.

@@ -83,11 +83,29 @@ pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, o
     };
     let answer: KeyRenewalResponse = client.post("/v1/renewal", &renewal)?;
 
+    if let Err(error) = store_and_send_request(client, arguments, recovery_file.as_ref(), &answer) {
+        if answer.transfer_key.is_some() {
+            eprintln!(
+                "warning: the key for transfers is replaced already; senders need the one from `cresset transfer key`"
+            );
+        }
+        return Err(error);
+    }
+    output.print_success(&answer, |answer| render_renewal(answer, &renewal, arguments))
+}
+
+fn store_and_send_request(
+    client: &ControlClient,
+    arguments: &RenewArguments,
+    recovery_file: Option<&NewRecoveryFile<'_>>,
+    answer: &KeyRenewalResponse,
+) -> Result<(), CommandError> {
     // Write the recovery data first, so that no request exists for keys that cannot be recovered.
-    if let Some(file) = &recovery_file {
-        file.append_keys(&answer)?;
+    if let Some(file) = recovery_file {
+        file.append_keys(answer)?;
     }
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
+        super::recovery_file::move_earlier_supplement_aside(path)?;
         files::write_decoded_hex(path, supplement)?;
     }
     if let Some(path) = &arguments.out {
@@ -96,7 +114,7 @@ pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, o
         let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
         client.upload::<IgnoredAny>("/v1/proposals/renewal", QueryStringBuilder::default(), request)?;
     }
-    output.print_success(&answer, |answer| render_renewal(answer, &renewal, arguments))
+    Ok(())
 }
 
 /// `cresset crl import`.

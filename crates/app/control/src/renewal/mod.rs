@@ -98,9 +98,11 @@ fn build_renewal_response(
     let prepared = prepare_renewal(lifecycle, options).map_err(|error| match error {
         RenewalError::RecoveryKeyUsed => ServiceError::usage_error(error),
         RenewalError::KeysWait => ServiceError::usage_error(error).with_hint(
-            "call the officers: if they have signed that request, import their roster; otherwise tell them never to sign \
-             it, and add --discard-waiting-keys",
+            "call all officers: if any has signed a roster with that request, let them finish it and import it; otherwise \
+             tell them never to sign it, and add --discard-waiting-keys",
         ),
+        RenewalError::LeakPending => ServiceError::usage_error(error)
+            .with_hint("let the officers list that request; if it is lost or has expired, repeat `cresset renew --after-leak`"),
         error => ServiceError::internal(error),
     })?;
     let manifest = match options.recovery_key {

@@ -52,6 +52,24 @@ impl<'a> NewRecoveryFile<'a> {
     }
 }
 
+/// Renames a supplement that a new one would overwrite. It may have the only copy of keys that are in use.
+pub(super) fn move_earlier_supplement_aside(path: &Path) -> Result<(), CommandError> {
+    let is_supplement =
+        path.is_file() && std::fs::read(path).is_ok_and(|bytes| RecoverySupplement::from_bytes(&bytes).is_ok());
+    if !is_supplement {
+        return Ok(());
+    }
+
+    let mut number = 1;
+    while path.with_added_extension(number.to_string()).exists() {
+        number += 1;
+    }
+    let aside = path.with_added_extension(number.to_string());
+    std::fs::rename(path, &aside).map_err(|error| CommandError::file_error(path, error))?;
+    eprintln!("warning: the earlier supplement is now `{}`; keep it too", aside.display());
+    Ok(())
+}
+
 fn decode_hex(field: Option<&str>) -> Result<Vec<u8>, CommandError> {
     field.and_then(|hex| HEXLOWER.decode(hex.as_bytes()).ok()).ok_or(CommandError::BadAnswer)
 }

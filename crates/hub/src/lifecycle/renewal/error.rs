@@ -26,6 +26,11 @@ pub enum RenewalError {
     /// A renewal after a leak would have to destroy the keys of an earlier request.
     #[error("the keys of an earlier request wait for the officers, and may have leaked too")]
     KeysWait,
+    /// An ordinary renewal would take the place of one after a leak, and keep leaked keys.
+    #[error(
+        "no roster lists the keys of the renewal after the leak yet, and an ordinary renewal would keep leaked ones"
+    )]
+    LeakPending,
     /// The escrow has no key to be sealed to.
     #[error("the roster lists a recovery key that this hub did not ask for")]
     ForeignRecoveryKey,

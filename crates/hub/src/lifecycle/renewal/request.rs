@@ -167,6 +167,8 @@ fn generate_keys_and_build_request(
         discard_waiting_keys(lifecycle, hub, options)?;
         // A listed key that waits for its certificate has leaked too.
         current.next_tls = None;
+    } else {
+        refuse_if_leak_pending(lifecycle, hub, options)?;
     }
 
     let next_recovery_key = options.recovery_key.as_ref();
@@ -177,6 +179,11 @@ fn generate_keys_and_build_request(
     // Generate each kind of key that is asked for, or reuse one that still waits to be listed.
     let log = if options.log { ensure_next_log_keys(lifecycle, hub)? } else { None };
     let encryption = ensure_future_encryption_keys(lifecycle, hub, options)?;
+    if options.after_leak
+        && let Some((first, _)) = encryption.first()
+    {
+        lifecycle.log.data_dir.save_first_period_after_leak(first.period)?;
+    }
     // A key that waits for its certificate stays listed, whatever else is asked for.
     let next_tls = if options.tls { Some(ensure_next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
     let next_authentication =
@@ -217,6 +224,19 @@ fn generate_keys_and_build_request(
         periods: pairs.into_iter().map(|(period, _)| period).collect(),
         supplement,
     })
+}
+
+/// Refuses a request for keys until a roster lists those of the last renewal after a leak.
+fn refuse_if_leak_pending(
+    lifecycle: &LifecycleService,
+    hub: &HubEntry,
+    options: &RenewalOptions,
+) -> Result<(), RenewalError> {
+    let Some(first) = lifecycle.log.data_dir.load_first_period_after_leak()? else { return Ok(()) };
+    let is_listed = hub.encryption_keys.last().is_some_and(|last| last.period >= first);
+    let asks_for_keys =
+        options.log || options.encryption || options.tls || options.authentication || options.recovery_key.is_some();
+    if asks_for_keys && !is_listed { Err(RenewalError::LeakPending) } else { Ok(()) }
 }
 
 /// Destroys the signing keys of earlier requests, so that this one cannot reuse them.

@@ -130,6 +130,16 @@ async fn an_ordinary_renewal_replaces_the_keys_of_all_later_months() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_ordinary_renewal_takes_the_place_of_one_after_a_leak() {
+    let hub = TestHub::start(|_| ()).await;
+    let after_leak = request(&hub, &AFTER_LEAK).unwrap();
+    assert!(matches!(request(&hub, &ENCRYPTION), Err(RenewalError::LeakPending)));
+
+    list(&hub, &after_leak, &[]);
+    assert!(!request(&hub, &ENCRYPTION).unwrap().body().encryption_keys.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_overdue_renewal_begins_now() {
     let hub = TestHub::start(|_| ()).await;
     hub.pass(40 * SECONDS_PER_DAY);

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use cresset_policy::DeliveryMode;
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
@@ -68,7 +69,9 @@ fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipien
     // It is useless if we no longer have it, or if the recipient has changed keys and may have destroyed the old
     // one.
     let now = service.log.now();
-    if has_key_changed(service, &recipient, leaf.time, now) || !service.store.envelopes.holds_envelope(&digest)? {
+    if has_key_changed(service, &recipient, log, &header, leaf.time)
+        || !service.store.envelopes.holds_envelope(&digest)?
+    {
         return Ok(false);
     }
 
@@ -80,9 +83,13 @@ fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipien
     Ok(true)
 }
 
-/// Whether a hub's encryption key at `now` differs from the one at `earlier`.
-fn has_key_changed(service: &Publisher, hub: &HubId, earlier: UnixSeconds, now: UnixSeconds) -> bool {
-    let snapshot = service.membership.snapshot();
-    let key_period = |time| snapshot.roster.encryption_key_at(hub, time).map(|key| key.period);
-    key_period(earlier) != key_period(now)
+/// Whether a hub's present encryption key differs from the one to which an envelope of the time `sealed` was encrypted.
+fn has_key_changed(service: &Publisher, hub: &HubId, log: &LogId, header: &[u8], sealed: UnixSeconds) -> bool {
+    let Ok(header) = EnvelopeHeader::from_wire(header, &service.log.consortium, log) else { return true };
+    let Addressing::Direct { stanzas } = &header.terms().addressing else { return true };
+
+    // A later roster may list another key for that time, as after a leak. So ask the roster that the envelope names.
+    let Some(earlier) = service.membership.roster_by_digest(&stanzas.roster_digest) else { return true };
+    let present = service.membership.snapshot().roster.clone();
+    earlier.encryption_key_at(hub, sealed) != present.encryption_key_at(hub, service.log.now())
 }
