@@ -200,8 +200,8 @@ audit_hubs() { # HUB...: both verifiers pass what these hubs export
     cresset export "$home/audited.tar" || [ $? -eq 3 ]
     bundles+=("$home/audited.tar")
   done
-  cresset-audit replay "${bundles[@]}" --consortium "$(cat consortium.id)" --require signed-only
-  "$ROOT/.ci/verifier-python" -m cresset_verify "${bundles[@]}" --consortium "$(cat consortium.id)" || [ $? -eq 10 ]
+  cresset-audit replay "${bundles[@]}" --consortium "$SCRATCH/officer-1/consortium.id" --require signed-only
+  "$ROOT/.ci/verifier-python" -m cresset_verify "${bundles[@]}" --consortium "$SCRATCH/officer-1/consortium.id" || [ $? -eq 10 ]
 }
 
 refused() { # COMMAND...: it must fail; `! COMMAND` would end no run
