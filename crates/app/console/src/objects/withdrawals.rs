@@ -15,6 +15,7 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, format_utc_date_time};
 use cresset_ui::{
     Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render_with_status,
@@ -27,6 +28,8 @@ use crate::operations::{OperatorServices, WithdrawalList, WithdrawalRegister};
 
 /// Placeholder title for a destroyed object.
 const DESTROYED: &str = "Destroyed object";
+/// Placeholder title for a version whose content is lost. Such versions were TLP:RED, or went to nobody.
+const LOST: &str = "Object whose content a restore has lost";
 const LISTED: usize = 50;
 const CLASSES: [(&str, &str); 5] = [
     ("", "Choose one"),
@@ -244,7 +247,10 @@ fn find_object_masking_held_title(
     reader: &Reader<'_>,
     id: &ObjectUuid,
 ) -> Result<Option<TitledObject>, PageError> {
-    let Some(mut named) = TitledObject::new(&reader.with_red(), id)? else { return Ok(None) };
+    let Some(mut named) = TitledObject::new(&reader.with_red(), id)? else {
+        let lost = register.find_lost_version(reader, id)?;
+        return Ok(lost.map(|handle| TitledObject { handle, title: LOST.to_owned(), tlp: Tlp::Red }));
+    };
     if named.handle.is_withdrawn && register.is_under_legal_hold(id)? {
         named.title = "Object under legal hold".to_owned();
     }

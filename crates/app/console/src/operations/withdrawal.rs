@@ -7,7 +7,7 @@ use cresset_control::withdrawals::types::{
     ConfirmDestructionRequest, CopyState, OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest,
 };
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::Reader;
+use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{self, Class, WithdrawalRecord, class_name};
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -38,7 +38,7 @@ impl WithdrawalRegister {
         class: Class,
         reason: &str,
     ) -> Result<(), ServiceError> {
-        if !self.is_own_and_visible(reader, object)? {
+        if !self.is_own_and_visible(reader, object)? && self.find_lost_version(reader, object)?.is_none() {
             return Err(ServiceError::not_found_with_message(
                 "this hub has published no such object that your account may see",
             ));
@@ -63,6 +63,21 @@ impl WithdrawalRegister {
             Some(newest) if newest.origin == self.hub => reader.with_red().decide_grant_uncached(&newest)?.is_some(),
             _ => false,
         })
+    }
+
+    /// The newest version of an own object, if a restore has lost its content while recipients keep theirs. Policy has no units
+    /// to check, so only a person who is cleared for TLP:RED gets it.
+    pub(crate) fn find_lost_version(
+        &self,
+        reader: &Reader<'_>,
+        object: &ObjectUuid,
+    ) -> Result<Option<ObjectHandle>, ServiceError> {
+        if !reader.principal().client.cleared {
+            return Ok(None);
+        }
+
+        let newest = reader.list_version_handles(object)?.pop();
+        Ok(newest.filter(|newest| newest.origin == self.hub && newest.units == 0))
     }
 
     /// The objects that would be withdrawn with one, including hidden ones.
@@ -173,7 +188,9 @@ impl WithdrawalRegister {
     /// TLP:RED clearance.
     fn was_visible_to(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let Some(newest) = reader.list_version_handles(object)?.pop() else { return Ok(false) };
-        if reader.with_red().decide_grant_uncached(&newest)?.is_some() {
+        if reader.with_red().decide_grant_uncached(&newest)?.is_some()
+            || self.find_lost_version(reader, object)?.is_some()
+        {
             return Ok(true);
         }
         let cases = self.withdrawals.list_cases_of_object(object)?;
