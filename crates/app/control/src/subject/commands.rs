@@ -166,7 +166,12 @@ fn erase_or_rectify(
     output: Output,
 ) -> CommandResult {
     let value = change.value.read_from_argument_or_stdin();
-    let found = find_value(client, &value, rest)?;
+    let mut found = find_value(client, &value, rest)?;
+
+    // A copy that a withdrawal destroys during the search counts as unreadable. A second search no longer meets it.
+    if found.unreadable > 0 {
+        found = find_value(client, &value, rest)?;
+    }
 
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
     print_plan(&found, rest, output);
