@@ -80,6 +80,7 @@ impl ObjectState {
             is_file_forgotten: false,
             may_have_lost_version: false,
             left_out: BTreeSet::new(),
+            emptied_label: None,
             texts: BTreeMap::new(),
             case_name: None,
             shared: Default::default(),
@@ -179,6 +180,9 @@ impl ObjectState {
         let corrects_lost_version = self.is_withdrawn && self.may_have_lost_version;
         self.is_record_lost &= version.time == self.current.time;
         self.is_file_forgotten &= version.time == self.current.time;
+        if version.time != self.current.time && self.object.channel != Channel::Api {
+            self.emptied_label = None;
+        }
         self.last_file = version.clone();
         self.set_current_version_and_holders(version.clone(), situation);
         if corrects_lost_version { Operation::CorrectLostVersion(version) } else { Operation::Publish(version) }
@@ -372,7 +376,10 @@ impl ObjectState {
         some_if(self.holders.contains(&Member::At) && self.current.values.len() > VALUES_MIN)?;
 
         let mut version = self.next_version(situation);
-        version.values.remove(&value);
+        let erased_label = version.values.remove(&value).map(|indicator| indicator.label);
+        if self.object.format == Format::MispObjects {
+            self.emptied_label = self.emptied_label.max(erased_label);
+        }
         self.set_current_version_and_holders(version, situation);
         self.erased.insert((Member::At, value));
         self.stop_requiring_quotes_and_reports();
@@ -437,6 +444,7 @@ impl ObjectState {
     ) -> Option<String> {
         let author = self.object.partner;
         let label = self.current.strictest_label_at(author)?;
+        let label = self.emptied_label.map_or(label, |emptied| emptied.max(label));
         some_if(label < Label::Red && situation.can_admit_from_origin(author))?;
         some_if(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
 
