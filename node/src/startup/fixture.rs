@@ -35,6 +35,7 @@ impl TestNode {
             hub: consortium.config.clone(),
             api,
             metrics,
+            tls: Default::default(),
             timestamps: None,
             audit_export: None,
             national,

@@ -23,7 +23,7 @@ impl IsolatedParser for LoopbackParser {
     }
 
     fn list_missing_protections(&self) -> Result<Vec<String>, String> {
-        Err("it is no process".to_owned())
+        Err("it does not run in a process".to_owned())
     }
 }
 
@@ -31,7 +31,7 @@ impl IsolatedParser for LoopbackParser {
 fn import_list(file: &[u8]) -> String {
     let formats = Formats::default();
     let about = FileImportOptions { format: Some("list"), ..FileImportOptions::default() };
-    let options = ListOptions::parse([], Some("cp852")).unwrap();
+    let options = ListOptions::parse(std::iter::empty(), Some("cp852")).unwrap();
     let imported = formats.import_with_options(file.to_vec(), about, &options, 1 << 20);
     format!(
         "{:?}",
