@@ -34,32 +34,49 @@ fn run(request: &[u8], file: &[u8], limits: Limits) -> Result<SandboxOutput, San
     cresset_sandbox::run(command, Job { request, file, limits })
 }
 
-/// A PDF with one page.
-fn pdf(content: &[u8]) -> Vec<u8> {
+/// A PDF in which each page has its own copy of `content`.
+fn pdf(content: &[u8], pages: usize) -> Vec<u8> {
     let mut encoder = ZlibEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(content).unwrap();
     let stream = encoder.finish().unwrap();
-    let start = format!(
-        "%PDF-1.7\n1 0 obj <</Type /Page /Contents 3 0 R /Resources <</Font <</F <</Type /Font /BaseFont /Helvetica \
-         /Encoding /WinAnsiEncoding>> >> >> >> endobj\n3 0 obj <</Filter /FlateDecode /Length {}>> stream\n",
-        stream.len()
-    );
-    [start.as_bytes(), &stream, b"\nendstream endobj\n%%EOF\n"].concat()
+
+    let mut file = b"%PDF-1.7\n".to_vec();
+    for page in 1..=pages {
+        let contents = page + pages;
+        let start = format!(
+            "{page} 0 obj <</Type /Page /Contents {contents} 0 R /Resources <</Font <</F <</Type /Font /BaseFont \
+             /Helvetica /Encoding /WinAnsiEncoding>> >> >> >> endobj\n\
+             {contents} 0 obj <</Filter /FlateDecode /Length {}>> stream\n",
+            stream.len()
+        );
+        file.extend([start.as_bytes(), &stream, b"\nendstream endobj\n"].concat());
+    }
+    file.extend(b"%%EOF\n");
+    file
 }
 
 #[test]
 fn a_document_is_read_under_seccomp_and_each_limit_ends_its_job() {
+    let report = pdf(b"BT /F 10 Tf (evil.example) Tj ET", 1);
+    let expected = extract::read(&report);
+    assert!(expected.text().contains("evil.example"));
+
     parser::install(Box::new(RecordingParser));
-    let report = pdf(b"BT /F 10 Tf (evil.example) Tj ET");
-    assert_eq!(extract::read(&report).text().trim(), "evil.example");
+    assert_eq!(extract::read(&report), expected);
 
     let request = REQUEST.lock().unwrap().clone();
     assert!(run(&request, &report, LIMITS).unwrap().protections.has_seccomp);
 
-    let operators = pdf(&b"q Q ".repeat(14 << 20));
     let fails = |file: &[u8], limits| matches!(run(&request, file, limits), Err(SandboxError::Job(_)));
     assert!(fails(&report, Limits { response_bytes: 8, ..LIMITS }));
-    assert!(fails(&operators, Limits { memory_bytes: 40 << 20, ..LIMITS }));
+
+    let little_memory = Limits { memory_bytes: 32 << 20, ..LIMITS };
+    let padded = [report.clone(), vec![b' '; 32 << 20]].concat();
+    assert!(!fails(&report, little_memory));
+    assert!(fails(&padded, little_memory));
+
+    // Over 100 million operators, in streams just below the size that the reader refuses.
+    let operators = pdf(&b"q Q ".repeat(7 << 20), 8);
     assert!(fails(&operators, Limits { processor_seconds: 1, ..LIMITS }));
 }
 
