@@ -32,11 +32,11 @@ use cresset_protocol::signing::{
 use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
 
-pub(super) const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
+pub(crate) const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
 pub(super) const OFFICERS: [&str; 3] = ["officer-1", "officer-2", "officer-3"];
 
 /// Accepts keyed hashes as signatures.
-pub(super) struct FakeVerifier;
+pub(crate) struct FakeVerifier;
 
 impl SignatureVerifier for FakeVerifier {
     fn verify_p384(&self, key: &P384PublicKey, message: &[u8], signature: &P384Signature) -> bool {
@@ -60,7 +60,7 @@ pub(super) fn stretch<const N: usize>(key: &[u8], message: &[u8]) -> [u8; N] {
     out
 }
 
-pub(super) fn officer(role: &str) -> Officer {
+pub(crate) fn officer(role: &str) -> Officer {
     let keys = OfficerKeys {
         p384: stretch(b"p384", role.as_bytes()).into(),
         ml_dsa_87: stretch(b"mldsa87", role.as_bytes()).into(),
@@ -76,7 +76,7 @@ pub(super) fn officer_signatures(role: &str, message: &[u8]) -> OfficerSignature
     }
 }
 
-pub(super) fn founding_body() -> RosterBody {
+pub(crate) fn founding_body() -> RosterBody {
     RosterBody {
         version: RosterVersion(0),
         name: "Test CBCH".to_owned(),
@@ -98,7 +98,7 @@ pub(super) fn founding_body() -> RosterBody {
     }
 }
 
-pub(super) fn sign(body: &RosterBody, roles: &[&str]) -> SignedRoster {
+pub(crate) fn sign(body: &RosterBody, roles: &[&str]) -> SignedRoster {
     let bytes = codec::encode(body);
     let consortium = body.consortium.unwrap_or_else(|| consortium_id(&bytes));
     let message = roster_signing_bytes(&consortium, body.version, &roster_digest(&bytes));
@@ -122,7 +122,7 @@ pub(super) fn next_body(prev: &VerifiedRoster, change: impl FnOnce(&mut RosterBo
     body
 }
 
-pub(super) fn hub(number: u8, country: &str) -> HubEntry {
+pub(crate) fn hub(number: u8, country: &str) -> HubEntry {
     let name = format!("hub{number}");
     let domain = format!("{}.hub.example", country.to_lowercase());
     let key = |label: &str| stretch::<97>(label.as_bytes(), name.as_bytes()).into();

@@ -3,7 +3,7 @@
 mod associate;
 mod contacts;
 mod departure;
-mod fixtures;
+pub(crate) mod fixtures;
 mod officer_offer;
 mod renewal;
 mod rescue;
