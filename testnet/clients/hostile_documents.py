@@ -34,11 +34,15 @@ def word_file(body: str) -> bytes:
     return file.getvalue()
 
 
-def pdf_file(text: str, operators: int) -> bytes:
+def pdf_file(text: str, operators: int, pages: int = 1) -> bytes:
     stream = zlib.compress(f"BT /F 10 Tf ({text}) Tj ET ".encode() + b"q Q " * operators)
     font = "<</Font <</F <</Type /Font /BaseFont /Helvetica /Encoding /WinAnsiEncoding>> >> >>"
-    start = f"%PDF-1.7\n1 0 obj <</Type /Page /Contents 2 0 R /Resources {font} >> endobj\n2 0 obj <</Filter /FlateDecode /Length {len(stream)}>> stream\n"
-    return start.encode() + stream + b"\nendstream endobj\n%%EOF\n"
+    file = b"%PDF-1.7\n"
+    for page in range(1, pages + 1):
+        contents = pages + page
+        file += f"{page} 0 obj <</Type /Page /Contents {contents} 0 R /Resources {font} >> endobj\n".encode()
+        file += f"{contents} 0 obj <</Filter /FlateDecode /Length {len(stream)}>> stream\n".encode() + stream + b"\nendstream endobj\n"
+    return file + b"%%EOF\n"
 
 
 def peak_mib(hub: Hub) -> int:
@@ -46,21 +50,26 @@ def peak_mib(hub: Hub) -> int:
     return int(status.split("VmHWM:")[1].split()[0]) // 1024
 
 
+def find_parser(hub: Hub) -> int | None:
+    """The id of the hub's parser process, if it has one that has confined itself."""
+    for status in Path("/proc").glob("[0-9]*/status"):
+        try:
+            fields = dict(line.split(":", 1) for line in status.read_text().splitlines())
+            is_parser = int(fields["PPid"]) == hub.pid and b"--parser-process" in status.with_name("cmdline").read_bytes()
+        except OSError:
+            continue
+        if is_parser and int(fields["NoNewPrivs"]) == 1:
+            return int(status.parent.name)
+    return None
+
+
 def wait_for_parser(hub: Hub) -> int:
-    """The id of the hub's parser process, once that has confined itself."""
     deadline = time.monotonic() + DEADLINE_S
-    while time.monotonic() < deadline:
-        for status in Path("/proc").glob("[0-9]*/status"):
-            try:
-                fields = dict(line.split(":", 1) for line in status.read_text().splitlines())
-                is_parser = int(fields["PPid"]) == hub.pid and b"--parser-process" in status.with_name("cmdline").read_bytes()
-            except OSError:
-                continue
-            if is_parser and int(fields["NoNewPrivs"]) == 1:
-                # It reports its confinement first; a failure before that would count as one to start.
-                time.sleep(0.05)
-                return int(status.parent.name)
-    raise AssertionError("no parser process has started")
+    while (parser := find_parser(hub)) is None:
+        check(time.monotonic() < deadline, "no parser process has started")
+    # It reports its confinement first; a failure before that would count as one to start.
+    time.sleep(0.05)
+    return parser
 
 
 def send_list(hub: Hub, name: str, file: bytes) -> tuple[int, str]:
@@ -81,7 +90,7 @@ def publish(hub: Hub, value: str, attachment: bytes | None = None) -> str:
         data = base64.b64encode(attachment).decode()
         attributes.append({"uuid": str(uuid.uuid4()), "type": "attachment", "category": "External analysis", "value": "report.pdf", "data": data})
     event = {"uuid": str(uuid.uuid4()), "info": "Report", "timestamp": "1790000000", "distribution": "3", "Tag": [{"name": "tlp:green"}], "Attribute": attributes}
-    file = hub.directory / "event.json"
+    file = hub.directory / f"{event['uuid']}.json"
     file.write_text(json.dumps({"Event": event}))
     hub.run("publish", file)
     return str(event["uuid"])
