@@ -1,7 +1,16 @@
 #![no_main]
 
+mod seeds;
+
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| {
+fuzz_target!(init: seeds::write("csaf", &read_seeds()), |data: &[u8]| {
     let _ = cresset_interop::csaf::read_labels(data);
 });
+
+fn read_seeds() -> Vec<Vec<u8>> {
+    vec![
+        include_bytes!("../../../crates/interop/tests/fixtures/labels/csaf-small-letters.json").into(),
+        include_bytes!("../../../testnet/samples/advisory.json").into(),
+    ]
+}

@@ -1,5 +1,7 @@
 #![no_main]
 
+mod seeds;
+
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use cresset_policy::MarkingClass;
@@ -7,7 +9,7 @@ use cresset_policy::detectors::{Detectors, Victims};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| {
+fuzz_target!(init: seeds::write("detectors", &read_seeds()), |data: &[u8]| {
     for parsed in MispFormat.parse_all(data).unwrap_or_default() {
         let mut object = parsed.object;
         let before: usize = object.units.iter().map(|unit| unit.attributes.len()).sum();
@@ -21,3 +23,10 @@ fuzz_target!(|data: &[u8]| {
         assert!(AttributeTree::build(&object, AttributeSeed::new([0; 32])).is_ok());
     }
 });
+
+fn read_seeds() -> Vec<Vec<u8>> {
+    vec![
+        include_bytes!("../../../crates/interop/tests/fixtures/labels/misp-two-colours.json").into(),
+        include_bytes!("../../../testnet/fixtures/beacon-event.json").into(),
+    ]
+}
