@@ -109,7 +109,7 @@ lint: setup ## rustfmt, shellcheck, ruff, mypy, eslint, tsc and actionlint, then
 clippy: setup ## clippy on all targets; warnings are errors
 	cargo clippy --locked --all-targets -- -D warnings
 
-fuzz-check: setup ## the fuzz targets still compile; FUZZ=--all-features includes hello, frames and bundle
+fuzz-check: setup ## the fuzz targets still compile; FUZZ=--all-features includes those with large dependencies
 	cargo check --locked --quiet --manifest-path protocol-spec/fuzz/Cargo.toml $(FUZZ)
 
 docs: setup ## API documentation, warnings are errors
