@@ -1,4 +1,5 @@
 //! Checks that each security requirement of chapter 12 names a test, and tests the two that are rules for the source.
+//! Each fault that fuzzing has found must name a test too.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -7,6 +8,7 @@ use cresset_spec_tests::{cells, section, text, workspace};
 
 const CHAPTER: &str = "protocol-spec/12-security.md";
 const TESTS_HEADING: &str = "## 12.9";
+const FUZZ_README: &str = "protocol-spec/fuzz/README.md";
 
 /// The files that have a hub's keys sign something. Each is a use that S2 lists, or one of the TLS key.
 const SIGNING_FILES: [&str; 10] = [
@@ -79,6 +81,18 @@ fn a_requirement_without_a_real_test_is_reported() {
     let tests = format!("| A1 | absent | {file} |\n| A3 | has_test | {file} |");
     let faults = find_tracing_faults(&format!("| A1 | one |\n| A2 | two |\n{TESTS_HEADING}\n{tests}"));
     assert_eq!(faults, ["A1: no test `absent`", "A3: no test `has_test`", "A2 names no test", "A3 is no requirement"]);
+}
+
+#[test]
+fn every_fault_found_by_fuzzing_names_a_test_that_exists() {
+    let readme = text(FUZZ_README);
+    let rows = list_rows(section(&readme, "## Faults found"));
+    assert!(rows.len() > 1, "the table has only its header");
+
+    for row in rows.into_iter().skip(1) {
+        let [_target, name, path]: [String; 3] = row.try_into().unwrap();
+        assert!(has_test(&path, &name), "{path} has no test `{name}`: restore it, or correct {FUZZ_README}");
+    }
 }
 
 #[test]
