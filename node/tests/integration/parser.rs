@@ -75,6 +75,11 @@ fn a_document_is_read_under_seccomp_and_each_limit_ends_its_job() {
     assert!(!fails(&report, little_memory));
     assert!(fails(&padded, little_memory));
 
+    // The file is small, but its text comes after more than the memory holds. The first part must not pass for the whole.
+    let inflating = pdf(&[&vec![b' '; 31 << 20][..], b"BT /F 10 Tf (evil.example) Tj ET"].concat(), 1);
+    assert!(extract::read(&inflating).text().contains("evil.example"));
+    assert!(fails(&inflating, little_memory));
+
     // Over 100 million operators, in streams just below the size that the reader refuses.
     let operators = pdf(&b"q Q ".repeat(7 << 20), 8);
     assert!(fails(&operators, Limits { processor_seconds: 1, ..LIMITS }));

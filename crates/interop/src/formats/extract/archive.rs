@@ -95,6 +95,10 @@ fn read_within_limit(member: impl Read, limit: usize, bytes_left: &mut usize) ->
     match outcome {
         Ok(length) if length > limit => Err(ExtractionError::TooLarge),
         Ok(_) => Ok(bytes),
+        // The member may be sound, so the job must fail as with any other allocation, and not count as damage.
+        Err(error) if error.kind() == std::io::ErrorKind::OutOfMemory => {
+            std::alloc::handle_alloc_error(std::alloc::Layout::for_value(bytes.as_slice()))
+        }
         Err(_) => Err(ExtractionError::Damaged),
     }
 }

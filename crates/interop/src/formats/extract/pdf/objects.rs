@@ -175,6 +175,16 @@ fn read_stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Resu
     Ok(lexer.take(length))
 }
 
+/// Ends the parser process, as any failed allocation does, if a stream of this size may have been cut short.
+///
+/// If `lopdf` cannot double its buffer, it returns what it has inflated so far, and no error. A larger request then fails too.
+/// The factor and the margin cover the buffers that the library has freed since. The memory is never touched.
+fn abort_if_memory_ran_out(stream_bytes: usize) {
+    const FACTOR: usize = 4;
+    const MARGIN_BYTES: usize = 256 << 10;
+    std::hint::black_box(Vec::<u8>::with_capacity(stream_bytes * FACTOR + MARGIN_BYTES));
+}
+
 /// The content of a stream. One that cannot be decoded is empty, and noted as damage.
 pub(super) fn decode_stream(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8>> {
     let limit = STREAM_BYTES_MAX.min(sink.inflated_left);
@@ -184,6 +194,7 @@ pub(super) fn decode_stream(sink: &mut TextCollector, stream: &Stream) -> Result
         [] | [_] | [b"ASCII85Decode" | b"ASCIIHexDecode", _] => stream.get_plain_content_with_limit(limit),
         _ => return Err(ExtractionError::TooLarge),
     };
+    abort_if_memory_ran_out(stream.content.len() + decoded.as_ref().map_or(0, Vec::len));
 
     match decoded {
         Err(lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. })) => Err(ExtractionError::TooLarge),
