@@ -49,6 +49,8 @@ pub enum DeadlineKind {
     RecoveryKey,
     /// The key to which partners encrypt their transfer files.
     TransferKey,
+    /// The OpenPGP key that signs the advisories of the CSAF provider.
+    CsafKey,
 }
 
 impl DeadlineKind {
@@ -61,6 +63,7 @@ impl DeadlineKind {
             Self::EncryptionKeys => Some(&keys::ENCRYPTION),
             Self::RecoveryKey => Some(&keys::RECOVERY),
             Self::TransferKey => Some(&keys::TRANSFER),
+            Self::CsafKey => Some(&keys::CSAF),
             Self::HttpsCertificate => Some(&keys::HTTPS),
             _ => None,
         }
@@ -71,7 +74,7 @@ impl DeadlineKind {
         match self {
             Self::RevocationList => 1,
             Self::Certificate | Self::HttpsCertificate => 21,
-            Self::Vetting | Self::EncryptionKeys | Self::TokenCheck => 30,
+            Self::Vetting | Self::EncryptionKeys | Self::TokenCheck | Self::CsafKey => 30,
             Self::LogKeyPair | Self::AuthenticationKey | Self::TlsKey | Self::RecoveryKey | Self::TransferKey => 30,
             Self::Roster => 60,
             Self::IssuingCa | Self::Root | Self::IssuingService => 365,
@@ -96,6 +99,7 @@ impl DeadlineKind {
             Self::TlsKey => "TLS key",
             Self::RecoveryKey => "recovery key",
             Self::TransferKey => "transfer key",
+            Self::CsafKey => "CSAF key",
         }
     }
 
@@ -129,6 +133,7 @@ impl DeadlineKind {
             Self::TlsKey => keys::TLS.replacement.text(),
             Self::RecoveryKey => keys::RECOVERY.replacement.text(),
             Self::TransferKey => keys::TRANSFER.replacement.text(),
+            Self::CsafKey => keys::CSAF.replacement.text(),
             Self::TokenCheck => "its holder runs `cresset-pki token check`, and passes on the packet",
         }
     }
@@ -138,7 +143,7 @@ impl DeadlineKind {
         match self {
             Self::Certificate | Self::IssuingCa | Self::Root | Self::IssuingService | Self::HttpsCertificate => Some(0),
             Self::Roster => Some(ROSTER_GRACE_SECONDS),
-            Self::RevocationList | Self::Vetting | Self::EncryptionKeys | Self::TokenCheck => None,
+            Self::RevocationList | Self::Vetting | Self::EncryptionKeys | Self::TokenCheck | Self::CsafKey => None,
             Self::LogKeyPair | Self::AuthenticationKey | Self::TlsKey | Self::RecoveryKey | Self::TransferKey => None,
         }
     }

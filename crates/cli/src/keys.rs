@@ -304,11 +304,11 @@ const PSEUDONYM: HubKey = HubKey {
     replacement: Replacement::Nobody("whoever has it can confirm a guessed value or file"),
 };
 
-const CSAF: HubKey = HubKey {
+pub(crate) const CSAF: HubKey = HubKey {
     name: "csaf",
     purpose: "signs the advisories of the CSAF provider, once a client has used that",
     algorithms: &[ED25519],
     custody: Custody::Store,
-    lifetime: Lifetime::Described("that of the hub"),
-    replacement: Replacement::Nobody("whoever has it can sign advisories as this provider"),
+    lifetime: Lifetime::Days(2 * YEAR_DAYS),
+    replacement: Replacement::Operator("`cresset csaf key --replace`, and tell the provider's clients the fingerprint"),
 };

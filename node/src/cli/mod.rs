@@ -231,6 +231,9 @@ pub(crate) enum Command {
     /// Poll the TAXII collections in the configuration.
     #[command(subcommand)]
     Taxii(cresset_taxii::commands::TaxiiCommand),
+    /// Show or replace the key with which this hub signs CSAF advisories.
+    #[command(subcommand)]
+    Csaf(cresset_csaf::commands::CsafCommand),
     /// Watch the streams of indicators to OpenSearch, Elasticsearch and syslog.
     #[command(subcommand)]
     Siem(cresset_siem::commands::SiemCommand),
@@ -435,6 +438,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Transfer(command) => {
             cresset_transfer::commands::run_transfer_command(&new_control_client(config)?, command, output)
         }
+        Command::Csaf(command) => cresset_csaf::commands::run(&new_control_client(config)?, command, output),
         Command::Taxii(command) => cresset_taxii::commands::run(&new_control_client(config)?, command, output),
         Command::Misp(command) => cresset_misp::commands::run(&new_control_client(config)?, command, output),
         Command::Openapi => {

@@ -96,6 +96,7 @@ impl Features {
         let reports = Arc::new(ReportService::new(&context, alerts.clone()));
         let siem = Arc::new(SiemGateway::new(&context, &config.siem));
         let transfers = Arc::new(TransferService::new(&context, services, &config.transfer_out, &config.transfer_in));
+        let csaf = Arc::new(CsafGateway::new(&context, config.csaf_provider.clone(), config.csaf.clone()));
         let feeds = Arc::new(FeedsGateway::new(&context).with_sources(&config.list));
         let block_lists = feeds.block_lists.clone();
 
@@ -103,9 +104,10 @@ impl Features {
         let conditions = HubConditions { status: status.clone(), accounts };
         let notifier = Arc::new(Notifier::new(&context, alerts.clone(), Arc::new(conditions), &config.notify)?);
 
-        // The status service was created before these two features, so tell it about them now.
+        // The status service was created before these features, so tell it about them now.
         status.block_lists.register(&block_lists);
         status.transfers.register(&transfers);
+        status.csaf_key.register(csaf.provider_key());
 
         // A search for a person's data, and its erasure, must reach everything in this list.
         let data: Vec<Arc<dyn GatewayData>> = vec![
@@ -126,7 +128,7 @@ impl Features {
             misp.clone(),
             Arc::new(TaxiiGateway::new(&context, &config.taxii)),
             siem,
-            Arc::new(CsafGateway::new(&context, config.csaf_provider.clone(), config.csaf.clone())),
+            csaf,
             Arc::new(LakeService::new(&context, &services.log, &config.lake)),
             transfers,
             intelmq,

@@ -190,6 +190,7 @@ impl ControlServices {
                 targets: Arc::default(),
                 block_lists: Arc::default(),
                 transfers: Arc::default(),
+                csaf_key: Arc::default(),
                 https_certificates: Arc::default(),
                 started: services.log.now(),
                 disk: disk.clone(),

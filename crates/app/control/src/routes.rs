@@ -66,7 +66,7 @@ impl ControlServices {
             .merge(publish::build_router(self.publishing.clone()))
             .merge(quarantine::build_router(QuarantineOrders::new(services)))
             .merge(recovery::build_router(self.logs.clone(), services.lifecycle.clone()))
-            .merge(renewal::build_router(services.lifecycle.clone(), self.status.transfers.clone()))
+            .merge(renewal::build_router(services.lifecycle.clone(), &self.status))
             .merge(review::build_router(self.reviews.clone()))
             .merge(roster::build_router(self.rosters.clone()))
             .merge(search::build_router(self.search.clone()))

@@ -68,7 +68,7 @@ datasets! {
     ConsoleVisits = "visits to the console" at "console-visits/":
         Absent("holds only account ids and times"), Rebuilt, Shared;
     CsafKey = "the CSAF provider's key" at "csaf/provider/":
-        Absent("holds only a key"), Rebuilt, Shared;
+        Absent("holds only a key"), RolledBack("if replaced after the backup, run `cresset csaf key --replace` again"), Shared;
     CsafSources = "polling positions of CSAF sources" at "csaf/source/":
         Absent("holds only identifiers and revisions of advisories"), Rebuilt, Shared;
     Exploited = "lists of exploited vulnerabilities" at "exploited/":

@@ -14,6 +14,7 @@ pub(crate) const TABLES: &[&str] = &[
     include_str!("../../../../crates/features/analysis/commands.toml"),
     include_str!("../../../../crates/features/attachments/commands.toml"),
     include_str!("../../../../crates/features/constituents/commands.toml"),
+    include_str!("../../../../crates/features/csaf/commands.toml"),
     include_str!("../../../../crates/features/feeds/commands.toml"),
     include_str!("../../../../crates/features/lake/commands.toml"),
     include_str!("../../../../crates/features/matching/commands.toml"),

@@ -38,7 +38,7 @@ pub struct RenewArguments {
     /// Use the new encryption key as soon as the roster lists it, without waiting for the current one to expire.
     #[arg(long)]
     pub(crate) at_once: bool,
-    /// Somebody may have a copy of this hub or its token: change the log, encryption, TLS, authentication and transfer
+    /// Somebody may have a copy of this hub or its token: change the log, encryption, TLS, authentication, transfer and CSAF
     /// keys, and use the new ones as soon as possible.
     #[arg(long, conflicts_with_all = ["at_once", "certificate_only", "keys"])]
     pub(crate) after_leak: bool,
@@ -88,6 +88,9 @@ pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, o
             eprintln!(
                 "warning: the key for transfers is replaced already; senders need the one from `cresset transfer key`"
             );
+        }
+        if answer.csaf_key.is_some() {
+            eprintln!("warning: the CSAF provider's key is replaced already; `cresset csaf key` shows its fingerprint");
         }
         return Err(error);
     }
@@ -169,6 +172,9 @@ fn add_key_rows(table: &mut Table, answer: &KeyRenewalResponse, request: &KeyRen
     if let Some(fingerprint) = &answer.transfer_key {
         let remedy = "give each sender the file from `cresset transfer key`";
         table.add_row(["transfer key", &format!("replaced by {fingerprint}; {remedy}")]);
+    }
+    if let Some(fingerprint) = &answer.csaf_key {
+        table.add_row(["CSAF key", &format!("replaced by {fingerprint}; tell the provider's clients")]);
     }
 }
 

@@ -24,16 +24,25 @@ use cresset_protocol::signing::EncryptionPublicKey;
 use data_encoding::HEXLOWER;
 
 use self::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
-use crate::status::monitors::TransferMonitor;
+use crate::status::StatusService;
+use crate::status::monitors::{CsafKeyMonitor, TransferMonitor};
 
-pub(crate) fn build_router(lifecycle: Arc<LifecycleService>, transfers: Arc<TransferMonitor>) -> Router {
+/// The holders of the keys that a renewal can replace.
+#[derive(Clone)]
+struct KeyHolders {
+    lifecycle: Arc<LifecycleService>,
+    transfers: Arc<TransferMonitor>,
+    csaf: Arc<CsafKeyMonitor>,
+}
+
+pub(crate) fn build_router(lifecycle: Arc<LifecycleService>, status: &StatusService) -> Router {
     Router::new()
         .route("/v1/crl", post(handle_import_crl))
         .with_state(lifecycle.log.clone())
         .route("/v1/welcome", post(handle_import_welcome_bundle))
         .with_state(lifecycle.clone())
         .route("/v1/renewal", post(handle_prepare_renewal))
-        .with_state((lifecycle, transfers))
+        .with_state(KeyHolders { lifecycle, transfers: status.transfers.clone(), csaf: status.csaf_key.clone() })
 }
 
 async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
@@ -58,10 +67,7 @@ async fn handle_import_welcome_bundle(
 }
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
-async fn handle_prepare_renewal(
-    State((lifecycle, transfers)): State<(Arc<LifecycleService>, Arc<TransferMonitor>)>,
-    body: Body,
-) -> ApiResult<KeyRenewalResponse> {
+async fn handle_prepare_renewal(State(holders): State<KeyHolders>, body: Body) -> ApiResult<KeyRenewalResponse> {
     let request: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let wants = |kind: KeyKind| request.after_leak || request.keys.contains(&kind);
     let options = RenewalOptions {
@@ -75,7 +81,7 @@ async fn handle_prepare_renewal(
         discard_waiting_keys: request.discard_waiting_keys,
     };
 
-    Ok(Json(run_blocking(move || build_renewal_response(&lifecycle, &transfers, &options)).await?))
+    Ok(Json(run_blocking(move || build_renewal_response(&holders, &options)).await?))
 }
 
 fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPublicKey>, ServiceError> {
@@ -90,11 +96,8 @@ fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPu
     EncryptionPublicKey::try_from(bytes.as_slice()).map(Some).map_err(|_| invalid_key_error())
 }
 
-fn build_renewal_response(
-    lifecycle: &LifecycleService,
-    transfers: &TransferMonitor,
-    options: &RenewalOptions,
-) -> Result<KeyRenewalResponse, ServiceError> {
+fn build_renewal_response(holders: &KeyHolders, options: &RenewalOptions) -> Result<KeyRenewalResponse, ServiceError> {
+    let KeyHolders { lifecycle, transfers, csaf } = holders;
     let prepared = prepare_renewal(lifecycle, options).map_err(|error| match error {
         RenewalError::RecoveryKeyUsed => ServiceError::usage_error(error),
         RenewalError::KeysWait => ServiceError::usage_error(error).with_hint(
@@ -110,9 +113,13 @@ fn build_renewal_response(
         None => None,
     };
 
-    // No roster lists the key for transfers, so it changes now.
+    // No roster lists the keys for transfers and for CSAF, so they change now.
     let transfer_key = match transfers.service() {
         Some(transfers) if options.after_leak && transfers.has_key()? => Some(transfers.replace_key()?),
+        _ => None,
+    };
+    let csaf_key = match csaf.key() {
+        Some(key) if options.after_leak && key.exists()? => Some(key.replace()?),
         _ => None,
     };
 
@@ -126,5 +133,6 @@ fn build_renewal_response(
         supplement: prepared.supplement.map(|bytes| HEXLOWER.encode(&bytes)),
         manifest,
         transfer_key: transfer_key.map(|key| key.fingerprint().to_string()),
+        csaf_key,
     })
 }

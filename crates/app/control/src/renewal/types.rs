@@ -31,7 +31,7 @@ pub struct KeyRenewalRequest {
     /// With `recovery` in `keys`: the public half of the new recovery key, in hexadecimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_key: Option<String>,
-    /// Replace the log, encryption, TLS, authentication and transfer keys, and reuse none that exists.
+    /// Replace the log, encryption, TLS, authentication, transfer and CSAF keys, and reuse none that exists.
     #[serde(skip_serializing_if = "Not::not")]
     pub after_leak: bool,
     /// With `after_leak`: destroy the signing keys of an earlier request.
@@ -75,6 +75,9 @@ pub struct KeyRenewalResponse {
     /// After a leak: the fingerprint of the new key for transfers, if the hub had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer_key: Option<String>,
+    /// After a leak: the fingerprint of the CSAF provider's new key, if the hub had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub csaf_key: Option<String>,
 }
 
 /// The response of `POST /v1/crl`, which imports the issuing CA's revocation list.

@@ -50,7 +50,7 @@ use cresset_provenance::queues::Queue;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::monitors::{BlockListMonitor, TransferMonitor};
+use self::monitors::{BlockListMonitor, CsafKeyMonitor, TransferMonitor};
 use self::types::{
     CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
 };
@@ -92,6 +92,7 @@ pub struct StatusService {
     pub targets: Arc<targets::ConnectorRegistry>,
     pub block_lists: Arc<BlockListMonitor>,
     pub transfers: Arc<TransferMonitor>,
+    pub csaf_key: Arc<CsafKeyMonitor>,
     pub https_certificates: Arc<deadlines::HttpsCertificates>,
     pub(super) started: UnixSeconds,
     pub(super) disk: StoreMaintenance,
@@ -197,6 +198,7 @@ impl StatusService {
         let mut all = deadlines::collect_current_deadlines(&self.lifecycle);
         all.extend(self.https_certificates.list_expiry_deadlines());
         all.extend(self.transfers.find_key_deadline());
+        all.extend(self.csaf_key.find_deadline());
         all.sort_by_key(|deadline| deadline.at);
         all
     }

@@ -1,8 +1,9 @@
-//! What status and metrics report about block lists and transfers.
+//! What status and metrics report about block lists, transfers and the CSAF provider's key.
 
 use std::sync::{Arc, Weak};
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
+use cresset_csaf::ProviderKey;
 use cresset_feeds::control::{GROWTH_REMEDY, format_growth_warning};
 use cresset_feeds::{BlockLists, SourceStatus};
 use cresset_transfer::{TransferService, TransferStatus};
@@ -26,6 +27,26 @@ impl BlockListMonitor {
             .iter()
             .map(|source| format!("{}; {GROWTH_REMEDY}", format_growth_warning(source)))
             .collect()
+    }
+}
+
+/// The CSAF provider's key, for its deadline and for a renewal. The reference is weak, because it keeps the database open.
+#[derive(Default)]
+pub struct CsafKeyMonitor(Mutex<Weak<ProviderKey>>);
+
+impl CsafKeyMonitor {
+    /// Reports on this key for as long as it lives.
+    pub fn register(&self, key: &Arc<ProviderKey>) {
+        *self.0.lock() = Arc::downgrade(key);
+    }
+
+    pub(crate) fn key(&self) -> Option<Arc<ProviderKey>> {
+        self.0.lock().upgrade()
+    }
+
+    /// When the key must be replaced, if the hub has one.
+    pub(super) fn find_deadline(&self) -> Option<Deadline> {
+        Deadline::from_key_start(DeadlineKind::CsafKey, "this hub", self.key()?.start()?)
     }
 }
 

@@ -25,40 +25,39 @@ pub(super) const DIRECTORIES: [(&str, Tlp, &str); 4] = [
 ];
 const UUID_CHARS: usize = 36;
 
-/// Metadata, hashes and signature of one reader's view of an advisory. Cached until the advisory changes.
-pub(super) struct SignedAdvisory {
+/// Metadata and hashes of one reader's view of an advisory. Cached until the advisory changes.
+pub(super) struct HashedAdvisory {
     pub(super) advisory: Advisory,
     /// The strictest TLP among the advisory's visible parts.
     pub(super) tlp: Tlp,
     pub(super) sha256: String,
     pub(super) sha512: String,
-    pub(super) signature: String,
 }
 
-impl Memo for SignedAdvisory {
+impl Memo for HashedAdvisory {
     fn heap_bytes(&self) -> usize {
         let Advisory { namespace, id, title, .. } = &self.advisory;
-        [namespace, id, title, &self.sha256, &self.sha512, &self.signature].iter().map(|text| text.len()).sum()
+        [namespace, id, title, &self.sha256, &self.sha512].iter().map(|text| text.len()).sum()
     }
 }
 
 pub(super) struct AdvisoryEntry {
     pub(super) handle: ObjectHandle,
-    pub(super) signed: Arc<SignedAdvisory>,
+    pub(super) hashed: Arc<HashedAdvisory>,
     /// `YEAR/NAME.json`, inside the directory of its label.
     pub(super) path: String,
 }
 
 impl AdvisoryEntry {
     pub(super) fn directory(&self) -> Option<&'static str> {
-        DIRECTORIES.iter().find(|(_, tlp, _)| *tlp == self.signed.tlp).map(|(name, ..)| *name)
+        DIRECTORIES.iter().find(|(_, tlp, _)| *tlp == self.hashed.tlp).map(|(name, ..)| *name)
     }
 }
 
 /// The provider as one reader sees it. Every call blocks.
 pub(super) struct AdvisoryCatalogue<'a> {
     pub(super) reader: Reader<'a>,
-    pub(super) key: Arc<SigningKey>,
+    pub(super) key: SigningKey,
     pub(super) hub: HubId,
     /// The strictest TLP that is served, even if policy allows more.
     pub(super) ceiling: Tlp,
@@ -68,7 +67,7 @@ impl AdvisoryCatalogue<'_> {
     /// All advisories, the latest change first.
     pub(super) fn list_all(&self) -> Result<Vec<AdvisoryEntry>, StoreError> {
         let mut entries = self.build_entries_with_unique_paths(self.reader.scan_candidates(&Query::default()))?;
-        entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
+        entries.sort_by_key(|entry| Reverse(entry.hashed.advisory.updated));
         Ok(entries)
     }
 
@@ -77,11 +76,11 @@ impl AdvisoryCatalogue<'_> {
         let mut entries = Vec::new();
         for listed in self.reader.list(&Query { terms, ..Query::default() }) {
             let handle = listed?.handle;
-            let Some(signed) = self.get_or_sign_advisory(&handle)? else { continue };
-            let namesakes = self.find_by_file_name(&file_name(&signed.advisory.id))?;
+            let Some(hashed) = self.get_or_hash_advisory(&handle)? else { continue };
+            let namesakes = self.find_by_file_name(&file_name(&hashed.advisory.id))?;
             entries.extend(namesakes.into_iter().find(|entry| entry.handle.object == handle.object));
         }
-        entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
+        entries.sort_by_key(|entry| Reverse(entry.hashed.advisory.updated));
         Ok(entries)
     }
 
@@ -102,6 +101,12 @@ impl AdvisoryCatalogue<'_> {
     /// The document of an entry; `None` if it has since been removed.
     pub(super) fn load_document(&self, entry: &AdvisoryEntry) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.reader.open(&entry.handle)?.and_then(|view| CsafFormat.rebuild(view.view()).ok()))
+    }
+
+    /// The armored signature of an entry's document. It is not cached, because the key can be replaced.
+    pub(super) fn sign_document(&self, entry: &AdvisoryEntry) -> Result<Option<String>, StoreError> {
+        let time = to_backdated_timestamp(entry.handle.stored.0);
+        Ok(self.load_document(entry)?.map(|document| self.key.sign(&document, time)))
     }
 
     /// All advisories whose ID maps to this file name. May include false positives.
@@ -126,22 +131,22 @@ impl AdvisoryCatalogue<'_> {
         let mut entries = Vec::new();
         let mut taken = HashSet::new();
         for handle in handles {
-            let Some(signed) = self.get_or_sign_advisory(&handle)? else { continue };
-            let stem = format!("{}/{}", signed.advisory.year, file_name(&signed.advisory.id));
-            let is_free = taken.insert((signed.tlp, stem.clone()));
+            let Some(hashed) = self.get_or_hash_advisory(&handle)? else { continue };
+            let stem = format!("{}/{}", hashed.advisory.year, file_name(&hashed.advisory.id));
+            let is_free = taken.insert((hashed.tlp, stem.clone()));
             let suffix = if is_free { String::new() } else { format!("_{}", handle.object.uuid.hyphenated()) };
-            entries.push(AdvisoryEntry { handle, signed, path: format!("{stem}{suffix}.json") });
+            entries.push(AdvisoryEntry { handle, hashed, path: format!("{stem}{suffix}.json") });
         }
         Ok(entries)
     }
 
-    fn get_or_sign_advisory(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
-        let signed = self.reader.derive_cached(handle, |view| self.hash_and_sign_advisory(&view))?;
-        Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
+    fn get_or_hash_advisory(&self, handle: &ObjectHandle) -> Result<Option<Arc<HashedAdvisory>>, StoreError> {
+        let hashed = self.reader.derive_cached(handle, |view| Self::hash_advisory(&view))?;
+        Ok(hashed.filter(|hashed| hashed.tlp <= self.ceiling))
     }
 
-    /// Hashes and signs the visible part of an advisory. Returns `None` if that part is not valid CSAF.
-    fn hash_and_sign_advisory(&self, authorised: &AuthorisedView) -> Option<SignedAdvisory> {
+    /// Hashes the visible part of an advisory. Returns `None` if that part is not valid CSAF.
+    fn hash_advisory(authorised: &AuthorisedView) -> Option<HashedAdvisory> {
         let document = CsafFormat.rebuild(authorised.view()).ok()?;
         let parsed = json::parse(&document).ok()?;
         let advisory = Advisory::read(&parsed).ok()?;
@@ -151,12 +156,11 @@ impl AdvisoryCatalogue<'_> {
             return None;
         }
 
-        Some(SignedAdvisory {
+        Some(HashedAdvisory {
             advisory,
             tlp: authorised.view().units().markings().map(|marking| marking.tlp).max()?,
             sha256: HEXLOWER.encode(digest(&SHA256, &document).as_ref()),
             sha512: HEXLOWER.encode(digest(&SHA512, &document).as_ref()),
-            signature: self.key.sign(&document, to_backdated_timestamp(authorised.handle().stored.0)),
         })
     }
 }

@@ -25,11 +25,12 @@ impl CsafProvider {
     /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
     pub(super) fn build_metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
         let distributions = build_distributions(base, ceiling);
+        let updated = self.key.start().map_or(self.started.0, |start| start.0.max(self.started.0));
 
         json!({
             "canonical_url": format!("{base}/{METADATA}"),
             "distributions": distributions,
-            "last_updated": to_timestamp(self.started.0).to_string(),
+            "last_updated": to_timestamp(updated).to_string(),
             "list_on_CSAF_aggregators": false,
             "metadata_version": "2.0",
             "mirror_on_CSAF_aggregators": false,
@@ -75,14 +76,14 @@ pub(super) fn build_feed(base: &str, path: &str, title: &str, entries: &[Advisor
         "title": title,
         "link": [{ "rel": "self", "href": format!("{base}/{path}") }],
         "category": [{ "scheme": "urn:ietf:params:rolie:category:information-type", "term": "csaf" }],
-        "updated": entries.first().map(|entry| entry.signed.advisory.updated).unwrap_or_default().to_string(),
+        "updated": entries.first().map(|entry| entry.hashed.advisory.updated).unwrap_or_default().to_string(),
         "entry": entries.iter().filter_map(|entry| build_feed_entry(base, entry)).collect::<Vec<_>>(),
     }})
 }
 
 /// Returns `None` if no directory serves the advisory's TLP.
 fn build_feed_entry(base: &str, entry: &AdvisoryEntry) -> Option<Value> {
-    let advisory = &entry.signed.advisory;
+    let advisory = &entry.hashed.advisory;
     let url = format!("{base}/{}/{}", entry.directory()?, entry.path);
     let links = [("self", ""), ("hash", ".sha256"), ("hash", ".sha512"), ("signature", ".asc")];
 
@@ -104,5 +105,5 @@ pub(super) fn render_index(entries: &[AdvisoryEntry]) -> String {
 }
 
 pub(super) fn render_changes_csv(entries: &[AdvisoryEntry]) -> String {
-    entries.iter().map(|entry| format!("\"{}\",\"{}\"\n", entry.path, entry.signed.advisory.updated)).collect()
+    entries.iter().map(|entry| format!("\"{}\",\"{}\"\n", entry.path, entry.hashed.advisory.updated)).collect()
 }

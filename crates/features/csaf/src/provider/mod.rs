@@ -7,24 +7,20 @@ pub(crate) mod routes;
 
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::AccessService;
-use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::UnixSeconds;
-use parking_lot::Mutex;
 
+pub use self::key::ProviderKey;
 use crate::config::ProviderConfig;
-use crate::openpgp::SigningKey;
 
 pub(crate) struct CsafProvider {
     pub(crate) config: ProviderConfig,
     hub: HubInfo,
-    /// Used as the metadata's `last_updated`, since the configuration cannot change after start-up.
+    /// The metadata's `last_updated` until the key is replaced, since the configuration cannot change after start-up.
     started: UnixSeconds,
     access: Arc<AccessService>,
-    secrets: KeyValueStore,
-    key: Mutex<Option<Arc<SigningKey>>>,
+    pub(crate) key: Arc<ProviderKey>,
 }
 
 impl CsafProvider {
@@ -34,8 +30,7 @@ impl CsafProvider {
             hub: context.hub.clone(),
             started: context.hub.now(),
             access: context.access.clone(),
-            secrets: context.storage.key_value_store(Dataset::CsafKey).to_encrypted(),
-            key: Mutex::default(),
+            key: Arc::new(ProviderKey::new(context)),
         }
     }
 

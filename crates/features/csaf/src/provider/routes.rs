@@ -191,7 +191,7 @@ async fn run_with_catalogue(
         let reader = reader.clone().restrict_to_format(CSAF_MEDIA_TYPE);
         work(
             &provider,
-            &AdvisoryCatalogue { reader, key: provider.load_or_generate_key()?, hub: provider.hub.id(), ceiling },
+            &AdvisoryCatalogue { reader, key: provider.key.load_or_generate()?, hub: provider.hub.id(), ceiling },
         )
     };
 
@@ -273,15 +273,15 @@ fn render_advisory_file(
     let checksum = |hash: &str| format!("{hash}  {}\n", advisory.rsplit('/').next().unwrap_or_default());
     Ok(match suffix {
         "" => catalogue.load_document(&entry)?.map(|document| build_response("application/json", document)),
-        ".sha256" => Some(checksum(&entry.signed.sha256).into_response()),
-        ".sha512" => Some(checksum(&entry.signed.sha512).into_response()),
-        ".asc" => Some(build_response("application/pgp-signature", entry.signed.signature.clone().into())),
+        ".sha256" => Some(checksum(&entry.hashed.sha256).into_response()),
+        ".sha512" => Some(checksum(&entry.hashed.sha512).into_response()),
+        ".asc" => catalogue.sign_document(&entry)?.map(|text| build_response("application/pgp-signature", text.into())),
         _ => None,
     })
 }
 
 fn list_advisories_with_tlp(catalogue: &AdvisoryCatalogue<'_>, tlp: Tlp) -> Result<Vec<AdvisoryEntry>, HttpError> {
-    Ok(catalogue.list_all()?.into_iter().filter(|entry| entry.signed.tlp == tlp).collect())
+    Ok(catalogue.list_all()?.into_iter().filter(|entry| entry.hashed.tlp == tlp).collect())
 }
 
 fn build_response(media_type: &'static str, body: Vec<u8>) -> Response {

@@ -65,6 +65,34 @@ async fn nothing_is_public_by_default_and_the_key_survives_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_key_signs_nothing_more_even_in_another_process() {
+    let hub = provider(true).await;
+    publish(&hub, &advisory("W", "WHITE")).await;
+    let fetch = async |file: &str| hub.get("", &format!("/.well-known/csaf/{file}")).await;
+
+    // This gateway shares only the database with the one that serves, as the writer does with a gateway process.
+    let writer = CsafGateway::new(&hub.context, ProviderConfig::default(), Vec::new());
+    let key = writer.provider_key();
+    assert!(!cresset_tasks::block_in_place(|| key.exists()).unwrap());
+
+    let document = fetch("white/2026/w.json").await.body;
+    let former = Certificate::read_all(&fetch("openpgp.asc").await.body).unwrap();
+    assert_eq!(verify(&document, &fetch("white/2026/w.json.asc").await.body, &former, 0), Ok(()));
+
+    // A key that an earlier run has made gets its deadline at the start.
+    assert_eq!(key.start(), None);
+    cresset_tasks::block_in_place(|| key.load_start()).unwrap();
+    assert!(key.start().unwrap().0.abs_diff(hub.context.hub.now().0) < 300);
+
+    let fingerprint = cresset_tasks::block_in_place(|| key.replace()).unwrap();
+    assert_eq!(fetch("provider-metadata.json").await.json()["public_openpgp_keys"][0]["fingerprint"], fingerprint);
+    let present = Certificate::read_all(&fetch("openpgp.asc").await.body).unwrap();
+    let signature = fetch("white/2026/w.json.asc").await.body;
+    assert_eq!(verify(&document, &signature, &present, 0), Ok(()));
+    assert!(verify(&document, &signature, &former, 0).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn search_finds_by_cve_and_product_but_never_by_a_hidden_part() {
     let hub = provider(false).await;
     let key = hub.account(AccountKind::Constituent, &[]);

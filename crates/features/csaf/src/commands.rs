@@ -1,0 +1,34 @@
+//! `cresset csaf`: the hub as a CSAF provider.
+
+use clap::Subcommand;
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandResult, Output};
+
+use crate::control::KeyResponse;
+
+/// The examples that `--help` shows.
+pub const EXAMPLES: &[&str] = &["cresset csaf key", "cresset csaf key --replace"];
+
+/// The subcommands of `cresset csaf`.
+#[derive(Debug, Subcommand)]
+pub enum CsafCommand {
+    /// Print the fingerprint of the OpenPGP key that signs the advisories. Makes the key if there is none.
+    Key {
+        /// Make a new key first. It signs all advisories from now on, so clients that pin the fingerprint need the new one.
+        #[arg(long)]
+        replace: bool,
+    },
+}
+
+/// Runs `cresset csaf`: sends the subcommand to the hub's control socket, and prints the response.
+pub fn run(client: &ControlClient, command: &CsafCommand, output: Output) -> CommandResult {
+    let (route, notice) = match command {
+        CsafCommand::Key { replace: false } => ("/v1/csaf/key", ""),
+        CsafCommand::Key { replace: true } => {
+            ("/v1/csaf/key/replace", "Replaced the key. Tell the provider's clients, and make a backup.\n")
+        }
+    };
+
+    let response: KeyResponse = client.post(route, &())?;
+    output.print_success(&response, |response| format!("{notice}fingerprint {}", response.fingerprint))
+}
