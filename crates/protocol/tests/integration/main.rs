@@ -9,5 +9,6 @@ mod log;
 mod log_example;
 mod membership;
 mod merkle_vectors;
+mod model_checks;
 mod mutation;
 mod sync;
