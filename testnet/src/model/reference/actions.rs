@@ -80,7 +80,6 @@ impl ObjectState {
             is_file_forgotten: false,
             may_have_lost_version: false,
             left_out: BTreeSet::new(),
-            emptied_label: None,
             texts: BTreeMap::new(),
             case_name: None,
             shared: Default::default(),
@@ -168,7 +167,8 @@ impl ObjectState {
     }
 
     fn next_version(&self, situation: &Situation) -> Version {
-        Version { time: situation.now, ..self.current.clone() }
+        // A file has a MISP object only for each of its values.
+        Version { time: situation.now, emptied_label: None, ..self.current.clone() }
     }
 
     fn publish(&mut self, mut version: Version, situation: &Situation) -> Operation {
@@ -180,9 +180,6 @@ impl ObjectState {
         let corrects_lost_version = self.is_withdrawn && self.may_have_lost_version;
         self.is_record_lost &= version.time == self.current.time;
         self.is_file_forgotten &= version.time == self.current.time;
-        if version.time != self.current.time && self.object.channel != Channel::Api {
-            self.emptied_label = None;
-        }
         self.last_file = version.clone();
         self.set_current_version_and_holders(version.clone(), situation);
         if corrects_lost_version { Operation::CorrectLostVersion(version) } else { Operation::Publish(version) }
@@ -378,7 +375,7 @@ impl ObjectState {
         let mut version = self.next_version(situation);
         let erased_label = version.values.remove(&value).map(|indicator| indicator.label);
         if self.object.format == Format::MispObjects {
-            self.emptied_label = self.emptied_label.max(erased_label);
+            version.emptied_label = self.current.emptied_label.max(erased_label);
         }
         self.set_current_version_and_holders(version, situation);
         self.erased.insert((Member::At, value));
@@ -444,7 +441,6 @@ impl ObjectState {
     ) -> Option<String> {
         let author = self.object.partner;
         let label = self.current.strictest_label_at(author)?;
-        let label = self.emptied_label.map_or(label, |emptied| emptied.max(label));
         some_if(label < Label::Red && situation.can_admit_from_origin(author))?;
         some_if(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
 
@@ -484,6 +480,7 @@ fn build_empty_version(object: Object, time: i64) -> Version {
         label,
         values: BTreeMap::new(),
         dropped: BTreeMap::new(),
+        emptied_label: None,
         to,
         only: false,
         embargo_until: None,

@@ -134,8 +134,6 @@ pub(in crate::model) struct ObjectState {
     pub(super) may_have_lost_version: bool,
     /// What the correction of a withdrawn version has dropped. Hubs may refuse it (`docs/guides/withdraw.md`).
     pub(super) left_out: BTreeSet<Marker>,
-    /// The label of a MISP object whose only attribute was erased. It stays until the next file, and notes inherit it.
-    pub(super) emptied_label: Option<Label>,
     pub(super) texts: BTreeMap<Marker, Text>,
     pub(super) case_name: Option<Marker>,
     pub(super) shared: SharedFeed,

@@ -50,6 +50,9 @@ pub(in crate::model) struct Version {
     pub(in crate::model) values: BTreeMap<Marker, Indicator>,
     /// The values that edits have taken out, as they last were.
     pub(in crate::model) dropped: BTreeMap<Marker, Indicator>,
+    /// The strictest label of the MISP objects whose only attribute was erased. They are still parts of the version
+    /// (`docs/reference/sensitive-content.md`).
+    pub(super) emptied_label: Option<Label>,
     /// The options `--to` and `--only`.
     pub(in crate::model) to: BTreeSet<Member>,
     pub(in crate::model) only: bool,
@@ -58,9 +61,9 @@ pub(in crate::model) struct Version {
 }
 
 impl Version {
-    /// The labels of its values.
+    /// The labels of its parts.
     pub(super) fn labels(&self) -> impl Iterator<Item = Label> {
-        self.values.values().map(|value| value.label)
+        self.values.values().map(|value| value.label).chain(self.emptied_label)
     }
 
     /// Whether a part with this label is meant for a hub, apart from an embargo.
