@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use cresset_crypto::random_bytes;
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
-use cresset_protocol::signing::P384PublicKey;
+use cresset_protocol::membership::root_key::{ALT_PUBLIC_KEY_EXTENSION, ml_dsa_87_spki};
+use cresset_protocol::signing::{MlDsa87PublicKey, P384PublicKey};
 use cresset_token::csr::p384_signature_der;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CustomExtension, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, PKCS_ECDSA_P384_SHA384, PublicKeyData,
     RevocationReason, RevokedCertParams, SanType, SerialNumber, SignatureAlgorithm, SigningKey, date_time_ymd,
 };
@@ -61,9 +62,16 @@ impl<'a> AuthorityKey<'a> {
     }
 }
 
-/// Self-signed root certificate, DER.
-pub(crate) fn sign_root_certificate(key: &AuthorityKey<'_>, consortium: &str, now: UnixSeconds) -> Result<Vec<u8>> {
+/// Self-signed root certificate, DER. That of a hybrid root also has its `ml_dsa` key, in an extension that TLS ignores.
+pub(crate) fn sign_root_certificate(
+    key: &AuthorityKey<'_>,
+    ml_dsa: Option<&MlDsa87PublicKey>,
+    consortium: &str,
+    now: UnixSeconds,
+) -> Result<Vec<u8>> {
     let mut params = build_ca_params(consortium, "root", 1);
+    let extension = ml_dsa.map(|key| CustomExtension::from_oid_content(&ALT_PUBLIC_KEY_EXTENSION, ml_dsa_87_spki(key)));
+    params.custom_extensions.extend(extension);
     set_validity_and_random_serial(&mut params, now, ROOT_DAYS)?;
     let certificate = params.self_signed(key).map_err(|error| key.take_signing_error(error))?;
     Ok(certificate.der().to_vec())

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_FILE_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
@@ -53,7 +53,7 @@ pub(crate) struct InspectArguments {
 /// Identifies the file by its content, and returns a description as text and JSON, with a verdict on whether it
 /// verifies. Fails if the file is of no known kind.
 pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<CommandReport> {
-    let bytes = files::read(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
+    let bytes = files::read(&arguments.file, ROSTER_FILE_BYTES_MAX)?;
 
     // Each reader returns `None` for a file of another kind. The first that recognises the file describes it.
     let readers = [

@@ -1,12 +1,14 @@
 //! `cresset-pki issue`: issues a hub's certificate and welcome bundle as files.
 
+use std::ops::RangeBounds;
 use std::path::PathBuf;
 
 use clap::Args;
 use cresset_cli::FileKind;
 use cresset_crypto::{Verifier, encryption_key_id, hpke_seal};
-use cresset_protocol::ids::{ConsortiumId, HubId};
+use cresset_protocol::ids::{ConsortiumId, HubId, RosterVersion};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
+use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::roster::HubEntry;
@@ -23,6 +25,9 @@ use crate::issuing::{AuthorityArguments, IssuingAuthority};
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
 use crate::{applicant, clock, files, membership};
+
+/// The most bytes of roster bodies that go into a welcome bundle.
+const WELCOME_ROSTERS_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct IssueArguments {
@@ -60,7 +65,7 @@ pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<Comman
         files::write(path, to_pem(&leaf_and_issuer)?.as_bytes())?;
     }
     if let Some(path) = &arguments.welcome {
-        files::write(path, &build_encrypted_welcome_bundle(&chain, &applicant, certificates)?.to_bytes())?;
+        files::write(path, &encode_welcome_file(&chain, &applicant, certificates)?)?;
     }
 
     let is_recovery = FileKind::RecoveryRequest.matches_content(&request);
@@ -138,14 +143,39 @@ fn hub_not_in_roster_error(hub: &HubId) -> PkiError {
     PkiError::NotListed(hub.to_string())
 }
 
-/// Encrypts the certificates and roster chain to the hub. Decrypting them proves that the hub holds the key.
+/// Whether the chain is too long for a welcome bundle, which a hub has to decrypt in one piece.
+pub(crate) fn is_chain_long(chain: &RosterChain) -> bool {
+    chain.iter().map(|roster| roster.signed().body.len()).sum::<usize>() > WELCOME_ROSTERS_BYTES_MAX
+}
+
+/// A welcome bundle with the whole chain, or a packet that has a long chain beside the bundle.
+fn encode_welcome_file(
+    chain: &RosterChain,
+    applicant: &CertificateApplicant,
+    certificates: [Vec<u8>; 3],
+) -> Result<Vec<u8>> {
+    if !is_chain_long(chain) {
+        return Ok(build_encrypted_welcome_bundle(chain, .., applicant, certificates)?.to_bytes());
+    }
+
+    let welcome = build_encrypted_welcome_bundle(chain, ..=RosterVersion(0), applicant, certificates)?;
+    let mut packet = Packet::default();
+    packet.insert(PartKind::ROSTERS, chain.to_file().to_bytes());
+    packet.insert(PartKind::WELCOME, welcome.to_bytes());
+    Ok(packet.to_bytes())
+}
+
+/// Encrypts the certificates and these `versions` of the chain to the hub. Decrypting them proves that the hub holds the key.
 pub(crate) fn build_encrypted_welcome_bundle(
     chain: &RosterChain,
+    versions: impl RangeBounds<RosterVersion>,
     applicant: &CertificateApplicant,
     certificates: [Vec<u8>; 3],
 ) -> Result<WelcomeBundle> {
     let consortium = chain.founding().consortium();
-    encrypt_welcome_bundle(consortium, applicant.hub, &applicant.encryption_key, certificates, chain.to_file())
+    let included = chain.iter().filter(|roster| versions.contains(&roster.version()));
+    let rosters = RosterFile { rosters: included.map(|roster| roster.signed().clone()).collect() };
+    encrypt_welcome_bundle(consortium, applicant.hub, &applicant.encryption_key, certificates, rosters)
 }
 
 /// Like [`build_encrypted_welcome_bundle`], without a request and with any start of the roster chain.

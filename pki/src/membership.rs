@@ -6,7 +6,7 @@ use clap::Args;
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::ConsortiumId;
-use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::limits::ROSTER_FILE_BYTES_MAX;
 use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::digest::consortium_id;
 use cresset_protocol::membership::packet::Packet;
@@ -72,7 +72,7 @@ pub(crate) fn parse_or_read_consortium_id(text: &str) -> Result<ConsortiumId> {
 
 /// Reads a roster file without verifying it.
 pub(crate) fn read_unverified_roster_file(path: &Path) -> Result<RosterFile> {
-    let bytes = files::read_expected_kind(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster, FileKind::Packet])?;
+    let bytes = files::read_expected_kind(path, ROSTER_FILE_BYTES_MAX, &[FileKind::Roster, FileKind::Packet])?;
     if FileKind::Packet.matches_content(&bytes) {
         let packet = Packet::from_bytes(&bytes).map_err(PacketError::Damaged)?;
         return Ok(RosterFile::from_bytes(packet.rosters().ok_or(PacketError::NoRoster)?)?);

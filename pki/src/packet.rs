@@ -9,7 +9,7 @@ use cresset_protocol::limits::{ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::approval::Approval;
 use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
-use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet, PartKind};
+use cresset_protocol::membership::packet::{PACKET_FILE_BYTES_MAX, Packet, PartKind};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use minicbor::{Decode, Encode};
 
@@ -44,7 +44,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<Packet>> {
     if Packet::has_header(bytes) {
         return Ok(Some(Packet::from_bytes(bytes).map_err(PacketError::Damaged)?));
     }
-    let legacy = codec::decode::<LegacyPacket>(bytes, PACKET_BYTES_MAX).ok();
+    let legacy = codec::decode::<LegacyPacket>(bytes, PACKET_FILE_BYTES_MAX).ok();
     let Some(legacy) = legacy.filter(|legacy| legacy.format == LEGACY_FORMAT) else { return Ok(None) };
 
     let mut packet = Packet::default();
@@ -61,7 +61,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Option<Packet>> {
 /// The packet at this path; `None` if it is any other file.
 pub(crate) fn read(path: &Path) -> Result<Option<Packet>> {
     // A pipe can be read only once, and the caller reads it again.
-    if path.is_file() { parse(&files::read(path, PACKET_BYTES_MAX)?) } else { Ok(None) }
+    if path.is_file() { parse(&files::read(path, PACKET_FILE_BYTES_MAX)?) } else { Ok(None) }
 }
 
 /// The body of a roster version, from its own file or from a packet.

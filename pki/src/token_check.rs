@@ -59,9 +59,14 @@ impl TokenCheck {
         codec::decode(bytes, STATEMENT_BYTES_MAX).ok()
     }
 
+    /// What the signature covers.
+    pub(crate) fn signing_bytes(&self, consortium: &ConsortiumId) -> Vec<u8> {
+        signing_bytes(consortium, &self.role, self.time)
+    }
+
     /// Whether the present keys of its role made the signature.
     pub(crate) fn is_valid(&self, roster: &VerifiedRoster, root_key: Option<&P384PublicKey>) -> bool {
-        let message = signing_bytes(&roster.consortium(), &self.role, self.time);
+        let message = self.signing_bytes(&roster.consortium());
         match &self.signature {
             HolderSignature::Root(signature) => {
                 self.role == ROOT && root_key.is_some_and(|key| Verifier.verify_p384(key, &message, signature))

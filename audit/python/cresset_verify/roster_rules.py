@@ -12,12 +12,15 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from . import cbor, note, tree
 from .cbor import ascending
-from .crypto import P384_SPKI_PREFIX, label, p384_verifies, sha256, u64
+from .crypto import P384_SPKI_PREFIX, label, ml_dsa_verifies, p384_verifies, sha256, u64
 from .leaf import Kind, Leaf, commitment
-from .shapes import Consent, Hub, ListedLog, Rescue, RootHandover, RosterBody, RosterShare
+from .shapes import Consent, Hub, ListedLog, Rescue, RootHandover, RosterBody, RosterShare, RosterSignature
 from .verdict import Fault, require
 
 ACTIVE, SUSPENDED = 0, 1
+ROOT_SIGNER = "(root)"
+ML_DSA_87_SPKI_PREFIX = bytes.fromhex("30820a32300b060960864801650304031303820a2100")
+ML_DSA_87_KEY_BYTES = 2592
 LIFETIME_SECONDS_MAX = 34_560_000
 STANZA_BYTES, GROUP_PLAINTEXT_BYTES = 1713, 5120
 ROLE = re.compile("[a-z0-9]([a-z0-9-]*[a-z0-9])?")
@@ -126,6 +129,28 @@ def check_root(consortium: bytes, before: RosterBody, body: RosterBody) -> None:
     require(body.issued <= terms.expires, "the handover has expired")
     message = label("root-handover") + consortium + cbor.encode([list(terms.old), list(terms.new), terms.expires])
     require(p384_verifies(_root_key(terms.old.root), message, signature), "the old root has not signed the handover")
+    if key := _root_ml_dsa_key(terms.old.root):
+        second = body.root_handover_ml_dsa
+        is_valid = isinstance(second, bytes) and ml_dsa_verifies(key, message, second)
+        require(is_valid, "the old root's ML-DSA key has not signed the handover")
+
+
+def _root_ml_dsa_key(certificate: bytes) -> bytes | None:
+    """The second key of a hybrid root."""
+    key = certificate.partition(ML_DSA_87_SPKI_PREFIX)[2][:ML_DSA_87_KEY_BYTES]
+    return key if len(key) == ML_DSA_87_KEY_BYTES else None
+
+
+def check_hybrid_root(rescue: Rescue, signatures: list[RosterSignature], message: bytes) -> list[RosterSignature]:
+    """A hybrid root's signatures come first among those of a rescue. Returns the others, which are the officers'."""
+    key = _root_ml_dsa_key(rescue.endorsement.certificate)
+    if key is None:
+        return signatures
+    first = signatures[0]
+    is_valid = first.role == ROOT_SIGNER and first.signatures.p384 == rescue.endorsement.signature
+    is_valid = is_valid and ml_dsa_verifies(key, message, first.signatures.ml_dsa)
+    require(is_valid, "the root's ML-DSA key has not signed the rescue")
+    return signatures[1:]
 
 
 def _root_key(certificate: bytes) -> bytes:

@@ -99,6 +99,7 @@ class Chain:
         require(body.version == len(self.versions), "the file holds another version")
         roster_rules.check_body(body)
         signers, quorum = body, len(body.officers)
+        signatures = signed.signatures
         if body.version == 0:
             founding = sha256(label("consortium"), signed.body) == self.consortium
             require(founding and not signed.rescue, "it is not the founding roster of this consortium")
@@ -111,15 +112,17 @@ class Chain:
             if signed.rescue:
                 digests = before.digest, digest
                 roster_rules.check_rescue(signed.rescue, self.consortium, before.body, digests, body.version)
+                endorsed = label("rescue") + self.consortium + u64(body.version) + digest
+                signatures = roster_rules.check_hybrid_root(signed.rescue, signatures, endorsed)
             else:
                 signers, quorum = before.body, before.body.quorum
         keys = {officer.role: officer.keys for officer in signers.officers}
         message = label("roster-signature") + self.consortium + u64(body.version) + digest
-        require(cbor.ascending(entry.role for entry in signed.signatures), "the signatures do not ascend")
-        for entry in signed.signatures:
+        require(cbor.ascending(entry.role for entry in signatures), "the signatures do not ascend")
+        for entry in signatures:
             valid = entry.role in keys and both_verify(keys[entry.role], message, entry.signatures)
             require(valid, f"the signature of {entry.role!r} does not verify")
-        require(len(signed.signatures) >= quorum, f"{len(signed.signatures)} of {quorum} officers have signed")
+        require(len(signatures) >= quorum, f"{len(signatures)} of {quorum} officers have signed")
         return Roster(digest, body, signed.rescue is not None)
 
     def _predecessor(self, body: RosterBody, signed: SignedRoster) -> Roster:

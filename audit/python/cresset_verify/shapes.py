@@ -461,6 +461,7 @@ class RosterBody:
     history: object | None
     history_groups: object | None
     root_handover: object | None
+    root_handover_ml_dsa: object | None
     """Like the partners, these are read where they are needed. A malformed one counts as absent."""
 
 
@@ -508,13 +509,13 @@ class Rescue:
 @dataclass
 class SignedRoster:
     body: bytes
-    signatures: Annotated[list[RosterSignature], Range(1, 32)]
+    signatures: Annotated[list[RosterSignature], Range(1, 33)]
     rescue: Rescue | None
 
 
 @dataclass
 class RosterFile:
-    rosters: Annotated[list[object], Range(1, 4096)]
+    rosters: Annotated[list[object], Range(1, 65536)]
 
 
 @dataclass

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import mldsa
-from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from cresset_verify import cbor
 from cresset_verify.crypto import label, sha256, u64
@@ -108,3 +108,43 @@ class Rosters(unittest.TestCase):
         self.assertIn("too few hubs", rescued(self.root, [digest(body)]))
         self.assertIn("another roster", rescued(self.root, [digest(body), bytes(32)]))
         self.assertIn("root key has not signed", rescued(officer, [digest(body)] * 2))
+
+    def make_root_hybrid(self) -> None:
+        self.root = Signer("root", mldsa.MLDSA87PrivateKey)
+        spki = self.root.pq.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+        extension = x509.UnrecognizedExtension(x509.ObjectIdentifier("2.5.29.72"), spki)
+        key, name, time = self.root.classical, x509.Name([]), datetime.datetime.fromtimestamp(TIME, datetime.UTC)
+        builder = x509.CertificateBuilder(name, name, key.public_key(), 1, time, time).add_extension(extension, False)
+        self.certificate = builder.sign(key, hashes.SHA384()).public_bytes(Encoding.DER)
+        self.consortium = Consortium(sha256(self.certificate))
+        self.first = self.consortium.next(self.consortium.founding, {11: [hub(n) for n in range(3)]})
+
+    def test_a_hybrid_root_hands_over_with_both_keys(self) -> None:
+        self.make_root_hybrid()
+        terms = [[self.certificate, b"issuing"], [b"new", b"issuing"], TIME]
+        signatures = self.root.sign(label("root-handover") + self.consortium.id + cbor.encode(terms))
+
+        def replaced(second: dict[int, bytes]) -> str:
+            body = self.consortium.next(self.first, {10: sha256(b"new"), 1004: [terms, signatures[0]]} | second)
+            return str(self.findings_after(self.consortium.sign(body)))
+
+        self.assertEqual(replaced({1005: signatures[1]}), "")
+        self.assertIn("ML-DSA key has not signed", replaced({}))
+        self.assertIn("ML-DSA key has not signed", replaced({1005: self.root.sign(b"other")[1]}))
+
+    def test_a_hybrid_root_endorses_a_rescue_with_both_keys(self) -> None:
+        self.make_root_hybrid()
+        officer = Signer("new officer", mldsa.MLDSA87PrivateKey)
+        body = self.consortium.next(self.first, {7: [self.consortium.seat(officer)]})
+        numbered = self.consortium.id + u64(2) + digest(body)
+        signatures = self.root.sign(label("rescue") + numbered)
+
+        def rescued(of_root: list[dict[int, object]]) -> str:
+            of_officer = {0: "officer-1", 1: officer.sign(label("roster-signature") + numbered)}
+            rescue = {0: {0: self.certificate, 1: signatures[0]}, 1: [self.consent(n, digest(body)) for n in range(2)]}
+            return str(self.findings_after(cbor.encode({0: cbor.encode(body), 1: [*of_root, of_officer], 2: rescue})))
+
+        forged = signatures | {1: self.root.sign(b"other")[1]}
+        self.assertEqual(rescued([{0: "(root)", 1: signatures}]), "")
+        self.assertIn("ML-DSA key has not signed", rescued([]))
+        self.assertIn("ML-DSA key has not signed", rescued([{0: "(root)", 1: forged}]))

@@ -14,7 +14,7 @@ use cresset_audit::source::BundleSource;
 use cresset_audit::verdict::RequiredVerdict;
 use cresset_cli::period;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
-use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::limits::ROSTER_FILE_BYTES_MAX;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::spoken::read_consortium_id;
@@ -179,8 +179,7 @@ impl RequirementArgs {
 }
 
 fn read_and_verify_roster_chain(path: &Path) -> Result<RosterChain> {
-    let chain =
-        chain_of_any_file(&read_file_with_size_limit(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
+    let chain = chain_of_any_file(&read_file_with_size_limit(path, ROSTER_FILE_BYTES_MAX)?).map_err(anyhow::Error::msg);
     chain.with_context(|| format!("`{}` is not a valid roster file", path.display()))
 }
 

@@ -7,7 +7,7 @@ use clap::Args;
 use cresset_audit::evidence;
 use cresset_cli::FileKind;
 use cresset_protocol::ids::ConsortiumId;
-use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_protocol::limits::ROSTER_FILE_BYTES_MAX;
 use cresset_protocol::membership::chain::RosterChain;
 
 use super::audit_args::parse_or_read_consortium_id;
@@ -35,7 +35,7 @@ impl RosterSourceArgs {
         let chain = match (&self.bundle, &self.roster) {
             (Some(bundle), _) => evidence::chain_of_bundle(&*open_bundle_source(bundle)?, &self.consortium),
             (None, Some(file)) => {
-                let bytes = read_file_with_size_limit(file, ROSTER_CHAIN_BYTES_MAX)?;
+                let bytes = read_file_with_size_limit(file, ROSTER_FILE_BYTES_MAX)?;
                 if let Some(kind) = FileKind::detect(&bytes).filter(|kind| *kind != FileKind::Roster) {
                     bail!(
                         "`{}` is {}; --roster needs {}",

@@ -1,9 +1,11 @@
 //! The dates by which somebody must act. Hubs and key holders take every threshold and text about them from here.
 
+use cresset_protocol::envelope::encryption_key_id;
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::ROSTER_GRACE_SECONDS;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
+use cresset_protocol::membership::summary::HubKeys;
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{self, HubKey};
@@ -218,11 +220,11 @@ impl Deadline {
     pub fn list_for_listed_keys(chain: &RosterChain, id: &HubId) -> Vec<Self> {
         let roster = chain.effective();
         let Some(hub) = roster.hub(id) else { return Vec::new() };
-        let versions = chain.in_force();
-        let find_listing = |has_key: &dyn Fn(&HubEntry) -> bool| {
-            let first = versions.iter().find(|version| version.hub(id).is_some_and(has_key))?;
-            Some(first.body().issued)
+        let history = chain.list_hub_key_history(id);
+        let find_listing = |has_key: &dyn Fn(&HubKeys) -> bool| {
+            history.iter().find(|listing| has_key(&listing.keys)).map(|listing| listing.issued)
         };
+        let recovery_key = encryption_key_id(&hub.recovery_key);
 
         let log_period = hub.current_log().and_then(|log| log.keys.last());
         let tls_listings = hub.tls_keys.iter().filter_map(|key| find_listing(&|entry| entry.tls_keys.contains(key)));
@@ -233,7 +235,7 @@ impl Deadline {
                 find_listing(&|entry| entry.authentication_key == hub.authentication_key),
             ),
             (DeadlineKind::TlsKey, tls_listings.max()),
-            (DeadlineKind::RecoveryKey, find_listing(&|entry| entry.recovery_key == hub.recovery_key)),
+            (DeadlineKind::RecoveryKey, find_listing(&|entry| entry.recovery_key == recovery_key)),
         ];
         starts.into_iter().filter_map(|(kind, since)| Self::from_key_start(kind, &hub.domain, since?)).collect()
     }

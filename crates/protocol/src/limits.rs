@@ -126,10 +126,14 @@ pub const ROSTER_LIFETIME_SECONDS_MAX: u64 = 400 * 86_400;
 pub const ROSTER_GRACE_SECONDS: u64 = 14 * 86_400;
 /// How far a statement may be dated after our own clock, in seconds.
 pub const CLOCK_SKEW_SECONDS_MAX: u64 = 300;
-/// Roster versions in one chain file.
+/// Rosters after the last final version of a chain, and rosters in one transfer file.
 pub const ROSTER_CHAIN_MAX: usize = 4_096;
-/// A roster chain file.
+/// Rosters after the last final version of a chain, and rosters that a hub receives in one piece.
 pub const ROSTER_CHAIN_BYTES_MAX: usize = 512 << 20;
+/// Rosters in a file that is read whole, as officers and auditors do.
+pub const ROSTER_FILE_ROSTERS_MAX: usize = 65_536;
+/// A roster file that is read whole: over a century of versions for 27 hubs and 20 sharing groups.
+pub const ROSTER_FILE_BYTES_MAX: usize = 8 << 30;
 /// Encrypted document of one sharing group.
 pub const GROUP_DOCUMENT_BYTES_MAX: usize = 1 << 20;
 /// Longest suspension by one officer, in seconds (48 hours).

@@ -36,6 +36,7 @@ pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, outpu
     let client = ControlClient::new(&config.api.socket);
     let bar = new_progress_bar();
     let daemon = if arguments.repair { client.get::<FsckState>("/v1/fsck") } else { client.post("/v1/fsck", &()) };
+    let is_stopped = matches!(daemon, Err(ClientError::Unreachable { .. }));
     let report = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
         Ok(state) => wait_for_daemon_fsck_report(&client, state, &bar)?,
@@ -48,6 +49,12 @@ pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, outpu
     }
 
     output.print(&report, disk::text::render_fsck);
+
+    // This comes last, because the hub must be able to start before an import can repair an old roster.
+    if is_stopped {
+        let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
+        data_dir.verify_roster_archive(&data_dir.load_roster_chain(system_clock()(), &Verifier)?)?;
+    }
     Ok(if has_unrepaired_findings(&report) { ExitCode::Integrity } else { ExitCode::Ok })
 }
 

@@ -452,6 +452,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Roster(RosterCommand::Consent(arguments)) => {
             roster::commands::consent_to_roster(&new_control_client(config)?, arguments, output)
         }
+        Command::Roster(RosterCommand::Switch(arguments)) => {
+            roster::commands::switch_chain(&new_control_client(config)?, arguments, output)
+        }
         Command::Crl(CrlCommand::Import { file }) => {
             renewal::commands::import_revocation_list(&new_control_client(config)?, file, output)
         }

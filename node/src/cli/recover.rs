@@ -13,15 +13,18 @@ use cresset_api::{ExitCode, Output, Table, files};
 use cresset_control::disk::backup::describe_lost_journal;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
-use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, verify_and_store_welcome};
+use cresset_hub::lifecycle::enrol::EnrolError;
+use cresset_hub::lifecycle::enrol::finish::{
+    WelcomePurpose, verify_and_store_rest_of_welcome, verify_and_store_welcome,
+};
 use cresset_hub::lifecycle::new_token::{self, NewTokenError};
 use cresset_hub::lifecycle::recover::{self, HubRecoveryReport, RecoveredOpenings};
 use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::discover_and_record_current_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::roster_chain::ChainImport;
 use cresset_hub::state::shared_keys::StandbyKeySync;
-use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
 use cresset_token::KeyStore;
 
 use self::key_files::RecoveryKeys;
@@ -131,34 +134,55 @@ fn restore_files(
     recovery.restore_encryption_keys(&data_dir, keys)?;
 
     let is_token_new = data_dir.is_token_recovery_pending()?;
+    let mut import = None;
+    let take_old_rosters = |rosters: Vec<_>| Ok(begin_or_continue_import(&mut import, &data_dir)?.add(&rosters)?);
     let welcome = match (&arguments.welcome, &arguments.desk) {
-        (Some(path), _) if is_token_new => Some(read_welcome_file(path)?),
-        (Some(path), _) => Some(files::read_file_or_stdin(path, PACKET_BYTES_MAX)?),
-        (None, Some(address)) => Some(download_welcome_bundle(config, &data_dir, keys, address)?),
+        (Some(path), _) if is_token_new => Some(read_welcome_file(path, take_old_rosters)?),
+        (Some(path), _) => Some(files::read_file_with_rosters(path, take_old_rosters)??),
+        (None, Some(address)) => Some(download_welcome_bundle(config, &data_dir, keys, address, take_old_rosters)?),
         (None, None) => None,
     };
+    let store_welcome = |welcome: &[u8]| match import {
+        Some(import) => verify_and_store_rest_of_welcome(import, keys, welcome, WelcomePurpose::Recovery).map(drop),
+        None => {
+            verify_and_store_welcome(&data_dir, keys, welcome, system_clock()(), WelcomePurpose::Recovery).map(drop)
+        }
+    };
     if !is_token_new {
-        return install_welcome_bundle(&data_dir, keys, welcome.as_deref());
+        return install_welcome_bundle(&data_dir, welcome.as_deref(), store_welcome);
     }
 
-    let welcome = welcome.ok_or(NewTokenError::WelcomeMissing)?;
-    verify_and_store_welcome(&data_dir, keys, &welcome, system_clock()(), WelcomePurpose::Recovery)?;
+    store_welcome(&welcome.ok_or(NewTokenError::WelcomeMissing)?)?;
     let store = storage::open_store(&config.hub, &backend)?;
     Ok(new_token::finish_move(&data_dir, &store, keys)?)
 }
 
+fn begin_or_continue_import<'a>(
+    import: &'a mut Option<ChainImport>,
+    data_dir: &DataDir,
+) -> Result<&'a mut ChainImport, DataDirError> {
+    match import {
+        Some(import) => Ok(import),
+        None => Ok(import.insert(ChainImport::new(data_dir, system_clock()())?)),
+    }
+}
+
 /// Installs the roster and certificate of a welcome bundle. It is optional if the disk still has a certificate.
-fn install_welcome_bundle(data_dir: &DataDir, keys: &dyn KeyStore, welcome: Option<&[u8]>) -> Result<(), NodeError> {
+fn install_welcome_bundle(
+    data_dir: &DataDir,
+    welcome: Option<&[u8]>,
+    store_welcome: impl FnOnce(&[u8]) -> Result<(), EnrolError>,
+) -> Result<(), NodeError> {
     let needs_welcome = matches!(data_dir.load_certificates(), Err(DataDirError::Missing { .. }));
     let Some(welcome) = welcome else {
         return if needs_welcome { Err(NodeError::WelcomeMissing) } else { Ok(()) };
     };
 
     // Roster and certificate of a backup may be older than the keys on the token.
-    match verify_and_store_welcome(data_dir, keys, welcome, system_clock()(), WelcomePurpose::Recovery) {
+    match store_welcome(welcome) {
         Err(error) if needs_welcome => return Err(error.into()),
         Err(error) => eprintln!("the welcome bundle is not used, the certificate on this disk stays: {error}"),
-        Ok(_) => {}
+        Ok(()) => {}
     }
     Ok(())
 }

@@ -23,7 +23,9 @@ const NAMES: [&[&str]; 4] = [
     &[
         "consortium",
         "unconfirmed",
+        "switched",
         "chain.cbor",
+        "version-*.cbor",
         "rivals.cbor",
         "after-leak.cbor",
         "certificates.cbor",

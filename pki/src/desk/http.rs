@@ -58,6 +58,7 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
         .route("/v1/rosters/{version}", post(handle_roster_download))
         .route("/v1/certificate", post(handle_certificate_renewal_request))
         .route("/v1/welcome", post(handle_welcome_bundle_request))
+        .route("/v1/welcome/{version}", post(handle_partial_welcome_request))
         .route("/v1/crl", get(serve_revocation_list))
         .with_state(server)
         .into_make_service_with_connect_info::<SocketAddr>();
@@ -105,8 +106,19 @@ async fn handle_certificate_renewal_request(State(server): State<Server>, client
     server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_certificates).await
 }
 
-async fn handle_welcome_bundle_request(State(server): State<Server>, client: Client, body: Body) -> Response {
-    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_welcome_bundle).await
+async fn handle_welcome_bundle_request(server: State<Server>, client: Client, body: Body) -> Response {
+    handle_partial_welcome_request(server, client, Path(0), body).await
+}
+
+async fn handle_partial_welcome_request(
+    State(server): State<Server>,
+    client: Client,
+    Path(first): Path<u64>,
+    body: Body,
+) -> Response {
+    let issue =
+        move |service: &IssuingService, request: &[u8]| service.issue_welcome_bundle(RosterVersion(first), request);
+    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, issue).await
 }
 
 impl Server {

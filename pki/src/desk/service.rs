@@ -61,6 +61,7 @@ impl IssuingService {
             "consortium": chain.founding().consortium().to_string(),
             "roster_version": chain.current().version().0,
             "roster_digests": digests,
+            "welcome_from": if issue::is_chain_long(&chain) { chain.effective().version().0 } else { 0 },
             "issuing_certificate": certificate.map(|der| HEXLOWER.encode(&Sha256::digest(der))),
             "problem": find_issuing_problem(&chain, authority.as_ref(), clock::now()),
         });
@@ -88,11 +89,11 @@ impl IssuingService {
         Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
     }
 
-    /// The certificates and the roster chain, encrypted to the requesting hub.
-    pub(super) fn issue_welcome_bundle(&self, request: &[u8]) -> Result<Vec<u8>> {
+    /// The certificates and the rosters from version `first` on, encrypted to the requesting hub.
+    pub(super) fn issue_welcome_bundle(&self, first: RosterVersion, request: &[u8]) -> Result<Vec<u8>> {
         let chain = self.rosters.refresh_and_get_chain();
         let (applicant, certificates) = self.authenticate_hub_and_issue_certificate(&chain, request)?;
-        Ok(issue::build_encrypted_welcome_bundle(&chain, &applicant, certificates)?.to_bytes())
+        Ok(issue::build_encrypted_welcome_bundle(&chain, first.., &applicant, certificates)?.to_bytes())
     }
 
     /// The revocation list in DER, re-issued first if it is due.

@@ -151,6 +151,10 @@ pub(crate) enum PkiError {
     Serve { address: std::net::SocketAddr, source: std::io::Error },
     #[error("the token or the certificate file does not match the {0}")]
     WrongAuthority(&'static str),
+    #[error(
+        "this key store lacks the root's ML-DSA key; if the token has no ML-DSA, restore the root's directory `software_keys`"
+    )]
+    RootMlDsaKeyMissing,
     #[error("the new root's key is or was the consortium's root key; use an empty token in a new directory")]
     RootKeyReused,
     #[error("the root certificate has expired; replace the root as docs/guides/replace-the-root.md describes")]

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_protocol::codec;
 use cresset_protocol::membership::RosterChain;
-use cresset_protocol::membership::root_handover::{CaCertificates, RootHandover};
+use cresset_protocol::membership::root_handover::CaCertificates;
+use cresset_protocol::membership::root_key::HandoverFile;
 use serde_json::json;
 
 use super::{certificates, handover, review};
@@ -105,7 +106,7 @@ fn report_root_replacement_step(title: &str, new: &CaCertificates, out: &Path, n
 }
 
 /// Reads the file that `root hand-over` wrote.
-pub(crate) fn read_handover(path: &Path) -> Result<RootHandover> {
+pub(crate) fn read_handover(path: &Path) -> Result<HandoverFile> {
     let handover = review::parse_handover(&files::read(path, review::FILE_BYTES_MAX)?);
     handover.ok_or_else(|| PkiError::bad_value("handover from `cresset-pki root hand-over`", path.display()))
 }

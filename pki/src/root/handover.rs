@@ -3,9 +3,11 @@
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::root_handover::{CaCertificates, HandoverTerms, RootHandover};
+use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::signing::P384PublicKey;
 use cresset_token::{KeyName, KeyStoreError};
 
+use super::ml_dsa;
 use super::review::{check_offer, parse_certificate_key};
 use crate::authority::{AuthorityKey, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::clock;
@@ -33,7 +35,8 @@ pub(crate) fn create_offer(holder: &Keyholder, chain: &RosterChain, old: &CaCert
     let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
     let name = &chain.founding().body().name;
     let now = clock::now();
-    let root = sign_root_certificate(&key, name, now)?;
+    let ml_dsa = ml_dsa::open_or_create(holder.get_or_open_key_store()?)?;
+    let root = sign_root_certificate(&key, ml_dsa.as_ref(), name, now)?;
     let issuing = sign_issuing_certificate(&key, &parse_certificate_key(&old.issuing)?, name, now)?;
     let new = CaCertificates { root, issuing };
     check_offer(chain, old, &new)?;
@@ -46,7 +49,7 @@ pub(crate) fn sign(
     chain: &RosterChain,
     old: CaCertificates,
     new: CaCertificates,
-) -> Result<RootHandover> {
+) -> Result<HandoverFile> {
     rollback::reject_rollback_and_record_version(holder, chain)?;
     if find_root_key(holder)? != Some(parse_certificate_key(&old.root)?) {
         return Err(PkiError::WrongAuthority("root"));
@@ -55,5 +58,6 @@ pub(crate) fn sign(
     let terms = HandoverTerms { old, new, expires };
     let message = terms.signing_bytes(&chain.effective().consortium());
     let signature = holder.get_or_open_key_store()?.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
-    Ok(RootHandover { terms, signature })
+    let ml_dsa = ml_dsa::sign_if_hybrid(holder, &terms.old.root, &message)?;
+    Ok(HandoverFile::new(RootHandover { terms, signature }, ml_dsa))
 }

@@ -3,4 +3,5 @@
 pub(crate) mod certificates;
 pub(crate) mod commands;
 pub(crate) mod handover;
+pub(crate) mod ml_dsa;
 pub(crate) mod review;

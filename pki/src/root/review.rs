@@ -7,28 +7,31 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CERTIFICATE_BYTES_MAX;
 use cresset_protocol::membership::RosterChain;
-use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::digest::p384_spki;
 use cresset_protocol::membership::extensions::RosterExtensions;
-use cresset_protocol::membership::root_handover::{
-    CaCertificates, ROOT_OVERLAP_SECONDS, RootHandover, check_root_change,
+use cresset_protocol::membership::root_handover::{CaCertificates, ROOT_OVERLAP_SECONDS, RootHandover};
+use cresset_protocol::membership::root_key::{
+    HandoverFile, check_root_change_with_both_keys, find_ml_dsa_87_key, ml_dsa_87_spki,
 };
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::signing::P384PublicKey;
+use data_encoding::HEXLOWER;
+use sha2::{Digest, Sha256};
 
 use crate::certificate::{not_after, parse, public_key, verify_issuer_and_validity};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::report::InspectResult;
 
-/// Room for the four certificates of a handover and its signature.
-pub(crate) const FILE_BYTES_MAX: usize = 5 * CERTIFICATE_BYTES_MAX;
+/// Room for the four certificates of a handover and its signatures.
+pub(crate) const FILE_BYTES_MAX: usize = 6 * CERTIFICATE_BYTES_MAX;
 
 pub(crate) fn parse_offer(bytes: &[u8]) -> Option<CaCertificates> {
     codec::decode::<CaCertificates>(bytes, FILE_BYTES_MAX).ok().filter(|offer| parse(&offer.root).is_ok())
 }
 
-pub(crate) fn parse_handover(bytes: &[u8]) -> Option<RootHandover> {
+pub(crate) fn parse_handover(bytes: &[u8]) -> Option<HandoverFile> {
     codec::decode(bytes, FILE_BYTES_MAX).ok()
 }
 
@@ -67,16 +70,24 @@ pub(crate) fn check_offer(chain: &RosterChain, old: &CaCertificates, new: &CaCer
 
 /// Checks the root of a proposed version. A signature under a version that hubs refuse would block its number in the journal.
 pub(crate) fn check_proposed_root(chain: &RosterChain, body: &RosterBody, bytes: &[u8]) -> Result<()> {
-    let before = chain.effective();
-    let handover = RosterExtensions::of(bytes).root;
-    check_root_change(&before.consortium(), before.body(), body, handover.as_ref(), &Verifier)
-        .map_err(RosterError::from)?;
-    handover.map_or(Ok(()), |handover| check_offer(chain, &handover.terms.old, &handover.terms.new))
+    let extensions = RosterExtensions::of(bytes);
+    check_root_change_with_both_keys(&chain.effective(), body, &extensions, &Verifier).map_err(RosterError::from)?;
+    extensions.root.map_or(Ok(()), |handover| check_offer(chain, &handover.terms.old, &handover.terms.new))
 }
 
-/// The digest of a certificate's key, which people compare by telephone.
+/// The digest of a certificate's keys, which people compare by telephone. That of a hybrid root covers both.
 pub(crate) fn fingerprint(certificate: &[u8]) -> String {
-    parse_certificate_key(certificate).map_or_else(|_| "invalid".to_owned(), |key| p384_spki_digest(&key).to_string())
+    let Ok(key) = parse_certificate_key(certificate) else { return "invalid".to_owned() };
+    let ml_dsa = find_ml_dsa_87_key(certificate).map(|key| ml_dsa_87_spki(&key)).unwrap_or_default();
+    HEXLOWER.encode(&Sha256::new_with_prefix(p384_spki(&key)).chain_update(ml_dsa).finalize())
+}
+
+/// Says whether a root withstands a quantum computer.
+pub(crate) fn describe_root_kind(certificate: &[u8]) -> &'static str {
+    match find_ml_dsa_87_key(certificate) {
+        Some(_) => "hybrid (ECDSA P-384 and ML-DSA-87)",
+        None => "classical (ECDSA P-384 alone)",
+    }
 }
 
 pub(crate) fn describe_ca_keys(new: &CaCertificates) -> Vec<String> {
@@ -84,7 +95,8 @@ pub(crate) fn describe_ca_keys(new: &CaCertificates) -> Vec<String> {
         let until = parse(der).map(|certificate| clock::format_date(not_after(&certificate))).unwrap_or_default();
         format!("    {what} {}, certified until {until}", fingerprint(der))
     };
-    vec![line("new root key:  ", &new.root), line("issuing CA key:", &new.issuing)]
+    let kind = format!("    the new root is {}", describe_root_kind(&new.root));
+    vec![line("new root key:  ", &new.root), line("issuing CA key:", &new.issuing), kind]
 }
 
 /// The entry in the change list of the version that is issued at `issued`.
@@ -103,7 +115,7 @@ pub(crate) fn describe_root_change(handover: &RootHandover, issued: UnixSeconds)
 pub(crate) fn inspect_offer_or_handover(_: &Path, bytes: &[u8]) -> InspectResult {
     let (kind, title, new) = match (parse_offer(bytes), parse_handover(bytes)) {
         (Some(offer), _) => ("root-offer", "Offer of a new root".to_owned(), offer),
-        (None, Some(RootHandover { terms, .. })) => {
+        (None, Some(HandoverFile { terms, .. })) => {
             let title = format!(
                 "Handover to a new root, usable until {} (checked by `roster next`)",
                 clock::format_date(terms.expires)

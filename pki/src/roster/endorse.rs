@@ -7,6 +7,7 @@ use cresset_protocol::ids::{ConsortiumId, RosterDigest, RosterVersion};
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::rescue::{RootEndorsement, rescue_signing_bytes};
+use cresset_protocol::membership::root_key::EndorsementFile;
 use cresset_protocol::signing::P384Signature;
 use cresset_token::KeyName;
 use serde_json::json;
@@ -53,8 +54,12 @@ pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<
     // Sign, unless this key's journal shows that it has signed a different roster of the same version.
     // Verify the result as the hubs will, so that an unusable file is never written.
     let signature = record_and_sign_endorsement(&holder, &previous.consortium(), body.version, digest)?;
-    let endorsement = RootEndorsement { root_certificate, signature };
-    endorsement.verify(&previous, body.version, &digest, &Verifier)?;
+    let classical = RootEndorsement { root_certificate, signature };
+    classical.verify(&previous, body.version, &digest, &Verifier)?;
+
+    let message = rescue_signing_bytes(&previous.consortium(), body.version, &digest);
+    let ml_dsa = root::ml_dsa::sign_if_hybrid(&holder, &classical.root_certificate, &message)?;
+    let endorsement = EndorsementFile::new(classical, ml_dsa);
     files::write(&arguments.out, &codec::encode(&endorsement))?;
 
     let lines = vec![

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{GroupId, HubId, UnixSeconds};
 use cresset_protocol::membership::extensions::{CertificateRenewal, HistoryGrant, RosterExtensions};
-use cresset_protocol::membership::root_handover::RootHandover;
+use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use sha2::{Digest, Sha256};
@@ -24,7 +24,7 @@ pub(crate) struct ExtensionChanges {
     /// The sharing groups whose history the version grants.
     pub(crate) history_groups: BTreeSet<GroupId>,
     /// Replaces the root. The encoded body then pins the new one.
-    pub(crate) root: Option<RootHandover>,
+    pub(crate) root: Option<HandoverFile>,
 }
 
 /// Encodes the next version with the current partners and extension fields. Encoding the body alone would drop them.
@@ -76,7 +76,8 @@ fn encode_and_check_roster(
 
     // A change of root CA, and the groups whose earlier data is opened to their members, describe a single version.
     // So they are always overwritten, and never inherited.
-    fields.root.clone_from(&changes.root);
+    fields.root = changes.root.as_ref().map(HandoverFile::to_handover);
+    fields.root_ml_dsa = changes.root.as_ref().and_then(|handover| handover.ml_dsa_87.clone());
     fields.history_groups.clone_from(&changes.history_groups);
 
     // Record how far back the hubs that join in this version may be given earlier data.

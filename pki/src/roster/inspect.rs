@@ -9,7 +9,7 @@ use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::log::public::{CloseShare, DestructionStatus, PublicShare, RosterShare};
 use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
 use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeaf};
-use cresset_protocol::membership::rescue::RootEndorsement;
+use cresset_protocol::membership::root_key::EndorsementFile;
 
 use super::changes::describe_officer_keys;
 use crate::certificate::parse;
@@ -30,9 +30,9 @@ pub(crate) fn inspect_offer(_: &Path, bytes: &[u8]) -> InspectResult {
 }
 
 pub(crate) fn inspect_endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
-    let Ok(parsed) = codec::decode::<RootEndorsement>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
+    let Ok(parsed) = codec::decode::<EndorsementFile>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     // A CA's ceremony step has the same outer structure, but no certificate in this field.
-    if parse(&parsed.root_certificate).is_err() {
+    if parse(&parsed.to_endorsement().root_certificate).is_err() {
         return Ok(None);
     }
     let line = "The root key's agreement to a version without a quorum (checked by `roster assemble`)";

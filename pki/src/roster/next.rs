@@ -68,6 +68,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
         _ => None,
     };
     let history_groups = groups::rebuild_groups(&chain, &mut body, &arguments.groups, officer.as_ref())?;
+    body.drop_spent_keys(previous.body());
 
     // Encode the draft, and list its changes as the signers will see them.
     let bytes = extensions::encode_roster_from_options(&chain, &body, arguments, history_groups)?;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::associate::Associate;
+use cresset_protocol::membership::root_key::ROOT_SIGNER;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::{Value, json};
@@ -36,7 +37,13 @@ pub(super) fn load_chain(arguments: &ShowArguments) -> Result<RosterChain> {
 }
 
 pub(super) fn signer_roles(roster: &VerifiedRoster) -> Vec<&str> {
-    roster.signed().signatures.iter().map(|signature| signature.role.as_str()).collect()
+    roster
+        .signed()
+        .signatures
+        .iter()
+        .map(|signature| signature.role.as_str())
+        .filter(|role| *role != ROOT_SIGNER)
+        .collect()
 }
 
 pub(super) fn format_signers(roster: &VerifiedRoster) -> String {

@@ -3,14 +3,17 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use x509_cert::der::Encode;
 
 use super::inbox::Inbox;
 use super::token_checks::compute_next_check;
 use super::{HOLDER_FILE, Workdir, online};
 use crate::ceremony::{ISSUING, ROOT};
+use crate::certificate::CertificateError;
 use crate::error::{PacketError, PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
+use crate::root::ml_dsa;
 use crate::token_check::TokenCheck;
 use crate::{clock, files};
 
@@ -31,10 +34,20 @@ pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> 
         return Err(PkiError::Needs("a packet with the root's certificate"));
     }
 
-    let check = TokenCheck::sign(&Keyholder::open(Path::new(HOLDER_FILE))?, role, &roster.consortium())?;
+    let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
+    let check = TokenCheck::sign(&holder, role, &roster.consortium())?;
     if !check.is_valid(&roster, root_key.as_ref()) {
         return Err(PkiError::WrongAuthority("keys that the roster has for your role"));
     }
+
+    // The check carries only the root's classical signature, so it is withheld unless the other key works too.
+    if role == ROOT
+        && let Some(certificate) = &state.certificates.root
+    {
+        let certificate = certificate.to_der().map_err(CertificateError::from)?;
+        ml_dsa::sign_if_hybrid(&holder, &certificate, &check.signing_bytes(&roster.consortium()))?;
+    }
+
     let due = compute_next_check(check.time);
     state.token_checks.insert_verified(check);
     state.save(&workdir)?;

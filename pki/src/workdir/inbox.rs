@@ -6,7 +6,7 @@ use cresset_cli::FileKind;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::officer_offer::OfficerOffer;
-use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet, PacketPart, PartKind};
+use cresset_protocol::membership::packet::{PACKET_FILE_BYTES_MAX, Packet, PacketPart, PartKind};
 
 use super::Workdir;
 use crate::ceremony::FoundingParts;
@@ -45,7 +45,7 @@ pub(super) enum Origin {
 impl Inbox {
     pub(super) fn read(workdir: &Workdir, arguments: &[PathBuf]) -> Result<Self> {
         let mut inbox = Self::default();
-        for path in files::list_regular_files(&workdir.exchange, PACKET_BYTES_MAX)? {
+        for path in files::list_regular_files(&workdir.exchange, PACKET_FILE_BYTES_MAX)? {
             inbox.add_exchange_file(&path);
         }
 
@@ -53,7 +53,7 @@ impl Inbox {
         inbox.sources.sort_by_key(|source| !source.is_single_file);
 
         for path in arguments {
-            let source = Source::parse(path, files::read(path, PACKET_BYTES_MAX)?, Origin::Argument);
+            let source = Source::parse(path, files::read(path, PACKET_FILE_BYTES_MAX)?, Origin::Argument);
             inbox.sources.push(source.map_err(|error| unusable_file_error(path, error))?);
         }
         Ok(inbox)
@@ -62,7 +62,7 @@ impl Inbox {
     /// Adds a file of the exchange folder. A damaged one causes a warning, and an unrelated one is skipped.
     fn add_exchange_file(&mut self, path: &Path) {
         let is_packet = path.extension().is_some_and(|extension| extension == "packet");
-        let bytes = files::read(path, if is_packet { PACKET_BYTES_MAX } else { ROSTER_BYTES_MAX });
+        let bytes = files::read(path, if is_packet { PACKET_FILE_BYTES_MAX } else { ROSTER_BYTES_MAX });
         match bytes.and_then(|bytes| Source::parse(path, bytes, Origin::Folder)) {
             Ok(source) if source.is_single_file && source.has_part_of_kinds(&READ_BY_NAME) => {}
             Ok(source) => self.sources.push(source),

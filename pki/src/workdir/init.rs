@@ -228,7 +228,7 @@ fn build_token_settings(arguments: &InitArguments, module: &Path, workdir: &Work
         ("pin", pin.into()),
     ]);
     settings.extend(arguments.profile.as_deref().map(|profile| ("profile".to_owned(), profile.into())));
-    if !workdir.is_authority() {
+    if workdir.role != ISSUING {
         settings.insert("software_keys".to_owned(), SOFTWARE_KEYS.into());
     }
     Ok(settings)

@@ -247,7 +247,8 @@ impl OfficerSteps<'_> {
         for proposed in &body.hubs {
             let Some(current) = roster.hub(&proposed.id) else { continue };
             let domain = &current.domain;
-            if let Some(renewal) = pending.renewals.iter().find(|renewal| renewal.matches_key_change(current, proposed))
+            if let Some(renewal) =
+                pending.renewals.iter().find(|renewal| renewal.matches_key_change(current, proposed, body.issued))
             {
                 eprintln!("  note: {domain} must have read you this digest: {}", HEXLOWER.encode(&renewal.digest));
             } else if has_new_keys(current, proposed) && !is_takeover(current, proposed) {

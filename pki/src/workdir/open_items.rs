@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use cresset_protocol::ids::RosterDigest;
+use cresset_protocol::ids::{RosterDigest, UnixSeconds};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::digest::roster_signing_bytes;
@@ -122,8 +122,8 @@ impl PendingRenewal {
             && !self.has_recovery_key
     }
 
-    /// Whether applying this request to `current` gives exactly the keys of `proposed`.
-    pub(super) fn matches_key_change(&self, current: &HubEntry, proposed: &HubEntry) -> bool {
+    /// Whether applying this request to `current` gives exactly the keys of `proposed`, apart from those that are spent at `issued`.
+    pub(super) fn matches_key_change(&self, current: &HubEntry, proposed: &HubEntry, issued: UnixSeconds) -> bool {
         if self.body.hub != current.id {
             return false;
         }
@@ -134,7 +134,8 @@ impl PendingRenewal {
         keys.apply(&mut expected, period.from);
         expected.tls_keys == proposed.tls_keys
             && expected.authentication_key == proposed.authentication_key
-            && expected.encryption_keys == proposed.encryption_keys
+            && proposed.encryption_keys.ends_with(expected.list_unspent_keys(issued))
+            && proposed.encryption_keys.iter().all(|key| expected.encryption_keys.contains(key))
             && expected.recovery_key == proposed.recovery_key
             && expected.logs == proposed.logs
     }

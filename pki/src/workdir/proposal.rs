@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::root_handover::RootHandover;
+use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::roster::{Officer, RosterBody};
 use data_encoding::HEXLOWER;
 
@@ -43,9 +43,11 @@ pub(super) fn draft_proposal(
     builder.confirm_and_appoint_officers(&current)?;
     let root = builder.confirm_root_replacement()?;
     builder.renew_roster_if_due(&current)?;
+    builder.make_replacement_final(&current)?;
     if !builder.is_changed {
         return Ok(None);
     }
+    builder.body.drop_spent_keys(current.body());
 
     // Encode the draft, and check that it may follow the current version.
     let history_from = compute_history_start(&current, builder.body.issued, history_days);
@@ -149,7 +151,7 @@ impl ProposalBuilder<'_> {
     }
 
     /// Returns the handover to a new root that the officer confirms, if any. It needs a version even if no member changes.
-    fn confirm_root_replacement(&mut self) -> Result<Option<RootHandover>> {
+    fn confirm_root_replacement(&mut self) -> Result<Option<HandoverFile>> {
         let Some(handover) = confirm_handover(self.state) else { return Ok(None) };
         self.apply_draft_change_if_valid("new root", self.body.clone())?;
         Ok(Some(handover))
@@ -165,6 +167,18 @@ impl ProposalBuilder<'_> {
             clock::format_date(current.body().expires)
         );
         self.apply_draft_change_if_valid("renewal", self.body.clone())
+    }
+
+    /// Counts the draft as changed if the version in force has replaced officers or the root. Any successor makes that final.
+    fn make_replacement_final(&mut self, current: &VerifiedRoster) -> Result<()> {
+        if !self.state.chain.has_unconfirmed_authority() {
+            return Ok(());
+        }
+        eprintln!(
+            "Version {} changed the officers or the root. The former keys can undo that until the next version is signed.",
+            current.version()
+        );
+        self.apply_draft_change_if_valid("confirmation", self.body.clone())
     }
 
     /// Takes `changed` as the new body if it may follow the chain. Otherwise reports why the change called `name` is left out.
@@ -197,7 +211,7 @@ fn confirm_recovery(domain: &str, digest: &[u8]) -> bool {
 }
 
 /// Shows each handover to a new root, and returns the first that the officer confirms.
-fn confirm_handover(state: &ConsortiumState) -> Option<RootHandover> {
+fn confirm_handover(state: &ConsortiumState) -> Option<HandoverFile> {
     for handover in &state.new_root.handovers {
         eprintln!(
             "The root hands over to a new root\n{}",

@@ -5,7 +5,8 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::packet::{Packet, PartKind};
-use cresset_protocol::membership::root_handover::{CaCertificates, RootHandover};
+use cresset_protocol::membership::root_handover::CaCertificates;
+use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::verify::RosterError;
 
 use super::certificates::KnownCertificates;
@@ -26,7 +27,7 @@ pub(super) struct RootReplacement {
     /// New roots that wait for the old root.
     pub(super) offers: Vec<CaCertificates>,
     /// Handovers that wait for the officers. None outranks another, because a thief of the old key can sign one too.
-    pub(super) handovers: Vec<RootHandover>,
+    pub(super) handovers: Vec<HandoverFile>,
 }
 
 impl RootReplacement {
@@ -92,9 +93,8 @@ impl RootReplacement {
         }
     }
 
-    fn add_handover(&mut self, handover: RootHandover, chain: &RosterChain) -> Result<()> {
-        let roster = chain.effective();
-        handover.verify(&roster.consortium(), roster.body(), clock::now(), &Verifier).map_err(RosterError::from)?;
+    fn add_handover(&mut self, handover: HandoverFile, chain: &RosterChain) -> Result<()> {
+        handover.verify(&chain.effective(), clock::now(), &Verifier).map_err(RosterError::from)?;
         // A handover that no proposal can use must not hide the offer from the old root.
         check_offer(chain, &handover.terms.old, &handover.terms.new)?;
 

@@ -148,6 +148,14 @@ impl TaskOverview {
         let successors: BTreeSet<_> = pending.offers.iter().map(|offer| offer.officer.role.as_str()).collect();
         self.add_key_change_tasks(state, &successors, propose_command);
 
+        if state.chain.has_unconfirmed_authority() && !state.chain.is_disputed() && can_propose {
+            let what = format!(
+                "version {} changed the officers or the root, and is final only once another version follows it",
+                roster.version()
+            );
+            self.add_task(what, officers.clone(), propose_command);
+        }
+
         self.reader = self.choose_next_officer(&workdir.role, &successors);
 
         // This comes after the choice, because an officer needs nobody's packet to renew the roster.

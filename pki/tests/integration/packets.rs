@@ -165,11 +165,16 @@ fn an_officer_is_replaced_and_the_successor_signs() {
     machines.pass("successor", "init --role officer-3 --key-files --consortium ../public/consortium.id");
     assert!(!machines.run("successor", "continue").contains("Signed"));
     says(&machines.pass_along(&["officer-1", "officer-2"]), "REPLACE the officer `officer-3`");
-    machines.expect("officer-2", "roster next --renew", 0);
-    machines.run("officer-2", "continue");
+    assert!(machines.hub_imports().has_unconfirmed_authority());
+
+    // The replaced keys could still undo that, so the next version is proposed without being asked for.
+    says(&machines.expect("officer-2", "status", 0).0, "is final only once another version follows it");
+    says(&machines.run("officer-2", "continue"), "Signed version 2");
     let arguments = "continue ../officer-2/exchange/officer-2.packet";
     says(&machines.expect("officer-3", arguments, 9).1, "lists other keys");
     says(&machines.run("successor", arguments), "Version 2 is valid");
+    assert!(!machines.hub_imports().has_unconfirmed_authority());
+    assert!(!machines.run("successor", "continue").contains("Signed"));
 }
 
 #[test]

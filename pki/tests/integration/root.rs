@@ -69,6 +69,26 @@ fn the_new_root_takes_over_and_the_old_one_loses_its_powers() {
 }
 
 #[test]
+fn a_new_root_is_hybrid_and_signs_nothing_without_its_second_key() {
+    let consortium = Consortium::found();
+    consortium.write_config("root-2");
+    consortium.on_chain("root offer --root root-2/config.toml --ceremony public -o offer", 0);
+    assert!(consortium.run("inspect offer", 0).contains("the new root is hybrid"));
+    consortium.on_chain("roster next --renew -o rescue.body", 0);
+
+    let keys = fs::read_dir(consortium.path("root/keys")).unwrap().map(|entry| entry.unwrap().path());
+    let second_key = keys.into_iter().find(|path| path.to_string_lossy().contains("root-ml-dsa")).unwrap();
+    fs::remove_file(second_key).unwrap();
+
+    for command in ["root hand-over offer", "roster endorse rescue.body"] {
+        let refusal =
+            consortium.on_chain(&format!("{command} --root root/config.toml --ceremony public --yes -o x"), 9);
+        assert!(refusal.contains("lacks the root's ML-DSA key"), "{refusal}");
+    }
+    assert!(!consortium.path("x").exists());
+}
+
+#[test]
 fn an_offer_for_another_issuing_ca_is_refused() {
     let consortium = Consortium::found();
     let other = Consortium::found();
@@ -101,8 +121,13 @@ fn packets_replace_the_root_twice_and_hubs_join_afterwards() {
             assert!(machines.pass(officer, "continue").contains("CUT OFF"));
         }
         assert_eq!(machines.last_packet().of_kind(PartKind::ROOT_HANDOVER).count(), 0);
-        machines.next_reader = None;
-        machines.pass("officer-3", "continue");
+
+        // Two officers sign the version that makes the replacement final.
+        for officer in ["officer-3", "officer-1"] {
+            machines.next_reader = None;
+            assert!(machines.pass(officer, "continue").contains("Signed version"));
+        }
+        assert!(!machines.hub_imports().has_unconfirmed_authority());
         // An expired certificate of an earlier hub is renewed first, so that the new hub is the packet's only reader.
         machines.next_reader = None;
         machines.pass("issuing", "continue");

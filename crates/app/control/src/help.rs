@@ -106,6 +106,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset renew --after-leak --recovery-out recovery.supplement -o renewal.request",
     "cresset roster import roster.cbor",
     "cresset roster consent next.body --digest HEX -o hub-at.consent",
+    "cresset roster switch roster.cbor --digest HEX",
     "cresset crl import issuing.crl",
     "cresset leave --dry-run",
     "cresset export /var/spool/cresset/bundle.tar",

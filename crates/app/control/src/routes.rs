@@ -13,7 +13,7 @@ use cresset_misp::MispGateway;
 use crate::objects::{self, convert};
 use crate::publish::{self, holds};
 use crate::quarantine::{self, QuarantineOrders};
-use crate::roster::{self, consent};
+use crate::roster::{self, consent, switch};
 use crate::search;
 use crate::search::listing::{self, BlockListExplainer};
 use crate::subject::SubjectRequests;
@@ -45,6 +45,7 @@ impl ControlServices {
             .merge(activity::build_router(context.clone(), self.logs.clone()))
             .merge(benign::build_router(self.benign.clone()))
             .merge(consent::build_router(self.logs.clone()))
+            .merge(switch::build_router(services.lifecycle.clone(), self.rosters.uploads.clone()))
             .merge(contacts::build_router(self.contacts.clone()))
             .merge(contributions::build_router(self.submissions.clone(), context.accounts.clone()))
             .merge(convert::build_router(services.catalog.clone(), services.log.activity.clone()))

@@ -21,6 +21,7 @@ use cresset_protocol::membership::proposals::{
     CERTIFICATE_CHAIN, HubReport, MESSAGE_BYTES_MAX, PartDigest, ProposalMessage,
 };
 use cresset_protocol::membership::roster::SignedRoster;
+use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::membership::welcome::CertificateDer;
 use data_encoding::HEXLOWER;
 use parking_lot::{Mutex, MutexGuard};
@@ -112,7 +113,10 @@ impl ProposalService {
         refusals.extend(self.merge_parts_and_import_roster(&mut state, &message.parts)?);
         refusals.extend(state.import_error.clone());
 
-        let mut reply = ProposalMessage::reply_to(message, state.parts.iter(), Some(&self.log.membership.chain()));
+        let membership = &self.log.membership;
+        let rosters = Vec::from_iter(membership.chain().list_summaries().iter().map(|summary| summary.digest));
+        let load = |digest: &_| membership.roster_by_digest(digest).map(|roster| roster.signed().clone());
+        let mut reply = ProposalMessage::reply_with_stored_rosters(message, state.parts.iter(), &rosters, load);
         reply.report = Some(HubReport { refusals, is_isolated: self.is_isolated() });
         Ok(reply)
     }
@@ -243,7 +247,12 @@ impl ProposalService {
         let mut chain = self.log.membership.chain();
         let before = chain.effective().body().policy;
         // `accept` below stops at the same roster, and reports why.
-        let _ = rosters.iter().try_for_each(|roster| chain.accept(roster, now, &Verifier).map(drop));
+        for roster in rosters {
+            match chain.accept(roster, now, &Verifier) {
+                Ok(_) | Err(RosterError::Archived(_)) => {}
+                Err(_) => break,
+            }
+        }
         let after = chain.effective().body().policy;
         if after != before {
             self.import_policy_if_missing(after, held, offered)?;

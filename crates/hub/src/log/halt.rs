@@ -24,6 +24,9 @@ pub enum ReleaseHaltReason {
     /// Suspended by one officer or by conflicting rosters. The text says which.
     #[error("this hub is {0}")]
     SuspendedTemporarily(String),
+    /// Operators have moved this hub to another chain of rosters.
+    #[error("too few hubs have confirmed the chain of rosters to which this hub was switched")]
+    SwitchUnconfirmed,
 }
 
 impl Diagnostic for ReleaseHaltReason {
@@ -36,6 +39,10 @@ impl Diagnostic for ReleaseHaltReason {
             Self::SuspendedByQuorum | Self::SuspendedTemporarily(_) => {
                 Problem::hinted(self, "nothing was released; publish again when the officers have reinstated it")
             }
+            Self::SwitchUnconfirmed => Problem::hinted(
+                self,
+                "nothing was released; publish again once `cresset peers` shows more than half of the hubs as connected",
+            ),
             Self::Leaving | Self::NotMember => Problem::new(self),
         }
     }
@@ -47,6 +54,9 @@ impl LocalLog {
         let snapshot = self.membership.snapshot();
         if let Some(order) = &snapshot.stopped {
             return Err(ReleaseHaltReason::Stopped(order.to_string()));
+        }
+        if self.membership.is_switch_unconfirmed() {
+            return Err(ReleaseHaltReason::SwitchUnconfirmed);
         }
         if self.leaving.is_requested() {
             return Err(ReleaseHaltReason::Leaving);

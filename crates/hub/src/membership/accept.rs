@@ -7,7 +7,7 @@
 //! 1. Verify each roster with [`RosterChain::accept`], and add it to a copy of the chain. Stop at the first refusal.
 //! 2. Drop the suspensions that the officers now in force have not signed.
 //! 3. Derive the snapshots from which the hub and its transport learn who may connect and receive.
-//! 4. Store the chain.
+//! 4. Archive old versions, and store the chain.
 //! 5. Put the new state in force, and notify its subscribers.
 //!
 //! # What is refused
@@ -26,20 +26,24 @@
 //! - Valid rosters before a refused one are kept, because they may prove a conflict.
 //! - Two valid rosters of the newest version (*twins*) are both kept. Until the officers resolve the conflict, the version
 //!   before them is in force, and a hub that either does not list as active is suspended.
-//! - A twin of a final version is kept beside the chain, as evidence (`conflicts.rs`).
+//! - A twin of a final version is kept beside the chain, as evidence (`conflicts.rs`). So is a successor of only one of two
+//!   twins that are resolved.
 //! - A known roster changes nothing, and causes no write.
 
 use cresset_crypto::Verifier;
 use cresset_network::transport;
+use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, RosterDigest, UnixSeconds};
+use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::chain::{RosterAcceptance, RosterChain};
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::roster::SignedRoster;
+use cresset_protocol::membership::roster::{RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_protocol::membership::verify::RosterError;
+use cresset_protocol::membership::verify::{RosterError, verify_next};
 
 use super::conflicts::RosterConflict;
 use super::{LATER, Membership, MembershipError};
+use crate::state::data_dir::{DataDir, DataDirError};
 
 impl Membership {
     /// Verifies new versions of the roster, the member list that the consortium's officers sign, and puts the valid
@@ -54,7 +58,7 @@ impl Membership {
 
         // 1. Verify the rosters on a copy, so that a failure below changes nothing.
         let mut next = state.clone();
-        let extension = extend_chain(&mut next.chain, &state.chain, rosters, now);
+        let extension = extend_chain(&mut next.chain, &state.chain, rosters, &self.data_dir, now)?;
         for rival in &extension.rivals {
             self.rivals.add(rival, &self.data_dir);
         }
@@ -71,6 +75,7 @@ impl Membership {
         let snapshots = snapshots?;
 
         // 4. Store the chain before it grants any right.
+        next.chain.abridge(&self.data_dir)?;
         self.data_dir.save_roster_chain(&next.chain)?;
 
         // 5. Put it in force.
@@ -83,7 +88,7 @@ impl Membership {
 
     /// The roster conflicts that need an operator's attention.
     pub fn list_roster_conflicts(&self) -> Vec<RosterConflict> {
-        self.rivals.list_conflicts(&self.state.lock().chain)
+        self.rivals.list_conflicts(&self.chain(), |digest| self.roster_by_digest(digest))
     }
 
     /// The valid rosters that conflict with final versions of this hub's chain. Each is evidence for any hub with that chain.
@@ -130,13 +135,14 @@ fn extend_chain(
     chain: &mut RosterChain,
     original: &RosterChain,
     rosters: &[SignedRoster],
+    data_dir: &DataDir,
     now: UnixSeconds,
-) -> ChainExtension {
+) -> Result<ChainExtension, DataDirError> {
     let mut has_changed = false;
     let mut rivals = Vec::new();
 
     for signed in rosters {
-        match chain.accept(signed, now, &Verifier) {
+        match data_dir.accept_roster(chain, signed, now)? {
             Ok(RosterAcceptance::Known) => {}
 
             // A new version, or a known one that has gained a rescue proof from the hubs and the root key.
@@ -152,15 +158,40 @@ fn extend_chain(
                 );
                 // A conflict in an older version changes nothing, however often it is sent.
                 has_changed |= roster_digests(chain).ne(roster_digests(original));
-                if chain.by_digest(&roster_digest(&signed.body)).is_none() {
+                if !chain.contains(&roster_digest(&signed.body)) {
                     rivals.push(signed.clone());
                 }
             }
-            Err(error) => return ChainExtension { has_changed, rivals, refusal: Some(error) },
+            Err(error) => {
+                if follows_resolved_twin(chain, signed, &error, data_dir, now)? {
+                    rivals.push(signed.clone());
+                }
+                return Ok(ChainExtension { has_changed, rivals, refusal: Some(error) });
+            }
         }
     }
 
-    ChainExtension { has_changed, rivals, refusal: None }
+    Ok(ChainExtension { has_changed, rivals, refusal: None })
+}
+
+/// Whether `signed` was refused only because it continues one of two twins that `chain` has resolved. A hub that saw it first
+/// has made that twin final, and so is split from this one.
+fn follows_resolved_twin(
+    chain: &RosterChain,
+    signed: &SignedRoster,
+    refusal: &RosterError,
+    data_dir: &DataDir,
+    now: UnixSeconds,
+) -> Result<bool, DataDirError> {
+    let RosterError::UnresolvedTwin(version) = refusal else { return Ok(false) };
+    if *version >= chain.current().version() {
+        return Ok(false);
+    }
+
+    let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
+    let Some(predecessor) = body.predecessors.first() else { return Ok(false) };
+    let twin = chain.load_roster(predecessor, data_dir, &Verifier)?;
+    Ok(twin.is_some_and(|twin| verify_next(&twin, signed, now, &Verifier).is_ok()))
 }
 
 fn roster_digests(chain: &RosterChain) -> impl Iterator<Item = RosterDigest> {

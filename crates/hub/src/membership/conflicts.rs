@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion};
@@ -87,8 +88,7 @@ impl RivalRosters {
     pub(super) fn check_follower(&self, hub: HubId, its_rosters: &[SignedRoster], chain: &RosterChain) -> bool {
         let rivals = self.rosters.lock();
         let is_rival = |roster: &SignedRoster| {
-            rivals.iter().any(|rival| rival.body == roster.body)
-                && chain.by_digest(&roster_digest(&roster.body)).is_none()
+            rivals.iter().any(|rival| rival.body == roster.body) && !chain.contains(&roster_digest(&roster.body))
         };
 
         let is_follower = its_rosters.iter().any(is_rival);
@@ -102,9 +102,17 @@ impl RivalRosters {
         self.followers.lock().remove(hub);
     }
 
+    pub(super) fn forget_followers(&self) {
+        self.followers.lock().clear();
+    }
+
     /// The conflicts that need attention: one in the newest version, and each other while a hub follows a rival or an officer who
-    /// signed twice has the same keys.
-    pub(super) fn list_conflicts(&self, chain: &RosterChain) -> Vec<RosterConflict> {
+    /// signed twice has the same keys. `load_roster` reads a roster of `chain`.
+    pub(super) fn list_conflicts(
+        &self,
+        chain: &RosterChain,
+        load_roster: impl Fn(&RosterDigest) -> Option<Arc<VerifiedRoster>>,
+    ) -> Vec<RosterConflict> {
         let mut conflicts = Vec::new();
         if let [own, rival, ..] = chain.newest().as_slice() {
             conflicts.push(describe_conflict(chain, own, rival.signed()));
@@ -115,9 +123,9 @@ impl RivalRosters {
         let split_hubs = in_force.active_hubs().filter(|hub| followers.contains(&hub.id));
         let split_hubs = Vec::from_iter(split_hubs.map(|hub| hub.domain.clone()));
 
-        for rival in self.rosters.lock().iter() {
-            let Some(own) = find_counterpart(chain, rival) else { continue };
-            let conflict = RosterConflict { split_hubs: split_hubs.clone(), ..describe_conflict(chain, own, rival) };
+        for rival in &self.list() {
+            let Some(own) = find_counterpart(chain, rival).and_then(|digest| load_roster(&digest)) else { continue };
+            let conflict = RosterConflict { split_hubs: split_hubs.clone(), ..describe_conflict(chain, &own, rival) };
             if !conflict.officers.is_empty() || !conflict.split_hubs.is_empty() {
                 conflicts.push(conflict);
             }
@@ -126,14 +134,14 @@ impl RivalRosters {
     }
 }
 
-/// The roster of `chain` that has the version of `rival`. `None` if the chain has the rival itself.
-fn find_counterpart<'c>(chain: &'c RosterChain, rival: &SignedRoster) -> Option<&'c VerifiedRoster> {
-    if chain.by_digest(&roster_digest(&rival.body)).is_some() {
+/// The digest of the roster in `chain` that has the version of `rival`. `None` if the chain has the rival itself.
+fn find_counterpart(chain: &RosterChain, rival: &SignedRoster) -> Option<RosterDigest> {
+    if chain.contains(&roster_digest(&rival.body)) {
         return None;
     }
 
     let body: RosterBody = codec::decode(&rival.body, ROSTER_BYTES_MAX).ok()?;
-    chain.version(body.version).map(|roster| &**roster)
+    chain.list_summaries().iter().find(|summary| summary.version == body.version).map(|summary| summary.digest)
 }
 
 fn describe_conflict(chain: &RosterChain, own: &VerifiedRoster, rival: &SignedRoster) -> RosterConflict {
@@ -142,7 +150,7 @@ fn describe_conflict(chain: &RosterChain, own: &VerifiedRoster, rival: &SignedRo
         |roster: &SignedRoster, role: &str| roster.signatures.iter().any(|signature| signature.role == role);
 
     let mut officers = Vec::new();
-    for officer in chain.before(own).map_or(&[][..], |before| &before.body().officers) {
+    for officer in &chain.find_signers(own.version()).body().officers {
         let has_same_keys = in_force.body().officers.iter().any(|present| present.keys == officer.keys);
         if has_same_keys && has_signed(own.signed(), &officer.role) && has_signed(rival, &officer.role) {
             officers.push(officer.role.clone());

@@ -1,11 +1,15 @@
 //! The history that the rosters ask this hub to give, or allow it to receive.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use cresset_crypto::Verifier;
 use cresset_protocol::ids::{GroupId, HubId, RosterVersion, UnixSeconds};
-use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::chain::{ChainError, RosterChain};
 use cresset_protocol::membership::roster::GroupDocument;
+use cresset_protocol::membership::summary::RosterSummary;
+
+use crate::state::data_dir::{DataDir, DataDirError};
 
 /// A grant of history that is in force.
 #[derive(Clone, Debug)]
@@ -29,15 +33,32 @@ pub(super) fn collect_history_grants(
     requests
 }
 
+/// Checks the latest grant of each group's history against its signed roster. The stored summaries are not signed, and only a quorum
+/// may grant history.
+pub(super) fn verify_group_grants(chain: &RosterChain, data_dir: &DataDir) -> Result<(), DataDirError> {
+    let mut latest = BTreeMap::new();
+    for summary in list_versions_after_first_members(chain) {
+        latest.extend(summary.history_groups.iter().map(|group| (*group, (summary.version, summary.digest))));
+    }
+
+    for (group, (version, digest)) in latest {
+        let roster = chain.load_roster(&digest, data_dir, &Verifier)?;
+        if !roster.is_some_and(|roster| roster.extensions().history_groups.contains(&group)) {
+            return Err(ChainError::Archive(version).into());
+        }
+    }
+    Ok(())
+}
+
 /// The grants for new members. Hubs that joined in the same version, with history from the same date, share one.
 fn collect_member_history_grants(chain: &RosterChain) -> Vec<HistoryRequest> {
     let current = chain.effective();
 
     let mut admitted = BTreeMap::<_, BTreeSet<HubId>>::new();
-    for (previous, roster) in list_roster_transitions(chain) {
+    for summary in list_versions_after_first_members(chain) {
         for grant in &current.extensions().history {
-            if previous.hub(&grant.hub).is_none() && roster.hub(&grant.hub).is_some() {
-                admitted.entry((roster.version(), grant.from)).or_default().insert(grant.hub);
+            if summary.key_changes.iter().any(|keys| keys.is_new_member && keys.hub == grant.hub) {
+                admitted.entry((summary.version, grant.from)).or_default().insert(grant.hub);
             }
         }
     }
@@ -53,10 +74,9 @@ fn collect_group_history_grants(
     let current = chain.effective();
 
     let mut requests = BTreeMap::new();
-    for (previous, roster) in list_roster_transitions(chain) {
-        let version = roster.version();
-        let named = roster.extensions().history_groups.iter().filter(|id| previous.group(id).is_some());
-        for group in named.filter_map(|id| groups.get(id)) {
+    for summary in list_versions_after_first_members(chain) {
+        let version = summary.version;
+        for group in summary.history_groups.iter().filter_map(|id| groups.get(id)) {
             let hubs = current.hubs().iter().filter(|hub| group.has_member(hub)).map(|hub| hub.id).collect();
             let request = HistoryRequest { group: Some(group.id), version, since: group.history_from, hubs };
             requests.insert(group.id, request);
@@ -65,9 +85,7 @@ fn collect_group_history_grants(
     requests
 }
 
-/// Each roster that was in force and listed any hubs, with its successor.
-fn list_roster_transitions(chain: &RosterChain) -> Vec<(&VerifiedRoster, &VerifiedRoster)> {
-    let rosters: Vec<&VerifiedRoster> = chain.in_force().into_iter().map(|roster| &**roster).collect();
-    let pairs = rosters.iter().copied().zip(rosters.iter().copied().skip(1));
-    pairs.filter(|(previous, _)| !previous.hubs().is_empty()).collect()
+/// Each version that was in force and whose predecessor listed any hubs.
+fn list_versions_after_first_members(chain: &RosterChain) -> impl Iterator<Item = Arc<RosterSummary>> {
+    chain.list_summaries().into_iter().filter(|summary| summary.was_in_force && summary.follows_members)
 }

@@ -3,34 +3,38 @@
 //! `Membership` alone accepts rosters and suspensions. Other code reads an atomically swapped snapshot and subscribes to changes.
 
 mod accept;
+mod archive;
 mod block;
 mod conflicts;
 pub mod first_contact;
 pub(crate) mod history;
-pub mod portions;
+pub mod long_file;
+pub(crate) mod portions;
 pub mod revocation;
 mod revocation_import;
 mod snapshot;
+mod suspensions;
+mod switch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_network::{PeerRosterState, transport};
 use cresset_protocol::ids::{HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds};
-use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX, SUSPENSION_INTERVAL_SECONDS};
 use cresset_protocol::membership::chain::{ChainError, RosterChain};
-use cresset_protocol::membership::roster::{GroupDocument, HubEntry, RosterBody, SignedRoster};
+use cresset_protocol::membership::roster::{GroupDocument, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_protocol::membership::suspension::{
-    SignedSuspension, SuspensionError, Suspensions, VerifiedSuspension, standing_digest,
-};
+use cresset_protocol::membership::summary::HubKeys;
+use cresset_protocol::membership::suspension::{SuspensionError, standing_digest};
 use cresset_protocol::membership::verify::RosterError;
 use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
 
+use self::archive::RosterCache;
 use self::conflicts::RivalRosters;
 use self::snapshot::{EncryptionKeys, StoredMembership, build_snapshot, build_transport_membership};
 use crate::state::data_dir::{DataDir, DataDirError};
@@ -39,6 +43,8 @@ use crate::state::orders::OperatorRestrictions;
 pub use crate::membership::block::{BlockedHubs, HubBlockReason};
 pub use crate::membership::conflicts::RosterConflict;
 pub use crate::membership::snapshot::MembershipSnapshot;
+pub use crate::membership::suspensions::load_suspensions;
+pub use crate::membership::switch::SwitchError;
 
 /// The time for re-verifying stored rosters and suspensions, which were checked against the clock when accepted. A clock that was
 /// set back since must neither stop this hub from starting nor reinstate a suspended hub.
@@ -59,6 +65,8 @@ pub struct Membership {
     unsupported: Mutex<Option<u16>>,
     importing: Mutex<()>,
     rivals: RivalRosters,
+    old_rosters: RosterCache,
+    is_switch_unconfirmed: AtomicBool,
 }
 
 impl Membership {
@@ -85,6 +93,8 @@ impl Membership {
             return Err(MembershipError::NotListed(roster.version()));
         }
 
+        history::verify_group_grants(&chain, &data_dir)?;
+
         // Load all that can shut out a listed hub: suspensions, local blocks and revoked certificates.
         let suspensions = load_suspensions(&data_dir, &chain)?;
         let state = StoredMembership { suspensions, restrictions: data_dir.load_operator_restrictions()?, chain };
@@ -98,6 +108,7 @@ impl Membership {
         Ok(Self {
             me,
             rivals: RivalRosters::load(&data_dir),
+            is_switch_unconfirmed: data_dir.is_switch_unconfirmed()?.into(),
             data_dir,
             root,
             keys: RwLock::new(keys),
@@ -107,6 +118,7 @@ impl Membership {
             agreeing: Mutex::default(),
             unsupported: Mutex::default(),
             importing: Mutex::default(),
+            old_rosters: RosterCache::default(),
         })
     }
 
@@ -125,6 +137,7 @@ impl Membership {
     pub(crate) fn record_peer_roster_confirmation(&self, hub: HubId, version: RosterVersion) {
         self.agreeing.lock().insert(hub, version);
         self.rivals.forget_follower(&hub);
+        self.confirm_switch_if_most_agree();
     }
 
     /// Whether every other active hub has confirmed that it has the roster in force.
@@ -172,10 +185,9 @@ impl Membership {
         self.transport.send_replace(Arc::new(transport));
     }
 
-    /// The first roster version with a hub entry that satisfies `predicate`. Used to tell which of two keys is newer.
-    pub(crate) fn find_first_version_with_hub(&self, predicate: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
-        let chain = &self.state.lock().chain;
-        chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&predicate)).map(|roster| roster.version())
+    /// The first roster version with a hub whose keys satisfy `predicate`. Used to tell which of two keys is newer.
+    pub(crate) fn find_first_version_with_hub(&self, predicate: impl Fn(&HubKeys) -> bool) -> Option<RosterVersion> {
+        self.chain().list_key_history().iter().find(|listing| predicate(&listing.keys)).map(|listing| listing.version)
     }
 
     pub(crate) fn has_roster_conflict(&self) -> bool {
@@ -201,25 +213,13 @@ impl Membership {
         self.keys.write().remove(&period);
     }
 
-    /// Rosters after a version, ascending.
-    pub(crate) fn rosters_after(&self, version: RosterVersion) -> Vec<SignedRoster> {
-        let state = self.state.lock();
-        state.chain.iter().filter(|roster| roster.version() > version).map(|roster| roster.signed().clone()).collect()
-    }
-
-    /// The next rosters, about one message of them, so that a request never copies the whole chain.
-    pub(crate) fn list_roster_page_after(&self, version: RosterVersion) -> Vec<SignedRoster> {
-        let state = self.state.lock();
-        let mut next = Vec::new();
-        let mut bytes = 0_usize;
-        for roster in state.chain.iter().filter(|roster| roster.version() > version).take(ROSTERS_PER_MESSAGE_MAX) {
-            if bytes >= ROSTER_FRAME_BYTES_MAX {
-                break;
-            }
-            bytes = bytes.saturating_add(roster.signed().body.len());
-            next.push(roster.signed().clone());
-        }
-        next
+    /// Rosters after a version, ascending. They are read one by one, so that a request never copies the whole chain.
+    pub(crate) fn read_rosters_after(
+        &self,
+        version: RosterVersion,
+    ) -> impl Iterator<Item = Result<SignedRoster, DataDirError>> + use<> {
+        let first = RosterVersion(version.0.saturating_add(1));
+        archive::read_rosters_from(self.chain(), self.data_dir.clone(), first).map(|read| Ok(read?.1))
     }
 
     /// The newest stored version, even if it is in conflict and not in force.
@@ -227,29 +227,34 @@ impl Membership {
         self.state.lock().chain.current().version()
     }
 
-    /// The chain of rosters as it is now.
+    /// The chain of rosters as it is now. It may be abridged; [`Self::load_roster`] gives its old versions.
     pub fn chain(&self) -> RosterChain {
         self.state.lock().chain.clone()
     }
 
     /// All rosters with their versions, conflicting ones included, for audit bundles.
-    pub fn all_rosters(&self) -> Vec<(RosterVersion, SignedRoster)> {
-        self.state.lock().chain.iter().map(|roster| (roster.version(), roster.signed().clone())).collect()
+    pub fn read_all_rosters(
+        &self,
+    ) -> impl Iterator<Item = Result<(RosterVersion, SignedRoster), DataDirError>> + use<> {
+        archive::read_rosters_from(self.chain(), self.data_dir.clone(), RosterVersion(0))
     }
 
     /// Whether any version names this policy bundle, in which case members may have it.
     pub(crate) fn any_roster_names_policy(&self, bundle: &PolicyDigest) -> bool {
-        self.state.lock().chain.iter().any(|roster| roster.body().policy.as_ref() == Some(bundle))
+        self.chain().list_summaries().iter().any(|summary| summary.policy.as_ref() == Some(bundle))
     }
 
-    /// A hub's entry in the first version that lists it.
-    pub(crate) fn find_earliest_hub_entry(&self, hub: &HubId) -> Option<HubEntry> {
-        let state = self.state.lock();
-        state.chain.in_force().into_iter().find_map(|roster| roster.hub(hub).cloned())
+    /// A roster of any version, if the chain has it.
+    pub fn load_roster(&self, digest: &RosterDigest) -> Result<Option<Arc<VerifiedRoster>>, DataDirError> {
+        self.old_rosters.get_or_load(&self.chain(), &self.data_dir, digest)
     }
 
-    pub(crate) fn roster_by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
-        self.state.lock().chain.by_digest(digest).cloned()
+    /// Like [`Self::load_roster`], for callers that ask again later. A roster that cannot be read is logged, and counts as unknown.
+    pub fn roster_by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
+        self.load_roster(digest).unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot read an old roster; import the officers' roster file again");
+            None
+        })
     }
 
     /// Checks a version that nobody has signed yet as the successor of what is in force.
@@ -267,30 +272,6 @@ impl Membership {
         let newest = chain.current().digest();
         let named: Vec<_> = named_by.iter().map(|hub| (*hub, newest)).collect();
         chain.check_first_contact(&named, now)
-    }
-
-    /// Verifies and applies officers' suspensions of hubs. A refused one does not block the others: the first
-    /// refusal is returned after all valid ones are in force.
-    pub fn accept_suspensions(&self, statements: &[SignedSuspension], now: UnixSeconds) -> Result<(), MembershipError> {
-        let mut state = self.state.lock();
-        let mut next = state.clone();
-        next.suspensions.retain(|known| !has_suspension_cooldown_elapsed(known, now));
-
-        let (accepted, first_refusal) = add_new_suspensions(&mut next, &state.suspensions, statements, now);
-        if !accepted.is_empty() {
-            let current: Vec<_> = next.suspensions.iter().map(|suspension| suspension.signed().clone()).collect();
-            let views = self.build_snapshots(&next, now)?;
-
-            // Apply before storing: a suspension must take effect even if the disk fails.
-            self.install_state(&mut state, next, views);
-            self.data_dir.set_suspensions(&current).map_err(MembershipError::NotKept)?;
-            self.data_dir.add_past_suspensions(&accepted)?;
-        }
-
-        match first_refusal {
-            Some(error) => Err(error.into()),
-            None => Ok(()),
-        }
     }
 
     /// Changes the operators' restrictions. The change applies even if it cannot be stored, because it may be an emergency.
@@ -326,24 +307,6 @@ impl Membership {
         Ok(())
     }
 
-    /// Ends expired suspensions, and drops those that no longer need to be passed on.
-    pub(crate) fn expire_suspensions(&self, now: UnixSeconds) {
-        // A slow write holds the lock. Try again on the next tick, without blocking the caller.
-        let Some(mut state) = self.state.try_lock() else { return };
-
-        let snapshot = self.snapshot();
-        let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now)).count();
-        if state.blocked_hubs(now) == snapshot.barred && news == snapshot.suspensions.len() {
-            return;
-        }
-
-        let same = state.clone();
-        match self.build_snapshots(&same, now) {
-            Ok(views) => self.install_state(&mut state, same, views),
-            Err(error) => tracing::error!(%error, "cannot apply the expiry of a suspension"),
-        }
-    }
-
     fn build_snapshots(
         &self,
         next: &StoredMembership,
@@ -364,74 +327,6 @@ impl Membership {
         *state = next;
         self.snapshot.send_replace(Arc::new(snapshot));
         self.transport.send_replace(Arc::new(transport));
-    }
-}
-
-/// Adds the valid statements that are not `known` to `state`. Returns them, and the first refusal.
-fn add_new_suspensions(
-    state: &mut StoredMembership,
-    known: &Suspensions,
-    statements: &[SignedSuspension],
-    now: UnixSeconds,
-) -> (Vec<SignedSuspension>, Option<SuspensionError>) {
-    let known: Vec<&SignedSuspension> = known.iter().map(VerifiedSuspension::signed).collect();
-    let mut accepted = Vec::new();
-    let mut first_refusal = None;
-    for statement in statements.iter().filter(|statement| !known.contains(statement)) {
-        match verify_and_add_suspension(state, statement, now) {
-            Ok(Some(suspension)) => {
-                log_suspension(&suspension, now);
-                accepted.push(suspension.signed().clone());
-            }
-            Ok(None) => {}
-            Err(error) => first_refusal = first_refusal.or(Some(error)),
-        }
-    }
-    (accepted, first_refusal)
-}
-
-/// The stored suspensions that still verify; officers may have changed since.
-pub fn load_suspensions(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
-    let mut suspensions = Suspensions::new();
-    for statement in data_dir.load_suspensions()? {
-        let verified = statement.verify(chain, LATER, &Verifier);
-        if let Err(error) = verified.and_then(|suspension| suspensions.accept(suspension)) {
-            tracing::info!(%error, "ignoring a stored suspension that no longer verifies");
-        }
-    }
-    Ok(suspensions)
-}
-
-/// Verifies a suspension and adds it to `state`. Returns `None` if it changes nothing.
-fn verify_and_add_suspension(
-    state: &mut StoredMembership,
-    statement: &SignedSuspension,
-    now: UnixSeconds,
-) -> Result<Option<VerifiedSuspension>, SuspensionError> {
-    let suspension = statement.verify(&state.chain, now, &Verifier)?;
-
-    // An expired suspension changes nothing, and repeating it must not cause writes.
-    if !suspension.is_news(now) {
-        return Ok(None);
-    }
-
-    let is_new = state.suspensions.accept(suspension.clone())?;
-    Ok(is_new.then_some(suspension))
-}
-
-/// Whether a suspension is too old to stop the officer from issuing another.
-fn has_suspension_cooldown_elapsed(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
-    now.0.saturating_sub(suspension.body().issued.0) >= SUSPENSION_INTERVAL_SECONDS
-}
-
-fn log_suspension(suspension: &VerifiedSuspension, now: UnixSeconds) {
-    let body = suspension.body();
-    if now < body.until {
-        let until = body.until.0;
-        let reason = &body.reason;
-        tracing::warn!(hub = %body.hub, officer = body.role, until, reason, "an officer suspends a hub");
-    } else {
-        tracing::info!(hub = %body.hub, officer = body.role, "a suspension is lifted");
     }
 }
 

@@ -213,7 +213,8 @@ fn read_group_documents(
 }
 
 fn collect_importers(chain: &RosterChain) -> BTreeSet<HubId> {
-    let partners = chain.iter().filter_map(|roster| Partners::from_roster(roster).ok());
+    let summaries = chain.list_summaries();
+    let partners = summaries.iter().filter_map(|summary| Partners::from_roster_body(&summary.partners).ok());
     partners.flat_map(|partners| Vec::from_iter(partners.all().iter().map(|partner| partner.hub))).collect()
 }
 
@@ -239,7 +240,7 @@ pub(super) fn build_transport_membership(
     revocations: Arc<transport::Revocations>,
 ) -> Result<transport::Membership, transport::MembershipError> {
     let membership = transport::Membership::of_chain(chain, root)?
-        .with_former_keys(chain.in_force().into_iter().map(|roster| roster.body()))
+        .with_key_history(&chain.list_key_history())
         .with_revocations(revocations);
 
     let is_out = !snapshot.may_receive(me);

@@ -7,7 +7,7 @@ use cresset_protocol::ids::{ConsortiumId, Country};
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::roster::{HubStatus, Officer, RosterBody, RosterSignature, VersionRange};
-use cresset_protocol::membership::suspension::SuspensionBody;
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig};
@@ -18,6 +18,8 @@ use crate::lifecycle::enrol::request::{
     EnrolmentParams as Request, build_designation_evidence, ensure_keys_and_build_request,
 };
 use crate::state::orders::{HubQuarantine, OperatorDecision};
+
+mod long_chain;
 
 const ROLE: &str = "officer-1";
 const HOUR: u64 = 3_600;
@@ -33,6 +35,10 @@ struct MembershipFixture {
     me: HubId,
     other: HubId,
     _directory: tempfile::TempDir,
+}
+
+fn list_rosters_after(membership: &Membership, version: u64) -> Vec<SignedRoster> {
+    membership.read_rosters_after(RosterVersion(version)).map(Result::unwrap).collect()
 }
 
 fn name(name: &str) -> KeyName {
@@ -334,7 +340,7 @@ fn whoever_asks_for_rosters_gets_the_next_message_and_not_the_whole_chain() {
     membership.verify_and_apply_rosters(&later, NOW).unwrap();
     let page = membership.list_roster_page_after(RosterVersion(1));
     assert!(page == later);
-    let all = membership.rosters_after(RosterVersion(0));
+    let all = list_rosters_after(&membership, 0);
     let page = membership.list_roster_page_after(RosterVersion(0));
     assert!(all.len() > ROSTERS_PER_MESSAGE_MAX && page == all[..all.len() - 1]);
 }
@@ -356,7 +362,7 @@ fn a_twin_is_kept_though_its_successor_is_refused() {
     for membership in [membership, scene.open(NOW)] {
         assert_eq!(membership.snapshot().roster.version(), RosterVersion(1));
         assert_eq!(standing(&membership, &scene.other), SUSPENDED);
-        assert_eq!(membership.rosters_after(RosterVersion(1)).len(), 2, "both are passed on");
+        assert_eq!(list_rosters_after(&membership, 1).len(), 2, "both are passed on");
     }
 }
 
@@ -387,7 +393,7 @@ fn a_standing_tells_of_twins() {
     ours.verify_and_apply_rosters(&twins, NOW).unwrap();
     assert_eq!(ours.snapshot().roster.digest(), theirs.snapshot().roster.digest());
     assert_ne!(ours.roster_state(), theirs.roster_state());
-    theirs.verify_and_apply_rosters(&ours.rosters_after(RosterVersion(0)), NOW).unwrap();
+    theirs.verify_and_apply_rosters(&list_rosters_after(&ours, 0), NOW).unwrap();
     assert_eq!((ours.roster_state(), standing(&theirs, &scene.other)), (theirs.roster_state(), SUSPENDED));
 }
 

@@ -5,18 +5,18 @@
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::codec::{self, Canonical};
-use cresset_protocol::ids::{ConsortiumId, KeyPeriod, LogId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, KeyPeriod, LogId};
 use cresset_protocol::limits::{
     HUBS_MAX, LOG_MANIFEST_BYTES_MAX, OFFICERS_MAX, REASON_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX,
 };
 use cresset_protocol::log::bundle;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_protocol::membership::chain::{RosterChain, RosterFile};
+use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::welcome::CertificateDer;
-use cresset_protocol::signing::{EncryptionPublicKey, SignatureVerifier};
+use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 use crate::config::HubConfig;
@@ -43,6 +43,7 @@ const NEXT_MANIFEST: &str = "next-manifest-";
 /// The file name of the log's manifest, in the key directory. No hub starts without it.
 pub const MANIFEST: &str = "manifest.cbor";
 const FIRST_CONTACT: &str = "unconfirmed";
+const SWITCHED: &str = "switched";
 const AFTER_LEAK: &str = "after-leak.cbor";
 const RIVAL_ROSTERS: &str = "rivals.cbor";
 /// How many rosters that conflict with the chain are kept as evidence.
@@ -139,20 +140,6 @@ impl DataDir {
         }
     }
 
-    /// The roster chain, verified from the consortium id on.
-    pub fn load_roster_chain(
-        &self,
-        now: UnixSeconds,
-        verifier: &dyn SignatureVerifier,
-    ) -> Result<RosterChain, DataDirError> {
-        let file = RosterFile::from_bytes(&self.roster.read("chain.cbor", ROSTER_CHAIN_BYTES_MAX)?)?;
-        Ok(RosterChain::verify_file(&self.load_consortium_id()?, &file, now, verifier)?)
-    }
-
-    pub(crate) fn save_roster_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
-        self.roster.write("chain.cbor", &chain.to_file().to_bytes())
-    }
-
     /// The first encryption key of the latest renewal after a leak, if there was one.
     pub(crate) fn load_first_period_after_leak(&self) -> Result<Option<KeyPeriod>, DataDirError> {
         self.roster.read_and_decode(AFTER_LEAK, STATEMENT_BYTES_MAX)
@@ -183,6 +170,19 @@ impl DataDir {
 
     pub(crate) fn mark_roster_confirmed(&self) -> Result<(), DataDirError> {
         self.roster.remove(FIRST_CONTACT)
+    }
+
+    /// Whether operators have switched to a chain that most hubs have yet to confirm.
+    pub(crate) fn is_switch_unconfirmed(&self) -> Result<bool, DataDirError> {
+        self.roster.has_file(SWITCHED)
+    }
+
+    pub(crate) fn mark_switch_unconfirmed(&self) -> Result<(), DataDirError> {
+        self.roster.write(SWITCHED, b"")
+    }
+
+    pub(crate) fn mark_switch_confirmed(&self) -> Result<(), DataDirError> {
+        self.roster.remove(SWITCHED)
     }
 
     /// Officers' suspensions that were accepted, not yet verified again.

@@ -12,6 +12,7 @@ pub mod journal;
 pub mod orders;
 mod past_suspensions;
 mod recovery_files;
+pub mod roster_chain;
 pub mod shared_keys;
 pub mod software_keys;
 pub(crate) mod stamp;

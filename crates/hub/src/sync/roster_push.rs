@@ -13,7 +13,8 @@ use cresset_protocol::membership::suspension::SignedSuspension;
 use tokio::task::JoinHandle;
 
 use super::Replicator;
-use crate::membership::portions::split_into_messages;
+use crate::membership::portions::take_message;
+use crate::state::data_dir::DataDirError;
 
 /// How often an up-to-date hub is checked again, in case it has newer state.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);
@@ -183,7 +184,7 @@ impl RosterPusher {
         // it.
         let mut is_refused = false;
         if peer_version <= membership.newest_version() {
-            is_refused = !self.push_rosters(membership.rosters_after(RosterVersion(first - 1))).await?;
+            is_refused = !self.push_rosters(membership.read_rosters_after(RosterVersion(first - 1))).await?;
         }
         if peer_version < own_version && !is_refused {
             return Ok(());
@@ -224,8 +225,8 @@ impl RosterPusher {
         }
 
         // A hub of release 0.4.0 does not search by itself, but logs the conflict if it is shown.
-        let own_rosters = self.sync.membership.list_roster_page_after(RosterVersion(search.attached - 1));
-        self.push_rosters(own_rosters.into_iter().take(1).collect()).await.map(drop)
+        let own_rosters = self.sync.membership.read_rosters_after(RosterVersion(search.attached - 1));
+        self.push_rosters(own_rosters.take(1)).await.map(drop)
     }
 
     /// One message of the peer's rosters, from `version` on.
@@ -244,7 +245,8 @@ impl RosterPusher {
         else {
             return true;
         };
-        body.predecessors.iter().all(|digest| self.sync.membership.roster_by_digest(digest).is_some())
+        let chain = self.sync.membership.chain();
+        body.predecessors.iter().all(|digest| chain.contains(digest))
     }
 
     /// Verifies the peer's rosters, and puts them in force. A refusal is only logged. Returns whether they prove that the peer
@@ -263,22 +265,34 @@ impl RosterPusher {
     async fn push_unsent_rivals(&mut self) {
         for rival in self.sync.membership.list_rival_rosters() {
             let digest = roster_digest(&rival.body);
-            if !self.sent_rivals.contains(&digest) && self.push_rosters(vec![rival]).await.is_ok() {
+            if !self.sent_rivals.contains(&digest) && self.push_rosters(std::iter::once(Ok(rival))).await.is_ok() {
                 self.sent_rivals.push(digest);
             }
         }
     }
 
     /// Pushes rosters, and goes on if the peer finds that one does not verify. Returns whether it has accepted all.
-    async fn push_rosters(&self, rosters: Vec<SignedRoster>) -> Result<bool, RequestError> {
+    async fn push_rosters(
+        &self,
+        rosters: impl Iterator<Item = Result<SignedRoster, DataDirError>>,
+    ) -> Result<bool, RequestError> {
+        let mut rosters = rosters.peekable();
         let mut is_accepted = true;
-        for message in split_into_messages(rosters) {
+        loop {
+            // The peer can get the rest from another hub.
+            let message = cresset_tasks::block_in_place(|| take_message(&mut rosters)).unwrap_or_else(|error| {
+                tracing::error!(%error, "cannot send old rosters to a peer");
+                Vec::new()
+            });
+            if message.is_empty() {
+                return Ok(is_accepted);
+            }
+
             match self.sync.network.push_roster(self.hub, message).await {
                 Ok(_) => {}
                 Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => is_accepted = false,
                 Err(error) => return Err(error),
             }
         }
-        Ok(is_accepted)
     }
 }

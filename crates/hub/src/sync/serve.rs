@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 
 use super::{Replicator, deliver, heads};
 use crate::log::relay::{is_log_owner, may_receive_envelope};
-use crate::membership::portions::split_into_messages;
+use crate::membership::portions::take_message;
 use crate::{policy, withdrawal};
 
 /// The server for peers. Its service is attached after the network has started, since the service holds the network
@@ -149,8 +149,11 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
     match request {
         // The peer is behind. Send as many of the versions after its own as fit in one message.
         RosterRequest::After(version) => {
-            let first_message = split_into_messages(membership.list_roster_page_after(version)).into_iter().next();
-            Ok(RosterResponse::Rosters(first_message.unwrap_or_default()))
+            let message = take_message(&mut membership.read_rosters_after(version).peekable());
+            message.map(RosterResponse::Rosters).map_err(|error| {
+                tracing::error!(%error, "cannot send old rosters to a peer");
+                RequestRejection::Busy
+            })
         }
 
         // The peer has newer versions. They count because of their signatures, whoever delivers them.

@@ -7,6 +7,7 @@ use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, RosterVe
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::root_handover::ROOT_OVERLAP_SECONDS;
 use cresset_protocol::membership::roster::{Endpoint, HubStatus, RosterBody, VersionRange, WIRE_VERSIONS};
+use cresset_protocol::membership::summary::KeyListing;
 use cresset_protocol::signing::MlDsa65PublicKey;
 use cresset_protocol::suite::Suite;
 use libp2p::PeerId;
@@ -149,23 +150,41 @@ impl Membership {
 
     /// Adds replaced authentication keys from earlier rosters (oldest first), for peers whose roster is outdated.
     pub fn with_former_keys<'a>(mut self, earlier: impl IntoIterator<Item = &'a RosterBody>) -> Self {
-        let mut listed: BTreeMap<HubId, &MlDsa65PublicKey> = BTreeMap::new();
-        for roster in earlier.into_iter().filter(|roster| roster.version <= self.version) {
+        let mut listed = BTreeMap::new();
+        for roster in earlier {
             for hub in &roster.hubs {
-                if let Some(previous_key) = listed.insert(hub.id, &hub.authentication_key)
-                    && *previous_key != hub.authentication_key
-                    && let Some(member) = self.hubs.get_mut(&hub.id)
-                {
-                    let former = FormerKey {
-                        key: previous_key.clone(),
-                        replaced_by: roster.version,
-                        replaced_at: roster.issued,
-                    };
-                    member.former_authentication_keys.push(former);
-                }
+                self.note_listed_key(&mut listed, hub.id, &hub.authentication_key, roster.version, roster.issued);
             }
         }
         self
+    }
+
+    /// Like [`Membership::with_former_keys`], from the history of a chain that may be abridged.
+    pub fn with_key_history(mut self, history: &[KeyListing]) -> Self {
+        let mut listed = BTreeMap::new();
+        for KeyListing { version, issued, keys, .. } in history {
+            self.note_listed_key(&mut listed, keys.hub, &keys.authentication_key, *version, *issued);
+        }
+        self
+    }
+
+    /// Notes that `version` lists `key` for `hub`. If `listed` had another key for it, that becomes a former one.
+    fn note_listed_key<'a>(
+        &mut self,
+        listed: &mut BTreeMap<HubId, &'a MlDsa65PublicKey>,
+        hub: HubId,
+        key: &'a MlDsa65PublicKey,
+        version: RosterVersion,
+        issued: UnixSeconds,
+    ) {
+        if version <= self.version
+            && let Some(previous_key) = listed.insert(hub, key)
+            && previous_key != key
+            && let Some(member) = self.hubs.get_mut(&hub)
+        {
+            let former = FormerKey { key: previous_key.clone(), replaced_by: version, replaced_at: issued };
+            member.former_authentication_keys.push(former);
+        }
     }
 
     /// Sets the revoked certificates.

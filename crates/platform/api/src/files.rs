@@ -7,8 +7,10 @@ use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
 use cresset_hub::lifecycle::enrol::recovery;
+use cresset_hub::membership::long_file::{self, LongFileError};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::intake::{self, IntakeError};
+use cresset_protocol::membership::roster::SignedRoster;
 use data_encoding::HEXLOWER;
 
 use crate::command_error::CommandError;
@@ -27,6 +29,25 @@ pub fn read_file_or_stdin(path: &Path, bytes_max: usize) -> Result<Vec<u8>, Comm
         return Err(CommandError::TooLong { path: path.to_owned(), bytes_max });
     }
     Ok(bytes)
+}
+
+/// Reads a file that may hold a chain of rosters of any length, or standard input for `-`. Old rosters of a long chain go to
+/// `take` instead, as [`long_file::shorten_file`] describes. The inner error comes from `take`.
+pub fn read_file_with_rosters<E>(
+    path: &Path,
+    take: impl FnMut(Vec<SignedRoster>) -> Result<(), E>,
+) -> Result<Result<Vec<u8>, E>, CommandError> {
+    let reader: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin().lock())
+    } else {
+        Box::new(File::open(path).map_err(|source| CommandError::file_error(path, source))?)
+    };
+
+    long_file::shorten_file(reader, take).map_err(|error| match error {
+        LongFileError::Io(source) => CommandError::file_error(path, source),
+        LongFileError::TooLong(bytes_max) => CommandError::TooLong { path: path.to_owned(), bytes_max },
+        LongFileError::Damaged(_) => CommandError::input_error(path, error.to_string(), "ask for the file again"),
+    })
 }
 
 /// Reads a list as editors and shells save it: in UTF-8 or UTF-16, with any line ends.

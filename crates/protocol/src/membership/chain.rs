@@ -1,12 +1,15 @@
 //! The chain of accepted rosters from version 0, including conflicts (different valid rosters with the same version).
 
 mod accept;
+mod archive;
+mod history;
 
 use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
+use self::archive::ArchivedVersions;
 use super::roster::{RosterBody, SignedRoster};
 use super::snapshot::{RosterValidity, VerifiedRoster};
 use super::twins::{RosterConflictEvidence, SameVersionRosters};
@@ -14,16 +17,21 @@ use super::verify::{RosterChainPosition, RosterError, verify_at_position, verify
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
-use crate::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, ROSTER_CHAIN_MAX};
+use crate::limits::{ROSTER_BYTES_MAX, ROSTER_FILE_BYTES_MAX, ROSTER_FILE_ROSTERS_MAX};
 use crate::signing::SignatureVerifier;
 
 pub use self::RosterAcceptance as Accepted; // former name
+pub use self::archive::RosterArchive;
 
 /// The verified rosters from version 0 on, including the conflicting rosters needed to verify the chain.
+///
+/// A chain is complete unless its owner calls [`RosterChain::abridge`], as a hub does. Methods that return rosters then cover
+/// only those in memory.
 #[derive(Clone, Debug)]
 pub struct RosterChain {
     founding: Arc<VerifiedRoster>,
-    /// The rosters of each version from 1 on.
+    archived: Arc<ArchivedVersions>,
+    /// The rosters of each version from 1 on, or from the base of an abridged chain.
     later: Vec<SameVersionRosters>,
 }
 
@@ -60,7 +68,8 @@ impl RosterChain {
         founding: &SignedRoster,
         verifier: &dyn SignatureVerifier,
     ) -> Result<Self, RosterError> {
-        Ok(Self { founding: Arc::new(verify_founding(consortium, founding, verifier)?), later: Vec::new() })
+        let founding = Arc::new(verify_founding(consortium, founding, verifier)?);
+        Ok(Self { founding, archived: Arc::default(), later: Vec::new() })
     }
 
     /// Verifies a whole file from version 0 on. An unresolved conflict in the file is kept in the chain.
@@ -284,8 +293,8 @@ impl RosterFile {
     /// # Errors
     /// Not canonical, too large, or too many versions.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ChainError> {
-        let file: Self = codec::decode(bytes, ROSTER_CHAIN_BYTES_MAX)?;
-        ensure(file.rosters.len() <= ROSTER_CHAIN_MAX, ChainError::TooLong(file.rosters.len()))?;
+        let file: Self = codec::decode(bytes, ROSTER_FILE_BYTES_MAX)?;
+        ensure(file.rosters.len() <= ROSTER_FILE_ROSTERS_MAX, ChainError::TooLong(file.rosters.len()))?;
         Ok(file)
     }
 }
@@ -300,8 +309,8 @@ pub enum ChainError {
     /// No roster at all.
     #[error("roster file is empty")]
     Empty,
-    /// More versions than a chain may have.
-    #[error("roster file has {0} versions where at most {ROSTER_CHAIN_MAX} are allowed")]
+    /// More versions than a file may have.
+    #[error("roster file has {0} versions where at most {ROSTER_FILE_ROSTERS_MAX} are allowed")]
     TooLong(usize),
     /// One roster is refused.
     #[error("roster at position {position}: {source}")]
@@ -322,6 +331,9 @@ pub enum ChainError {
         /// Active hubs.
         active: usize,
     },
+    /// The archive of an abridged chain has other bytes than were stored.
+    #[error("the archived roster of version {0} is damaged")]
+    Archive(RosterVersion),
 }
 
 impl RosterConflictEvidence {

@@ -15,6 +15,7 @@ use super::syntax::{is_host, is_role};
 use crate::codec::{self, CodecError};
 use crate::ids::{GroupId, HubId, UnixSeconds};
 use crate::limits::{GROUPS_MAX, HUBS_MAX, ROSTER_BYTES_MAX};
+use crate::signing::MlDsa87Signature;
 
 /// The key of the consortium's partners, which `cresset-federation` reads.
 pub const PARTNERS_KEY: u64 = 1000;
@@ -22,6 +23,7 @@ const RENEWAL_KEY: u64 = 1001;
 const HISTORY_KEY: u64 = 1002;
 const HISTORY_GROUPS_KEY: u64 = 1003;
 const ROOT_KEY: u64 = 1004;
+const ROOT_ML_DSA_KEY: u64 = 1005;
 
 /// The extension fields of one roster version, except for its partners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +37,8 @@ pub struct RosterExtensions {
     pub history_groups: BTreeSet<GroupId>,
     /// The old root's consent, only in the version that replaces the root.
     pub root: Option<RootHandover>,
+    /// The second signature of that consent, if the old root is hybrid.
+    pub root_ml_dsa: Option<MlDsa87Signature>,
     /// Fields that are malformed or belong to a later release, as encoded values by key.
     pub unknown: BTreeMap<u64, Vec<u8>>,
 }
@@ -77,12 +81,14 @@ impl RosterExtensions {
             (1..=GROUPS_MAX).contains(&ids.len())
         });
         let root = take_valid_field(&mut unknown, ROOT_KEY, RootHandover::is_within_limits);
+        let root_ml_dsa = take_valid_field(&mut unknown, ROOT_ML_DSA_KEY, |_: &MlDsa87Signature| true);
 
         Self {
             renewal,
             history: history.unwrap_or_default(),
             history_groups: groups.unwrap_or_default(),
             root,
+            root_ml_dsa,
             unknown,
         }
     }
@@ -104,6 +110,9 @@ impl RosterExtensions {
         }
         if let Some(handover) = &self.root {
             fields.insert(ROOT_KEY, codec::encode(handover));
+        }
+        if let Some(signature) = &self.root_ml_dsa {
+            fields.insert(ROOT_ML_DSA_KEY, codec::encode(signature));
         }
 
         let mut entries = codec::map_entries(body)?;
@@ -181,6 +190,7 @@ mod tests {
             history: vec![grant(1), grant(2)],
             history_groups: BTreeSet::from([GroupId([3; 16])]),
             root: None,
+            root_ml_dsa: Some([9; MlDsa87Signature::LEN].into()),
             unknown: BTreeMap::from([(2000, vec![0x01])]),
         };
         let body = fields.append_to(&BODY).unwrap();

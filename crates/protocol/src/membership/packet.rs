@@ -9,10 +9,14 @@ use minicbor::{Decode, Encode};
 use super::welcome::WelcomeBundle;
 use crate::codec::{self, CodecError};
 use crate::ids::HubId;
-use crate::limits::ROSTER_CHAIN_BYTES_MAX;
+use crate::limits::{ROSTER_CHAIN_BYTES_MAX, ROSTER_FILE_BYTES_MAX};
 
-/// Maximum size of a packet: the longest roster chain, and room for all other parts.
-pub const PACKET_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + (128 << 20);
+/// Maximum size of all parts of a packet except its rosters.
+pub const OTHER_PARTS_BYTES_MAX: usize = 128 << 20;
+/// Maximum size of a packet that a hub receives in one piece.
+pub const PACKET_BYTES_MAX: usize = ROSTER_CHAIN_BYTES_MAX + OTHER_PARTS_BYTES_MAX;
+/// Maximum size of a packet that a key holder reads from a file.
+pub const PACKET_FILE_BYTES_MAX: usize = ROSTER_FILE_BYTES_MAX + OTHER_PARTS_BYTES_MAX;
 /// Maximum number of parts. Enough for 256 requests with the decisions of 32 officers on each.
 pub const PACKET_PARTS_MAX: usize = 16_384;
 /// The encoded start of every packet: an array of two items, of which the first is [`FORMAT`].
@@ -94,7 +98,7 @@ impl Packet {
     /// # Errors
     /// The input is not a canonical packet, or exceeds a limit.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode(bytes, PACKET_BYTES_MAX)
+        codec::decode(bytes, PACKET_FILE_BYTES_MAX)
     }
 
     /// Canonical bytes.

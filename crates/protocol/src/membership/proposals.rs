@@ -119,12 +119,30 @@ impl ProposalMessage {
         parts: impl IntoIterator<Item = (PartDigest, &'a PacketPart)>,
         chain: Option<&RosterChain>,
     ) -> Self {
-        let mut message = Self::default();
+        let digests = Vec::from_iter(chain.iter().flat_map(|chain| chain.iter()).map(|roster| roster.digest()));
+        let load = |digest: &RosterDigest| Some(chain?.by_digest(digest)?.signed().clone());
+        Self::reply_with_stored_rosters(other, parts, &digests, load)
+    }
+
+    /// Like [`ProposalMessage::reply_to`], for a chain that is not all in memory. `rosters` are its digests in order, and
+    /// `load` reads one. No roster follows one that cannot be read.
+    pub fn reply_with_stored_rosters<'a>(
+        other: &Self,
+        parts: impl IntoIterator<Item = (PartDigest, &'a PacketPart)>,
+        rosters: &[RosterDigest],
+        mut load: impl FnMut(&RosterDigest) -> Option<SignedRoster>,
+    ) -> Self {
+        let mut message = Self { known_rosters: rosters.iter().copied().collect(), ..Self::default() };
         let mut budget = ContentBudget::default();
 
         // Rosters get the first share of the size budget.
-        if let Some(chain) = chain {
-            message.announce_and_attach_rosters(chain, &other.known_rosters, &mut budget);
+        for digest in rosters.iter().filter(|digest| !other.known_rosters.contains(digest)) {
+            match load(digest) {
+                Some(roster) if budget.add_and_check_limit(codec::encode(&roster).len()) => {
+                    message.rosters.push(roster)
+                }
+                _ => break,
+            }
         }
 
         // Only some kinds of document travel by this exchange.
@@ -143,21 +161,6 @@ impl ProposalMessage {
         }
 
         message
-    }
-
-    /// Lists every roster of `chain`, and includes those that are not `known` to the other side and fit the budget.
-    fn announce_and_attach_rosters(
-        &mut self,
-        chain: &RosterChain,
-        known: &BTreeSet<RosterDigest>,
-        budget: &mut ContentBudget,
-    ) {
-        for roster in chain.iter() {
-            self.known_rosters.insert(roster.digest());
-            if !known.contains(&roster.digest()) && budget.add_and_check_limit(codec::encode(roster.signed()).len()) {
-                self.rosters.push(roster.signed().clone());
-            }
-        }
     }
 }
 

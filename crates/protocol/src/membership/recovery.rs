@@ -99,7 +99,11 @@ impl NewKeys {
 
 /// Whether a hub's entry keeps none of its TLS keys. A renewal always keeps the one that signed it.
 pub fn is_takeover(old: &HubEntry, new: &HubEntry) -> bool {
-    !new.tls_keys.iter().any(|key| old.tls_keys.contains(key))
+    are_all_replaced(&old.tls_keys, &new.tls_keys)
+}
+
+fn are_all_replaced(old: &[SpkiDigest], new: &[SpkiDigest]) -> bool {
+    !new.iter().any(|key| old.contains(key))
 }
 
 /// Computes [`RecoveryBody::digest`] from a hub's entries, so that a signer needs neither the request nor trust in the proposal's
@@ -259,15 +263,10 @@ impl CheckedRecovery {
 
     /// Whether the hub was recovered with other keys after this request was made. Applying it would undo that.
     pub fn is_superseded(&self, chain: &RosterChain) -> bool {
-        let mut previous: Option<&HubEntry> = None;
-        for roster in chain.in_force() {
-            let Some(hub) = roster.hub(&self.body.hub) else { continue };
-            if roster.body().issued > self.body.created && previous.is_some_and(|old| is_takeover(old, hub)) {
-                return true;
-            }
-            previous = Some(hub);
-        }
-        false
+        let listings = chain.list_hub_key_history(&self.body.hub);
+        listings.iter().zip(listings.iter().skip(1)).any(|(old, new)| {
+            new.issued > self.body.created && are_all_replaced(&old.keys.tls_keys, &new.keys.tls_keys)
+        })
     }
 
     /// Replaces the keys in the hub's entry, for a roster that is issued at `issued`. The recovery key stays.

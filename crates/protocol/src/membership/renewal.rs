@@ -14,6 +14,7 @@ use super::snapshot::VerifiedRoster;
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::domain;
+use crate::envelope::encryption_key_id;
 use crate::ids::{ConsortiumId, HubId, LogId, SpkiDigest, UnixSeconds};
 use crate::limits::{ENROLMENT_BYTES_MAX, KEYS_PER_HUB_MAX};
 use crate::signing::{
@@ -329,13 +330,12 @@ impl CheckedRenewal {
     /// Whether the request would bring back a replaced recovery key, or is older than the listing of the `current` one.
     fn ends_newer_recovery_key(&self, current: &EncryptionPublicKey, chain: &RosterChain) -> bool {
         let Some(next) = self.next_recovery_key.as_ref().filter(|next| *next != current) else { return false };
-        for roster in chain.in_force() {
-            let Some(hub) = roster.hub(&self.body.hub) else { continue };
-            if hub.recovery_key == *next {
+        for listing in chain.list_hub_key_history(&self.body.hub) {
+            if listing.keys.recovery_key == encryption_key_id(next) {
                 return true;
             }
-            if hub.recovery_key == *current {
-                return roster.body().issued > self.body.created;
+            if listing.keys.recovery_key == encryption_key_id(current) {
+                return listing.issued > self.body.created;
             }
         }
         false
@@ -343,12 +343,9 @@ impl CheckedRenewal {
 
     /// Whether this request already existed when a roster first listed the hub's TLS key `key`.
     fn is_older_than_key(&self, key: &SpkiDigest, chain: &RosterChain) -> bool {
-        for roster in chain.in_force() {
-            if roster.hub(&self.body.hub).is_some_and(|hub| hub.tls_keys.contains(key)) {
-                return roster.body().issued >= self.body.created;
-            }
-        }
-        false
+        let listings = chain.list_hub_key_history(&self.body.hub);
+        let first = listings.iter().find(|listing| listing.keys.tls_keys.contains(key));
+        first.is_some_and(|listing| listing.issued >= self.body.created)
     }
 
     fn tls_key_digests(&self) -> Vec<SpkiDigest> {

@@ -169,4 +169,7 @@ pub enum RescueError {
         /// Active hubs of the version before.
         active: usize,
     },
+    /// A hybrid root has not signed with its ML-DSA key.
+    #[error("the root is hybrid, but its ML-DSA signature is missing or does not verify")]
+    RootMlDsa,
 }

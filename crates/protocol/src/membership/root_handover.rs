@@ -127,4 +127,7 @@ pub enum RootHandoverError {
     /// The roster was issued too late.
     #[error("the root handover has expired; ask the holder of the old root for a new one")]
     Expired,
+    /// A hybrid root has not signed with its ML-DSA key.
+    #[error("the old root is hybrid, but its ML-DSA signature on the handover is missing or does not verify")]
+    MlDsa,
 }

@@ -130,11 +130,11 @@ impl SignedSuspension {
         verifier: &dyn SignatureVerifier,
     ) -> Result<VerifiedSuspension, SuspensionError> {
         let body: SuspensionBody = codec::decode(&self.body, STATEMENT_BYTES_MAX)?;
-        let roster = chain.by_digest(&body.roster).ok_or(SuspensionError::UnknownRoster(body.roster))?;
+        let roster = chain.find_officers_of(&body.roster).ok_or(SuspensionError::UnknownRoster(body.roster))?;
         self.verify_officer_signature(&body, roster, verifier)?;
 
         ensure(body.consortium == roster.consortium(), SuspensionError::Consortium)?;
-        ensure(roster.hub(&body.hub).is_some(), SuspensionError::UnknownHub(body.hub))?;
+        ensure(chain.is_hub_listed_in(&body.roster, &body.hub), SuspensionError::UnknownHub(body.hub))?;
         ensure(is_reason(&body.reason), SuspensionError::Reason)?;
 
         let term = body.until.0.saturating_sub(body.issued.0);

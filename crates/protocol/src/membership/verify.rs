@@ -6,8 +6,9 @@ use thiserror::Error;
 
 use super::digest::{consortium_id, roster_digest, roster_signing_bytes};
 use super::rescue::RescueError;
-use super::root_handover::{RootHandoverError, check_root_change};
-use super::roster::{HubStatus, LogEntry, Officer, RosterBody, SignedRoster};
+use super::root_handover::RootHandoverError;
+use super::root_key::{check_root_change_with_both_keys, split_off_root_signature};
+use super::roster::{HubStatus, LogEntry, Officer, RosterBody, RosterSignature, SignedRoster};
 use super::rules::{RosterBodyError, check_body};
 use super::snapshot::VerifiedRoster;
 use super::twins::SameVersionRosters;
@@ -35,7 +36,7 @@ pub fn verify_founding(
     let digest = roster_digest(&signed.body);
     let all = body.officers.len();
     verify_quorum_signatures(
-        signed,
+        &signed.signatures,
         &roster_signing_bytes(&consortium, body.version, &digest),
         &body.officers,
         all,
@@ -142,16 +143,19 @@ impl<'a> RosterChainPosition<'a> {
         let message = roster_signing_bytes(&self.before.consortium(), body.version, digest);
 
         if let Some(rescue) = &signed.rescue {
+            let (of_root, of_officers) = split_off_root_signature(&signed.signatures);
             rescue.verify(self.before, body.version, digest, verifier)?;
+            rescue.endorsement.verify_ml_dsa_half(of_root, self.before, body.version, digest, verifier)?;
+
             // As for the founding roster, every listed officer must sign, to prove possession of their keys.
-            return verify_quorum_signatures(signed, &message, &body.officers, body.officers.len(), verifier);
+            return verify_quorum_signatures(of_officers, &message, &body.officers, body.officers.len(), verifier);
         }
 
         // The previous officers' keys may be stolen, so they cannot overrule a rescue.
         ensure(!self.needs_rescue, RosterError::RescueNeeded)?;
 
         let previous = self.before.body();
-        verify_quorum_signatures(signed, &message, &previous.officers, previous.quorum as usize, verifier)
+        verify_quorum_signatures(&signed.signatures, &message, &previous.officers, previous.quorum as usize, verifier)
     }
 }
 
@@ -181,14 +185,37 @@ pub(super) fn verify_at_position(
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
     position.check_content(&body, now)?;
+    verify_authorisation(position, body, signed, verifier)
+}
 
+/// Verifies a roster that was accepted before, with any earlier version that has the same officers and root as its
+/// predecessor. A rescue needs that predecessor itself.
+pub(super) fn verify_with_authority(
+    authority: &VerifiedRoster,
+    signed: &SignedRoster,
+    verifier: &dyn SignatureVerifier,
+) -> Result<VerifiedRoster, RosterError> {
+    let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
+    ensure(body.version > authority.version(), RosterError::Predecessor)?;
+    check_body(&body)?;
+
+    verify_authorisation(&RosterChainPosition::from_predecessor(authority), body, signed, verifier)
+}
+
+/// Verifies the signatures of a roster, and the old root's consent if it changes the root.
+fn verify_authorisation(
+    position: &RosterChainPosition<'_>,
+    body: RosterBody,
+    signed: &SignedRoster,
+    verifier: &dyn SignatureVerifier,
+) -> Result<VerifiedRoster, RosterError> {
     let digest = roster_digest(&signed.body);
     position.verify_signatures(&body, &digest, signed, verifier)?;
 
     // The officers alone cannot replace the root certificate: the old root must consent.
     let before = position.before;
     let roster = VerifiedRoster::new(body, signed.clone(), digest, before.consortium());
-    check_root_change(&before.consortium(), before.body(), roster.body(), roster.extensions().root.as_ref(), verifier)?;
+    check_root_change_with_both_keys(before, roster.body(), roster.extensions(), verifier)?;
 
     Ok(roster)
 }
@@ -266,20 +293,20 @@ fn is_period_continued(old: &LogKeyPeriod, new: &LogKeyPeriod, earliest_end: Uni
 /// Officers are the people who sign the roster, the consortium's member list, and each is identified by a role. Any
 /// unknown signer or bad signature rejects the roster, even if enough good ones remain.
 fn verify_quorum_signatures(
-    signed: &SignedRoster,
+    signatures: &[RosterSignature],
     message: &[u8],
     officers: &[Officer],
     needed: usize,
     verifier: &dyn SignatureVerifier,
 ) -> Result<(), RosterError> {
     // Counting first is enough, because every signature must pass below. The upper limit bounds the work.
-    let count = signed.signatures.len();
+    let count = signatures.len();
     if count < needed || count > OFFICERS_MAX {
         return Err(RosterError::Quorum { count, needed });
     }
 
     let mut previous_role: Option<&str> = None;
-    for signature in &signed.signatures {
+    for signature in signatures {
         // Strictly ascending order ensures that no officer is counted twice.
         if previous_role.is_some_and(|previous_role| previous_role >= signature.role.as_str()) {
             return Err(RosterError::SignatureOrder);
@@ -369,8 +396,8 @@ pub enum RosterError {
     /// The version has conflicting rosters, so its successor must list both as predecessors.
     #[error("version {0} has conflicting rosters; the next version must list both as predecessors")]
     UnresolvedTwin(RosterVersion),
-    /// The chain has as many versions or bytes as a file may have.
-    #[error("the roster chain has reached its size limit")]
+    /// Conflicting rosters have filled the room for versions that are not final.
+    #[error("the unresolved conflicting rosters have reached their size limit")]
     ChainFull,
     /// The old quorum cannot override a rescue.
     #[error("one of the conflicting rosters is a rescue, so only another rescue can resolve the conflict")]
@@ -378,4 +405,7 @@ pub enum RosterError {
     /// The root changes without the old root's consent.
     #[error(transparent)]
     Root(#[from] RootHandoverError),
+    /// The roster is unknown, and the chain has archived its version. See `RosterChain::load_excerpt`.
+    #[error("the roster differs from the archived one of version {0}")]
+    Archived(RosterVersion),
 }

@@ -82,6 +82,7 @@ pub fn back_up(
     // Also save what was erased and what operators decided, which a restore must not undo.
     let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory, &name);
     shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(&name), now));
+    shortcomings.extend(describe_roster_archive_problem(data_dir, now));
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let attachment_copy = attachment_copy?;
@@ -177,6 +178,13 @@ fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &P
         warnings.push(format!("the copies of erasures and operator actions cannot be verified: {error}"));
     }
     warnings
+}
+
+/// Says if an old roster is damaged or missing. The backup has the same files, and a start would not notice.
+fn describe_roster_archive_problem(data_dir: &DataDir, now: UnixSeconds) -> Option<String> {
+    let chain = data_dir.load_roster_chain(now, &Verifier).ok()?;
+    let error = data_dir.verify_roster_archive(&chain).err()?;
+    Some(format!("{error}; run `cresset roster import` with the officers' roster file, and back up again"))
 }
 
 /// Warns if the escrow in the folder `backup` is not as the operator has chosen.

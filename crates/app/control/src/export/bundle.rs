@@ -244,14 +244,19 @@ impl BundleExporter<'_> {
         let membership = self.membership;
         let has_auditor =
             membership.snapshot().associates.iter().any(|member| member.role.may_read(AssociateDataKind::Openings));
-        let rosters = membership.all_rosters();
+        let mut rosters = Vec::new();
+        for read in membership.read_all_rosters() {
+            let (version, signed) = read?;
+            rosters.push((version, codec::encode(&signed)));
+        }
+
         Ok(BundleScope {
             consortium: membership.snapshot().consortium(),
             own,
             logs: LogSelection::All,
             openings: OpeningSelection::Private,
             backups: if has_auditor && with_backups { BackupSelection::Kept } else { BackupSelection::LeftOut },
-            rosters: rosters.iter().map(|(version, signed)| (*version, codec::encode(signed))).collect(),
+            rosters,
             suspensions: self.data_dir.load_past_suspensions().map_err(ServiceError::internal)?,
             created: (self.clock)(),
         })

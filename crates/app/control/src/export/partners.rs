@@ -17,8 +17,8 @@ pub(super) fn collect_roster_files(
     catalog: &Catalog,
 ) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
     let mut entries = BTreeMap::new();
-    for (_, roster) in lifecycle.membership.all_rosters() {
-        let partners = Partners::from_roster_body(&roster.body).unwrap_or_default();
+    for summary in lifecycle.membership.chain().list_summaries() {
+        let partners = Partners::from_roster_body(&summary.partners).unwrap_or_default();
         let own = partners.all().iter().filter(|partner| partner.hub == lifecycle.me);
         entries.extend(own.map(|partner| (partner.consortium, partner.clone())));
     }

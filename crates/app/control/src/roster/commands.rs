@@ -3,13 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::{CommandResult, ExitCode, Output, files};
 use cresset_hub::text::format_utc_time;
-use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use cresset_protocol::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
+use cresset_protocol::membership::RosterFile;
+use cresset_protocol::membership::roster::SignedRoster;
 
 use super::text;
-use super::types::ConsentResponse;
+use super::types::{ConsentResponse, RosterImportResponse, SwitchResponse};
 
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {
@@ -20,11 +22,48 @@ pub enum RosterCommand {
     },
     /// Approve a roster when too few officers are left to sign it.
     Consent(RosterConsentArguments),
+    /// Leave a chain of rosters that has split from the one that most hubs follow. Two users must run this.
+    Switch(RosterSwitchArguments),
 }
 
 pub fn import_officer_file(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
-    let bytes = files::read_file_or_stdin(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
+    let bytes = files::read_file_with_rosters(file, |rosters| upload_rosters(client, rosters))??;
     output.print_success(&client.upload("/v1/roster", QueryStringBuilder::default(), bytes)?, text::render_import)
+}
+
+/// Hands a portion of a long chain to the running hub.
+pub fn upload_rosters(client: &ControlClient, rosters: Vec<SignedRoster>) -> Result<(), ClientError> {
+    let file = RosterFile { rosters }.to_bytes();
+    client.upload::<RosterImportResponse>("/v1/roster", QueryStringBuilder::default(), file).map(drop)
+}
+
+#[derive(Debug, Args)]
+pub struct RosterSwitchArguments {
+    /// The officers' newest roster.cbor.
+    pub(crate) file: PathBuf,
+    /// The digest of its newest version, as other hubs read it to you from `cresset-pki roster show`.
+    #[arg(long, value_name = "HEX")]
+    pub(crate) digest: String,
+}
+
+/// Submits this user's approval of another chain. The hub switches to it once two users have approved.
+pub fn switch_chain(client: &ControlClient, arguments: &RosterSwitchArguments, output: Output) -> CommandResult {
+    let file = files::read_file_or_stdin(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
+    let query = QueryStringBuilder::from_parameter("digest", Some(&arguments.digest));
+    let answer: SwitchResponse = client.upload("/v1/roster/switch", query, file)?;
+
+    if answer.until.is_some() {
+        output.print(&answer, |answer| render_first_approval(&answer.users, answer.version, answer.until));
+        return Ok(ExitCode::Pending);
+    }
+    output.print_success(&answer, |answer| {
+        format!(
+            "This hub now follows roster version {}. It releases nothing until more than half of the hubs have confirmed that \
+             version; `cresset peers` shows them.\nIf it released anything under the chain that it has left, tell your auditor: \
+             the audit will report those releases.\n",
+            answer.version
+        )
+    })
 }
 
 #[derive(Debug, Args)]
@@ -47,7 +86,7 @@ pub fn consent_to_roster(client: &ControlClient, arguments: &RosterConsentArgume
     let answer: ConsentResponse = client.upload("/v1/roster/consent", query, body)?;
 
     let Some(logged) = &answer.logged else {
-        output.print(&answer, render_first_approval);
+        output.print(&answer, |answer| render_first_approval(&answer.users, answer.version, answer.until));
         return Ok(ExitCode::Pending);
     };
 
@@ -63,11 +102,10 @@ pub fn consent_to_roster(client: &ControlClient, arguments: &RosterConsentArgume
     })
 }
 
-fn render_first_approval(answer: &ConsentResponse) -> String {
-    let users = answer.users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let deadline = answer.until.map(|until| format!(" before {}", format_utc_time(until))).unwrap_or_default();
+fn render_first_approval(users: &[u32], version: u64, until: Option<u64>) -> String {
+    let users = users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let deadline = until.map(|until| format!(" before {}", format_utc_time(until))).unwrap_or_default();
     format!(
-        "Recorded: user {users} agrees to roster version {}.\nA second user must run the same command{deadline}.\n",
-        answer.version
+        "Recorded: user {users} agrees to roster version {version}.\nA second user must run the same command{deadline}.\n"
     )
 }

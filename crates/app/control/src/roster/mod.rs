@@ -2,6 +2,7 @@
 
 pub mod commands;
 pub(crate) mod consent;
+pub(crate) mod switch;
 pub mod text;
 pub mod types;
 

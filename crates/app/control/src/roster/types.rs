@@ -34,7 +34,7 @@ pub struct SuspendedHub {
     pub until: u64,
 }
 
-/// `POST /v1/roster/consent?digest=` with the unsigned body of the version.
+/// `POST /v1/roster/consent?digest=` with the unsigned body of the version, or `POST /v1/roster/switch?digest=` with a chain.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ConsentQuery {
@@ -66,4 +66,18 @@ pub struct LoggedConsent {
     pub index: u64,
     /// The proof for the officers, in hexadecimal.
     pub consent: String,
+}
+
+/// The state of this hub's switch to another chain of rosters.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SwitchResponse {
+    /// The newest version of that chain.
+    pub version: u64,
+    /// Its digest.
+    pub digest: String,
+    /// Unix users who have agreed, in order.
+    pub users: Vec<u32>,
+    /// The deadline for the second approval, in POSIX seconds. Absent once the hub has switched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<u64>,
 }

@@ -8,7 +8,6 @@ pub mod deadlines;
 pub mod metrics;
 pub mod monitors;
 pub(crate) mod patches;
-mod roster_chain;
 pub mod service_log;
 pub mod targets;
 pub mod text;

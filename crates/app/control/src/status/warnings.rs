@@ -15,7 +15,7 @@ use cresset_protocol::membership::snapshot::RosterWarning;
 use cresset_provenance::postgres::Lease;
 
 use super::types::QueuedObjects;
-use super::{StatusService, checks, roster_chain, targets};
+use super::{StatusService, checks, targets};
 use crate::disk::describe_missing_attachments_and_remedy;
 
 const ROSTER_CONFLICT_REMEDY: &str = "call the officers, and see \"A roster conflict\" in docs/guides/emergencies.md";
@@ -108,7 +108,6 @@ impl StatusService {
         warnings.extend(self.contacts.describe_own_contacts_problem(now));
         warnings.extend(self.describe_pending_republication());
         warnings.extend(list_roster_warnings(&snapshot, now));
-        warnings.extend(roster_chain::describe_chain_usage(&self.log.membership.chain()));
         warnings
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_federation::{DraftError, PartnerLinkKind, ReceiverKey};
+use cresset_federation::{PartnerLinkKind, ReceiverKey};
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
@@ -205,7 +205,7 @@ impl ExportJob {
 
         // Fill the file: first the rosters that the receiver needs, then withdrawals and objects.
         let mut gathered = CollectedFile::default();
-        let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
+        let rosters = add_rosters(&mut gathered, &self.log, &chain, ledger.state.rosters, now)?;
         let collector = ExportCollector {
             access,
             membership: &membership,
@@ -361,31 +361,34 @@ fn is_heartbeat_due(state: &ExportState, now: UnixSeconds) -> bool {
 /// Adds unsent rosters, and periodically the whole chain, because the receiver cannot verify any file without them.
 fn add_rosters(
     gathered: &mut CollectedFile,
+    log: &LocalLog,
     chain: &RosterChain,
     sent: Option<SentRosters>,
     now: UnixSeconds,
-) -> Result<SentRosters, DraftError> {
-    let count = chain.iter().count() as u64;
+) -> Result<SentRosters, Problem> {
+    let summaries = chain.list_summaries();
+    let count = summaries.len() as u64;
     let newest = chain.current().version();
 
     // Once the interval has passed, proceed as if nothing had been sent.
-    let interval = compute_roster_repeat_interval(chain);
+    let interval = compute_roster_repeat_interval(summaries.iter().map(|summary| summary.body_bytes).sum());
     let sent = sent.filter(|sent| now.0.abs_diff(sent.whole_at.0) < interval);
 
-    let new = match sent {
-        None => Vec::from_iter(chain.iter().cloned()),
-        Some(sent) if sent.count == count => Vec::new(),
+    for summary in summaries {
         // Include the newest sent version, because a conflicting roster has the same version number.
-        Some(sent) => chain.iter().filter(|roster| roster.version() >= sent.newest).cloned().collect(),
-    };
+        if sent.is_some_and(|sent| sent.count == count || summary.version < sent.newest) {
+            continue;
+        }
 
-    gathered.bytes += new.iter().map(|roster| 2 * roster.signed().body.len() as u64).sum::<u64>();
-    gathered.draft.add_rosters(new)?;
+        let roster = log.membership.load_roster(&summary.digest).map_err(Problem::new)?;
+        let roster = roster.ok_or_else(|| Problem::new("the roster has changed while the file was written"))?;
+        gathered.bytes += 2 * summary.body_bytes;
+        gathered.draft.add_rosters([roster]).map_err(Problem::new)?;
+    }
     Ok(SentRosters { count, newest, whole_at: sent.map_or(now, |sent| sent.whole_at) })
 }
 
-/// Returns the seconds after which the whole chain is sent again. A longer chain is repeated less often.
-fn compute_roster_repeat_interval(chain: &RosterChain) -> u64 {
-    let bytes: u64 = chain.iter().map(|roster| roster.signed().body.len() as u64).sum();
+/// Returns the seconds after which a whole chain of this size is sent again. A longer chain is repeated less often.
+fn compute_roster_repeat_interval(bytes: u64) -> u64 {
     (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400)
 }

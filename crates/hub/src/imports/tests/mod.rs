@@ -155,7 +155,7 @@ impl World {
         next_roster(&north, link, Vec::new());
         let file = RosterFile::from_bytes(&next_roster(&south, link, vec![partner.clone()])).unwrap();
         peer.log.membership.verify_and_apply_rosters(&file.rosters, now).unwrap();
-        let rosters = north.services.log.membership.all_rosters().into_iter().map(|(_, roster)| roster).collect();
+        let rosters = north.services.log.membership.read_all_rosters().map(|read| read.unwrap().1).collect();
         let chain = RosterChain::verify_file(&partner.consortium, &RosterFile { rosters }, now, &Verifier).unwrap();
         Self { north, south, peer, partner, chain }
     }

@@ -1,15 +1,15 @@
-//! Accepts the welcome bundle. Nothing is stored until all of it is verified.
+//! Accepts the welcome bundle. Nothing takes effect until all of it is verified.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_crypto::{EncryptionKeyPair, Verifier, encryption_key_id, hpke_open};
+use cresset_crypto::{EncryptionKeyPair, encryption_key_id, hpke_open};
 use cresset_network::transport::{self, judge_certificate};
 use cresset_policy::PolicyBundle;
 use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::packet::{Packet, PartKind};
-use cresset_protocol::membership::roster::{HubEntry, HubStatus};
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, SignedRoster};
 use cresset_protocol::membership::snapshot::{RosterValidity, VerifiedRoster};
 use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
 use cresset_protocol::suite::Suite;
@@ -26,7 +26,8 @@ use crate::lifecycle::LifecycleService;
 use crate::lifecycle::renewal::certificate::CertificateValidity;
 use crate::lifecycle::renewal::listing::{HeldKeyMaterial, LOG};
 use crate::policy;
-use crate::state::data_dir::{DataDir, DataDirError};
+use crate::state::data_dir::DataDir;
+use crate::state::roster_chain::ChainImport;
 
 /// The purpose for which a welcome bundle is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,13 +90,21 @@ pub fn verify_and_store_welcome(
     now: UnixSeconds,
     purpose: WelcomePurpose,
 ) -> Result<Arc<VerifiedRoster>, EnrolError> {
-    let (chain, certificates) = verify_welcome(data_dir, keys, bundle, now, purpose)?;
+    verify_and_store_rest_of_welcome(ChainImport::new(data_dir, now)?, keys, bundle, purpose)
+}
+
+/// Like [`verify_and_store_welcome`], after the old versions of a long chain were added to `import`.
+pub fn verify_and_store_rest_of_welcome(
+    import: ChainImport,
+    keys: &dyn KeyStore,
+    bundle: &[u8],
+    purpose: WelcomePurpose,
+) -> Result<Arc<VerifiedRoster>, EnrolError> {
+    let data_dir = &import.data_dir().clone();
+    let VerifiedWelcome { chain, certificates, .. } = verify_welcome(import, keys, bundle, purpose)?;
 
     data_dir.set_certificates(&certificates)?;
-    if matches!(data_dir.load_roster_chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
-        data_dir.mark_roster_unconfirmed()?;
-    }
-    data_dir.save_roster_chain(&chain)?;
+    data_dir.save_first_or_later_chain(&chain)?;
     Ok(chain.effective())
 }
 
@@ -112,8 +121,9 @@ pub fn adopt_welcome(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<Welc
     };
 
     // Verify everything before anything is stored.
-    let verified = verify_welcome(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
-    let (chain, certificates) = verified.map_err(to_service_error)?;
+    let import = ChainImport::new(data_dir, now)?;
+    let verified = verify_welcome(import, &*lifecycle.keys, bundle, WelcomePurpose::Enrolment);
+    let VerifiedWelcome { chain, arrived, certificates } = verified.map_err(to_service_error)?;
 
     // Import the sharing policy that the roster names, if the bundle has it. No hub shares under a roster without
     // its policy, and peers may be able to fetch that only from this hub. A failure is only a warning.
@@ -121,10 +131,7 @@ pub fn adopt_welcome(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<Welc
         .and_then(|named| policy::import_bundle(lifecycle.publisher.policy(), &named).err());
 
     // Switch to the new roster, store the certificate, and wake the task that puts it into use.
-    lifecycle
-        .membership
-        .verify_and_apply_rosters(&chain.to_file().rosters, now)
-        .map_err(ServiceError::integrity_error)?;
+    lifecycle.membership.verify_and_apply_rosters(&arrived, now).map_err(ServiceError::integrity_error)?;
     data_dir.set_certificates(&certificates)?;
     lifecycle.renewal.new_certificate.notify_one();
 
@@ -141,18 +148,27 @@ fn find_roster_policy(file: &[u8], roster: &VerifiedRoster) -> Option<PolicyBund
     bundles.find(|bundle| bundle.digest() == digest)
 }
 
-/// Decrypts and verifies a welcome bundle, or the packet that contains it. Returns the merged roster chain and the
-/// certificates to install, if they fit this hub's keys. Nothing is stored.
+/// The content of a welcome bundle that fits this hub's keys.
+struct VerifiedWelcome {
+    /// The stored chain, merged with the rosters that arrived.
+    chain: RosterChain,
+    arrived: Vec<SignedRoster>,
+    /// The certificates to install.
+    certificates: Vec<CertificateDer>,
+}
+
+/// Decrypts and verifies a welcome bundle, or the packet that contains it. The stored chain and certificates do not change.
 ///
 /// A welcome bundle is the consortium's encrypted answer to a request to join. It holds the hub's certificates
 /// and the rosters, which are the signed versions of the member list.
 fn verify_welcome(
-    data_dir: &DataDir,
+    mut import: ChainImport,
     keys: &dyn KeyStore,
     bundle: &[u8],
-    now: UnixSeconds,
     purpose: WelcomePurpose,
-) -> Result<(RosterChain, Vec<CertificateDer>), EnrolError> {
+) -> Result<VerifiedWelcome, EnrolError> {
+    let data_dir = &import.data_dir().clone();
+    let now = import.now;
     let consortium = data_dir.load_consortium_id()?;
     let manifest = data_dir.load_manifest()?;
     let me = manifest.value().hub;
@@ -163,16 +179,18 @@ fn verify_welcome(
 
     // Our private encryption keys are stored encrypted (wrapped) by a key on the HSM token.
     let pairs = data_dir.unwrap_encryption_keys(keys, &HubKeyNames::standard()?.wrapping)?;
-    let mut content = decrypt_welcome(&welcome, &pairs)?;
+    let content = decrypt_welcome(&welcome, &pairs)?;
+
     // A packet carries the bundles of several hubs, and the rosters only once for all of them.
+    let mut arrived = content.rosters.rosters;
     if let Some(shared) = packet.as_ref().and_then(Packet::rosters) {
-        content.rosters.rosters.extend(RosterFile::from_bytes(shared)?.rosters);
+        arrived.extend(RosterFile::from_bytes(shared)?.rosters);
     }
 
     // Verify the rosters back to the consortium's id, and merge them with those on disk. The one in force must be
     // unexpired and list this hub as active.
-    let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
-    let chain = merge_with_stored_chain(data_dir, arrived, now)?;
+    import.add(&arrived)?;
+    let chain = import.into_chain()?;
     let roster = chain.effective();
     let entry = find_active_entry(&roster, &me, now)?;
 
@@ -186,9 +204,9 @@ fn verify_welcome(
     if let Some(installed) = load_installed_certificates_if_newer(data_dir, &content.certificates)
         && check_certificates(&chain, entry, &installed, now).is_ok()
     {
-        return Ok((chain, installed));
+        return Ok(VerifiedWelcome { chain, arrived, certificates: installed });
     }
-    Ok((chain, content.certificates))
+    Ok(VerifiedWelcome { chain, arrived, certificates: content.certificates })
 }
 
 /// Fails if the roster's `entry` lists something that this hub does not hold. A recovery tolerates another log.
@@ -254,24 +272,6 @@ fn load_installed_certificates_if_newer(data_dir: &DataDir, offered: &[Certifica
     let offered_from = CertificateValidity::from_der(&offered.first()?.0)?.from;
     let certificates = installed.chain.into_iter().chain([installed.root]).map(CertificateDer);
     (installed_from > offered_from).then(|| certificates.collect())
-}
-
-/// Merges the chains: a hub that was enrolled before may know newer rosters than the bundle.
-fn merge_with_stored_chain(
-    data_dir: &DataDir,
-    arrived: RosterChain,
-    now: UnixSeconds,
-) -> Result<RosterChain, EnrolError> {
-    let mut known = match data_dir.load_roster_chain(now, &Verifier) {
-        Ok(known) => known,
-        Err(DataDirError::Missing { .. }) => return Ok(arrived),
-        Err(error) => return Err(error.into()),
-    };
-
-    for roster in arrived.iter() {
-        known.accept(roster.signed(), now, &Verifier)?;
-    }
-    Ok(known)
 }
 
 /// Validates our own certificate as a peer will.

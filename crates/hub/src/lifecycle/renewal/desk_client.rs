@@ -7,7 +7,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::RosterVersion;
 use cresset_protocol::limits::{
     CERTIFICATE_BYTES_MAX, CERTIFICATE_CHAIN_MAX, REVOCATION_LIST_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX,
-    ROSTER_FRAME_BYTES_MAX,
+    ROSTER_FILE_ROSTERS_MAX, ROSTER_FRAME_BYTES_MAX,
 };
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::renewal::RenewalRequest;
@@ -52,6 +52,9 @@ pub(super) struct DeskStatus {
     pub(super) issuing_certificate: Option<String>,
     /// Why the service can issue no certificate.
     pub(super) problem: Option<String>,
+    /// The first version that a welcome bundle should have. A service of release 0.4.0 always sends all.
+    #[serde(default)]
+    pub(super) welcome_from: u64,
 }
 
 impl DeskClient {
@@ -66,9 +69,16 @@ impl DeskClient {
         Ok(Self { host: host.to_owned(), port, proxy: network.load_proxy()? })
     }
 
-    /// Fetches the welcome bundle of the hub that signed the request.
-    pub async fn fetch_welcome(&self, request: &RenewalRequest) -> Result<Vec<u8>, DeskError> {
-        self.send_request(Method::POST, "/v1/welcome", request.to_bytes(), ROSTER_CHAIN_BYTES_MAX).await
+    /// Fetches the welcome bundle of the hub that signed the request, without the old versions of a long chain. Returns it with
+    /// the number of versions, from 0 on, that [`Self::fetch_rosters`] has to supply first.
+    pub async fn fetch_welcome(&self, request: &RenewalRequest) -> Result<(Vec<u8>, u64), DeskError> {
+        let omitted = self.fetch_status().await?.map_or(0, |status| status.welcome_from);
+        if omitted > ROSTER_FILE_ROSTERS_MAX as u64 {
+            return Err(DeskError::InvalidResponse);
+        }
+
+        let path = if omitted == 0 { "/v1/welcome".to_owned() } else { format!("/v1/welcome/{omitted}") };
+        Ok((self.send_request(Method::POST, &path, request.to_bytes(), ROSTER_CHAIN_BYTES_MAX).await?, omitted))
     }
 
     /// `None` for a service older than 0.4.0, which has only certificates and the revocation list.
@@ -85,7 +95,8 @@ impl DeskClient {
             .map(drop)
     }
 
-    pub(super) async fn fetch_rosters(
+    /// The rosters of one version, for the hub that signed the request. They are not verified.
+    pub async fn fetch_rosters(
         &self,
         version: RosterVersion,
         request: &RenewalRequest,

@@ -24,7 +24,7 @@ use super::{RenewalError, request};
 use crate::config::{HubConfig, HubNetworkConfig};
 use crate::lifecycle::LifecycleService;
 use crate::membership::MembershipError;
-use crate::membership::portions::split_into_messages;
+use crate::membership::portions::take_message;
 use crate::membership::revocation::{self, RevocationError};
 use crate::state::data_dir::DataDirError;
 
@@ -209,9 +209,13 @@ async fn exchange_rosters(
     let local_version = membership.newest_version();
 
     if local_version >= remote_version {
-        for portion in split_into_messages(membership.rosters_after(RosterVersion(remote_version.0.saturating_sub(1))))
-        {
-            client.send_rosters(portion).await?;
+        let mut rosters = membership.read_rosters_after(RosterVersion(remote_version.0.saturating_sub(1))).peekable();
+        loop {
+            let message = block_in_place(|| take_message(&mut rosters))?;
+            if message.is_empty() {
+                break;
+            }
+            client.send_rosters(message).await?;
         }
     }
 

@@ -3,6 +3,7 @@
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::manifest::LogManifest;
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{HubEntry, PqCustody};
 use cresset_protocol::signing::EncryptionPublicKey;
@@ -75,7 +76,15 @@ pub(super) fn find_roster_key_mismatches(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
 ) -> Result<Vec<&'static str>, RenewalError> {
-    let entry = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
+    find_key_mismatches_in(lifecycle, &snapshot.roster)
+}
+
+/// What any roster lists for this hub that the hub does not hold.
+pub fn find_key_mismatches_in(
+    lifecycle: &LifecycleService,
+    roster: &VerifiedRoster,
+) -> Result<Vec<&'static str>, RenewalError> {
+    let entry = roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
     let manifest = load_listed_manifest(lifecycle, entry)?;
 
     let held = lifecycle.membership.encryption_keys();

@@ -24,8 +24,8 @@ fn load_own_keys(lifecycle: &LifecycleService) -> Result<Vec<EncryptionKeyId>, D
     if let Some(ids) = lifecycle.log.data_dir.load_own_recovery_keys()? {
         return Ok(ids);
     }
-    let enrolled = lifecycle.membership.find_earliest_hub_entry(&lifecycle.me);
-    Ok(enrolled.iter().map(|entry| encryption_key_id(&entry.recovery_key)).collect())
+    let history = lifecycle.membership.chain().list_hub_key_history(&lifecycle.me);
+    Ok(Vec::from_iter(history.first().map(|enrolled| enrolled.keys.recovery_key)))
 }
 
 /// Remembers that this hub asks for `key`. The caller holds the lock for key generation.
@@ -33,7 +33,7 @@ pub(super) fn record_requested_key(
     lifecycle: &LifecycleService,
     key: &EncryptionPublicKey,
 ) -> Result<(), RenewalError> {
-    if lifecycle.membership.find_first_version_with_hub(|hub| hub.recovery_key == *key).is_some() {
+    if lifecycle.membership.find_first_version_with_hub(|hub| hub.recovery_key == encryption_key_id(key)).is_some() {
         return Err(RenewalError::RecoveryKeyUsed);
     }
 

@@ -7,6 +7,7 @@
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::membership::summary::HubKeys;
 use cresset_token::KeyName;
 
 use super::RenewalError;
@@ -106,7 +107,7 @@ fn destroy_replaced_authentication_keys(
 fn was_listed_before(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
-    lists_key: impl Fn(&HubEntry) -> bool,
+    lists_key: impl Fn(&HubKeys) -> bool,
 ) -> bool {
     let first = lifecycle.membership.find_first_version_with_hub(lists_key);
     first.is_some_and(|first| first < snapshot.roster.version())

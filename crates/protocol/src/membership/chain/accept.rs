@@ -33,7 +33,10 @@
 //!   sharing group that changes without a higher group version.
 //! - Too few signatures, any signature that is invalid, repeated, out of order or not by an officer, or an invalid rescue proof.
 //! - A new root certificate that the old root has not signed, or whose handover had expired.
-//! - A new roster, twin or rescue proof that would take the chain over its size limit.
+//! - A rescue or handover that a hybrid root has signed with only its classical key.
+//! - A twin, resolution or rescue proof that would take the versions that are not final over their size limit. Final
+//!   versions have no limit.
+//! - In an abridged chain, an unknown roster of an archived version. The caller verifies it with an excerpt of the archive.
 
 use std::sync::Arc;
 
@@ -57,7 +60,7 @@ impl RosterChain {
     /// Verifies and adds a roster: the next version, a known one, a conflicting one, or one that resolves a known conflict.
     ///
     /// # Errors
-    /// The violated rule, or [`RosterError::ChainFull`]. The chain is then unchanged.
+    /// The violated rule, [`RosterError::ChainFull`] or [`RosterError::Archived`]. The chain is then unchanged.
     pub fn accept(
         &mut self,
         signed: &SignedRoster,
@@ -65,12 +68,20 @@ impl RosterChain {
         verifier: &dyn SignatureVerifier,
     ) -> Result<RosterAcceptance, RosterError> {
         // The digest covers only the body, so a known roster may arrive again with a stronger proof.
-        if let Some(known) = self.by_digest(&roster_digest(&signed.body)).cloned() {
+        let digest = roster_digest(&signed.body);
+        if let Some(known) = self.by_digest(&digest).cloned() {
             return self.accept_known_roster(&known, signed, now, verifier);
+        }
+        if self.find_archived(&digest).is_some() {
+            return Ok(RosterAcceptance::Known);
+        }
+
+        let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
+        if self.last_archived_version().is_some_and(|last| body.version <= last) {
+            return Err(RosterError::Archived(body.version));
         }
 
         // The position determines which version the roster must have, and whose signatures it needs.
-        let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
         let position = self.find_position(&body)?;
         let roster = Arc::new(verify_at_position(&position, body, signed, now, verifier)?);
 
@@ -122,21 +133,29 @@ impl RosterChain {
         }
 
         // The proof takes room, and a chain over the limit could not be read again.
-        ensure(updated.max_encoded_len() <= ROSTER_CHAIN_BYTES_MAX, RosterError::ChainFull)?;
+        ensure(updated.max_non_final_len() <= ROSTER_CHAIN_BYTES_MAX, RosterError::ChainFull)?;
 
         *self = updated;
         Ok(RosterAcceptance::Rescued(rescued))
     }
 
-    /// Whether adding `signed` keeps the chain within the file limits. Stolen keys can sign any number of conflicting rosters.
+    /// Whether adding `signed` keeps the rosters that are not final within their limits. They cannot be archived, and stolen
+    /// keys can sign any number of conflicting ones.
     fn has_room_for(&self, signed: &SignedRoster) -> bool {
-        let total_bytes = self.max_encoded_len() + max_encoded_len(signed);
-        self.iter().count() < ROSTER_CHAIN_MAX && total_bytes <= ROSTER_CHAIN_BYTES_MAX
+        let total_bytes = self.max_non_final_len() + max_encoded_len(signed);
+        self.iter_non_final().count() < ROSTER_CHAIN_MAX && total_bytes <= ROSTER_CHAIN_BYTES_MAX
     }
 
-    /// Upper bound on the encoded size of all rosters.
-    fn max_encoded_len(&self) -> usize {
-        self.iter().map(|roster| max_encoded_len(roster.signed())).sum()
+    /// Upper bound on the encoded size of the rosters that are not final.
+    fn max_non_final_len(&self) -> usize {
+        self.iter_non_final().map(|roster| max_encoded_len(roster.signed())).sum()
+    }
+
+    fn iter_non_final(&self) -> impl Iterator<Item = &Arc<VerifiedRoster>> {
+        let last_final = self.before(self.newest_accepted()).map(|roster| roster.version());
+        let versions =
+            self.later.iter().rev().take_while(move |siblings| Some(siblings.first().version()) > last_final);
+        versions.flat_map(SameVersionRosters::iter)
     }
 
     /// Returns evidence of the conflict. Stores the roster only if its version is not yet final, so that a key that leaks years

@@ -2,7 +2,6 @@
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, RosterVersion};
-use cresset_protocol::limits::ROSTER_CHAIN_MAX;
 use cresset_protocol::membership::chain::RosterAcceptance;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
@@ -243,21 +242,4 @@ fn a_late_twin_of_an_older_version_is_evidence_and_changes_nothing() {
     short.signatures.pop();
     let refused = accept(&mut chain, &short).unwrap_err();
     assert_eq!(refused, RosterError::Quorum { count: 1, needed: 2 });
-}
-
-mod slow {
-    use super::*;
-
-    /// A chain beyond the file limits could not be loaded after a restart.
-    #[test]
-    fn a_chain_takes_no_more_than_a_file_does() {
-        let mut chain = chain();
-        let full = loop {
-            let next = successor(&chain, |_| {});
-            if let Err(full) = chain.accept(&next, NOW, &FakeVerifier) {
-                break full;
-            }
-        };
-        assert_eq!((full, chain.iter().count()), (RosterError::ChainFull, ROSTER_CHAIN_MAX));
-    }
 }
