@@ -15,8 +15,9 @@ use crate::model::{self, ModelOptions};
 use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     attachments, clock_and_disk, dead_token, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light,
-    fork, formats, health, history, large, matching, members, national, policy, policy_examples, renewal, restore,
-    restrictions, ring, roster_split, standing, ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
+    fork, formats, health, history, large, long_chain, matching, members, national, policy, policy_examples, renewal,
+    restore, restrictions, ring, roster_split, standing, ten_years, token_faults, transfer_ring, transfers, upgrade,
+    withdrawal,
 };
 use crate::topology::{absolute_path, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
@@ -163,6 +164,9 @@ struct ScenarioArgs {
     /// Number of attributes of each event in `large`.
     #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(2..=200_000))]
     attributes: u32,
+    /// Number of roster versions in `long-chain`. Each takes about 12 MB of disk.
+    #[arg(long, default_value_t = 800, value_parser = clap::value_parser!(u64).range(11..=4_000))]
+    versions: u64,
     /// Parts of `restore` or `bridged`, separated by commas; all by default. An unknown name lists them.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<String>,
@@ -218,6 +222,8 @@ enum Scenario {
     ClockAndDisk,
     /// One officer signs two chains of rosters; the hubs name the conflict, and the one that was split off returns.
     RosterSplit,
+    /// A hub joins 27 hubs that have many roster versions, restarts and passes the chain on, in bounded memory.
+    LongChain,
     /// Readiness while an HSM is locked or signs wrongly, and backups that are verified and pruned.
     Health,
     /// Two hubs that only dial, one of them through Squid, exchange TLP:RED and an attachment through a carrier.
@@ -314,7 +320,8 @@ fn run_benchmarks_and_save_results(directory: &Path, options: &load::Options, fi
 /// Runs the chosen scenario, an end-to-end test with real hubs, and passes it the options that apply to it. It
 /// works in `dir`, or in a temporary directory named after it, which is removed on success unless `keep` is set.
 fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
-    let ScenarioArgs { scenario, dir, keep, seed, hubs, rounds, mib, attributes, only, from, releases } = arguments;
+    let ScenarioArgs { scenario, dir, keep, seed, hubs, rounds, mib, attributes, versions, only, from, releases } =
+        arguments;
 
     match scenario {
         Scenario::FirstLight => run_in_scratch_directory(dir, "first-light", keep, |directory| {
@@ -348,6 +355,9 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
         Scenario::RosterSplit => {
             run_in_scratch_directory(dir, "roster-split", keep, roster_split::run_roster_split_scenario)
         }
+        Scenario::LongChain => run_in_scratch_directory(dir, "long-chain", keep, |directory| {
+            long_chain::run_long_chain_scenario(directory, versions)
+        }),
         Scenario::ClockAndDisk => {
             run_in_scratch_directory(dir, "clock-and-disk", keep, clock_and_disk::run_clock_and_disk_scenario)
         }

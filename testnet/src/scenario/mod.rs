@@ -17,6 +17,7 @@ pub(crate) mod handshake;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod large;
+pub(crate) mod long_chain;
 pub(crate) mod matching;
 pub(crate) mod members;
 pub(crate) mod national;

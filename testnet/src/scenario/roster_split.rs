@@ -1,13 +1,16 @@
 //! One officer signs two chains of rosters. The hubs name the conflict, and the hub that was split off returns.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use cresset_protocol::membership::RosterFile;
+use cresset_protocol::membership::digest::roster_digest;
 
 use super::diagnosis::wait_for_command_output;
 use crate::network::Network;
-use crate::process::Programs;
+use crate::process::{Programs, run_expecting_exit_codes};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::{audit, fixture, founding};
@@ -20,6 +23,8 @@ const OFFICERS: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(120);
 /// Deep enough that the hubs have to search for the first difference.
 const NEWEST_VERSION: u64 = 5;
+/// The exit code of a command that waits for a second user.
+const PENDING: i32 = 3;
 const CONFLICT: &str = "roster conflict: version 2 was signed twice";
 
 pub(crate) fn run_roster_split_scenario(directory: &Path) -> Result<()> {
@@ -100,9 +105,14 @@ fn check_alarms(network: &mut Network<'_>) -> Result<()> {
 
 /// Follows "A roster conflict" in `docs/guides/emergencies.md`.
 fn return_to_chain(network: &mut Network<'_>, chain: &Path) -> Result<()> {
-    network.stop_hub(SPLIT_HUB)?;
-    std::fs::copy(chain, network.hub(SPLIT_HUB).site.data_directory().join("roster/chain.cbor"))?;
-    network.start_stopped_hub(SPLIT_HUB)?;
+    if rustix::process::geteuid().is_root() {
+        switch_as_two_users(network, chain)?;
+    } else {
+        // Only root can act as a second user, so take the way for a hub that does not start.
+        network.stop_hub(SPLIT_HUB)?;
+        std::fs::copy(chain, network.hub(SPLIT_HUB).site.data_directory().join("roster/chain.cbor"))?;
+        network.start_stopped_hub(SPLIT_HUB)?;
+    }
     network.wait_until_connected()?;
 
     for (origin, holder) in [(AUSTRIA, SPLIT_HUB), (SPLIT_HUB, AUSTRIA)] {
@@ -114,4 +124,20 @@ fn return_to_chain(network: &mut Network<'_>, chain: &Path) -> Result<()> {
 
     // The alarm stays while the first officer has the same keys.
     wait_for_command_output(network, AUSTRIA, "status", 0, "both were signed by officer-1; call the officers")
+}
+
+fn switch_as_two_users(network: &Network<'_>, chain: &Path) -> Result<()> {
+    let newest = RosterFile::from_bytes(&std::fs::read(chain)?)?.rosters.pop().context("the chain is empty")?;
+    let digest = roster_digest(&newest.body).to_string();
+    let arguments = ["roster", "switch", chain.to_str().context("the path is not UTF-8")?, "--digest", &digest];
+
+    // One user is not enough, however often they ask.
+    let hub = network.hub(SPLIT_HUB);
+    hub.run_cli(&arguments, &[PENDING])?;
+    hub.run_cli(&arguments, &[PENDING])?;
+
+    let mut as_nobody = Command::new("setpriv");
+    as_nobody.args(["--reuid", "65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"]);
+    as_nobody.arg(hub.command(&[]).get_program());
+    run_expecting_exit_codes(&mut hub.configure_command(as_nobody, &arguments), &[0]).map(drop)
 }

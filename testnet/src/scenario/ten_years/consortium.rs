@@ -298,7 +298,14 @@ impl<'a> Consortium<'a> {
         self.wait_for_next_roster()?;
         self.create_account_and_connect_officer(&successor, "successor")?;
         self.officers[1] = successor;
-        self.check_and_print_task_effort("Replace an officer", 6, 4)
+        self.check_and_print_task_effort("Replace an officer", 6, 4)?;
+        self.make_replacement_final()
+    }
+
+    /// Signs the version that `continue` proposes after new officers or a new root.
+    fn make_replacement_final(&mut self) -> Result<()> {
+        self.sign_pending_changes()?;
+        self.check_and_print_task_effort("Make that final", 2, 0)
     }
 
     pub(super) fn renew_issuing_ca(&mut self) -> Result<()> {
@@ -328,7 +335,8 @@ impl<'a> Consortium<'a> {
         self.network.wait_for(AUSTRIA, "the issuing service to use the new root", DEADLINE, |_| {
             Ok((fs::read(&file)? != before).then_some(()))
         })?;
-        self.check_and_print_task_effort("Replace the root", 5, 3)
+        self.check_and_print_task_effort("Replace the root", 5, 3)?;
+        self.make_replacement_final()
     }
 
     pub(super) fn start_issuing_service(&mut self) -> Result<()> {
