@@ -129,7 +129,7 @@ mod tests {
         let root = holder("root", "");
         let now = clock::now();
         let key = AuthorityKey::open_or_create(root.get_or_open_key_store().unwrap(), ROOT_KEY).unwrap();
-        let certificate = sign_root_certificate(&key, "Test", now).unwrap();
+        let certificate = sign_root_certificate(&key, None, "Test", now).unwrap();
 
         let draft = |certified: &P384PublicKey, change: &dyn Fn(&mut RosterBody)| {
             let issuing = CertificateDer(sign_issuing_certificate(&key, certified, "Test", now).unwrap());

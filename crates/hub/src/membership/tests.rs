@@ -4,9 +4,10 @@ use cresset_crypto::EncryptionKeyPair;
 use cresset_network::transport::fixture::{Consortium, NOW};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, Country};
+use cresset_protocol::limits::ROSTERS_PER_MESSAGE_MAX;
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};
-use cresset_protocol::membership::roster::{HubStatus, Officer, RosterBody, RosterSignature, VersionRange};
+use cresset_protocol::membership::roster::{HubEntry, HubStatus, Officer, RosterBody, RosterSignature, VersionRange};
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_protocol::suite::Suite;
@@ -338,10 +339,11 @@ fn whoever_asks_for_rosters_gets_the_next_message_and_not_the_whole_chain() {
     let later = std::iter::successors(Some(after(&scene.listed)), |body| Some(after(body)));
     let later: Vec<_> = later.take(ROSTERS_PER_MESSAGE_MAX).map(|body| scene.sign_roster(&body)).collect();
     membership.verify_and_apply_rosters(&later, NOW).unwrap();
-    let page = membership.list_roster_page_after(RosterVersion(1));
-    assert!(page == later);
+    let page_after =
+        |version| portions::take_message(&mut membership.read_rosters_after(RosterVersion(version)).peekable());
+    assert!(page_after(1).unwrap() == later);
     let all = list_rosters_after(&membership, 0);
-    let page = membership.list_roster_page_after(RosterVersion(0));
+    let page = page_after(0).unwrap();
     assert!(all.len() > ROSTERS_PER_MESSAGE_MAX && page == all[..all.len() - 1]);
 }
 
