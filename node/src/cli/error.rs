@@ -321,6 +321,7 @@ fn enrol_exit_code(error: &EnrolError) -> ExitCode {
         EnrolError::KeyStore(_) | EnrolError::OtherLogKeys(_) | EnrolError::DataDir(DataDirError::KeyStore(_)) => {
             ExitCode::Token
         }
+        EnrolError::DataDir(DataDirError::Chain(_)) => ExitCode::Integrity,
         EnrolError::OtherDomain { .. }
         | EnrolError::Recovery(_)
         | EnrolError::DataDir(_)

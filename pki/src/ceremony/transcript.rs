@@ -38,7 +38,9 @@ impl Transcript {
 
     /// Verifies all three rounds.
     pub(super) fn verify(&self) -> Result<CompletedCeremony, CeremonyError> {
-        let keys = CeremonyKeys::verify_key_round(CeremonyPlan::parse(&self.plan)?, &self.officers, &self.issuing)?;
+        // Nobody types the plan in a transcript, so an invalid one was changed.
+        let plan = CeremonyPlan::parse(&self.plan).map_err(|_| CeremonyError::NotAsPlanned)?;
+        let keys = CeremonyKeys::verify_key_round(plan, &self.officers, &self.issuing)?;
         let draft = CeremonyDraft::verify_draft_round(&keys, &self.draft)?;
         if self.signatures.len() != self.officers.len() {
             return Err(CeremonyError::OtherOfficers);

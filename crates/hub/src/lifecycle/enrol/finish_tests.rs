@@ -319,7 +319,7 @@ fn an_expired_roster_is_refused() {
 fn an_unsigned_change_of_the_roster_is_refused() {
     let scene = scene();
     let error = scene.refused(|bundle| bundle.body.nonce = [8; 32]);
-    assert!(matches!(error, EnrolError::Chain(_)), "{error}");
+    assert!(matches!(error, EnrolError::DataDir(DataDirError::Chain(_))), "{error}");
 }
 
 #[test]
