@@ -37,6 +37,7 @@ mod review;
 mod revocations;
 mod rollback;
 mod root;
+mod root_ml_dsa;
 mod roster;
 mod suspend;
 mod token;

@@ -15,11 +15,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use cresset_api::ExitCode;
 use cresset_control::socket;
-use cresset_crypto::Verifier;
 use cresset_hub::config::BackendKind;
 use cresset_hub::lifecycle::{repair, succession};
 use cresset_hub::state::backend::StorageBackend;
-use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::state::disk_reserve::DiskReserve;
 use cresset_provenance::postgres::Lease;
@@ -75,8 +73,8 @@ pub(crate) fn run_hub_daemon(config_file: &Path, config: Config, arguments: &Run
             .to_combined_store();
 
     // Load hub names for log lines now, because peers connect during start-up. Start-up reports an unreadable roster.
-    if let Ok(chain) = DataDir::new(&config.hub).load_roster_chain(system_clock()(), &Verifier) {
-        names::register_hub_names(&chain.effective());
+    if let Some(roster) = DataDir::new(&config.hub).peek_newest_roster() {
+        names::register_hub_names(&roster);
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::membership::roster::RosterBody;
 use parking_lot::RwLock;
 
 /// Hexadecimal hub and log ids, with the hub's domain.
@@ -12,9 +12,9 @@ type HubNamesById = BTreeMap<String, String>;
 static NAMES: RwLock<HubNamesById> = RwLock::new(HubNamesById::new());
 
 /// Registers the names of a roster's hubs. Names from earlier rosters are kept.
-pub(crate) fn register_hub_names(roster: &VerifiedRoster) {
+pub(crate) fn register_hub_names(roster: &RosterBody) {
     let mut names = NAMES.write();
-    for hub in roster.hubs() {
+    for hub in &roster.hubs {
         names.insert(hub.id.to_string(), hub.domain.clone());
         names.extend(hub.current_log().map(|log| (log.id.to_string(), hub.domain.clone())));
     }

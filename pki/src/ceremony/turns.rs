@@ -15,7 +15,7 @@ use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner};
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::error::{CeremonyError, Result};
 use crate::keyholder::Keyholder;
-use crate::root::ml_dsa;
+use crate::root_ml_dsa;
 use crate::{clock, files, officer};
 
 pub(super) fn create_officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
@@ -50,7 +50,7 @@ pub(super) fn create_root_and_draft(folder: &CeremonyDirectory, holder: &Keyhold
 fn create_draft_step(founding_keys: &CeremonyKeys, holder: &Keyholder) -> Result<SignedCeremonyStep> {
     let now = clock::now();
     let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
-    let ml_dsa = ml_dsa::open_or_create(holder.get_or_open_key_store()?)?;
+    let ml_dsa = root_ml_dsa::open_or_create(holder.get_or_open_key_store()?)?;
     let root = sign_root_certificate(&key, ml_dsa.as_ref(), &founding_keys.plan.name, now)?;
     let issuing = sign_issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
 

@@ -7,13 +7,13 @@ use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::signing::P384PublicKey;
 use cresset_token::{KeyName, KeyStoreError};
 
-use super::ml_dsa;
 use super::review::{check_offer, parse_certificate_key};
 use crate::authority::{AuthorityKey, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::rollback;
+use crate::root_ml_dsa;
 
 /// How long the officers have to propose a handover.
 const HANDOVER_DAYS: u64 = 30;
@@ -35,7 +35,7 @@ pub(crate) fn create_offer(holder: &Keyholder, chain: &RosterChain, old: &CaCert
     let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
     let name = &chain.founding().body().name;
     let now = clock::now();
-    let ml_dsa = ml_dsa::open_or_create(holder.get_or_open_key_store()?)?;
+    let ml_dsa = root_ml_dsa::open_or_create(holder.get_or_open_key_store()?)?;
     let root = sign_root_certificate(&key, ml_dsa.as_ref(), name, now)?;
     let issuing = sign_issuing_certificate(&key, &parse_certificate_key(&old.issuing)?, name, now)?;
     let new = CaCertificates { root, issuing };
@@ -58,6 +58,6 @@ pub(crate) fn sign(
     let terms = HandoverTerms { old, new, expires };
     let message = terms.signing_bytes(&chain.effective().consortium());
     let signature = holder.get_or_open_key_store()?.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?;
-    let ml_dsa = ml_dsa::sign_if_hybrid(holder, &terms.old.root, &message)?;
+    let ml_dsa = root_ml_dsa::sign_if_hybrid(holder, &terms.old.root, &message)?;
     Ok(HandoverFile::new(RootHandover { terms, signature }, ml_dsa))
 }

@@ -3,5 +3,4 @@
 pub(crate) mod certificates;
 pub(crate) mod commands;
 pub(crate) mod handover;
-pub(crate) mod ml_dsa;
 pub(crate) mod review;

@@ -22,7 +22,7 @@ use crate::error::{PkiError, Result};
 use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::{clock, consent, files, membership, packet, rollback, root};
+use crate::{clock, consent, files, membership, packet, rollback, root, root_ml_dsa};
 
 const PEM_BYTES_MAX: usize = 64 << 10;
 
@@ -58,7 +58,7 @@ pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<
     classical.verify(&previous, body.version, &digest, &Verifier)?;
 
     let message = rescue_signing_bytes(&previous.consortium(), body.version, &digest);
-    let ml_dsa = root::ml_dsa::sign_if_hybrid(&holder, &classical.root_certificate, &message)?;
+    let ml_dsa = root_ml_dsa::sign_if_hybrid(&holder, &classical.root_certificate, &message)?;
     let endorsement = EndorsementFile::new(classical, ml_dsa);
     files::write(&arguments.out, &codec::encode(&endorsement))?;
 

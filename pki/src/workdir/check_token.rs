@@ -13,7 +13,7 @@ use crate::certificate::CertificateError;
 use crate::error::{PacketError, PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::root::ml_dsa;
+use crate::root_ml_dsa;
 use crate::token_check::TokenCheck;
 use crate::{clock, files};
 
@@ -45,7 +45,7 @@ pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> 
         && let Some(certificate) = &state.certificates.root
     {
         let certificate = certificate.to_der().map_err(CertificateError::from)?;
-        ml_dsa::sign_if_hybrid(&holder, &certificate, &check.signing_bytes(&roster.consortium()))?;
+        root_ml_dsa::sign_if_hybrid(&holder, &certificate, &check.signing_bytes(&roster.consortium()))?;
     }
 
     let due = compute_next_check(check.time);

@@ -27,7 +27,7 @@ use cresset_protocol::membership::chain::{ChainError, RosterChain};
 use cresset_protocol::membership::roster::{GroupDocument, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::membership::summary::HubKeys;
-use cresset_protocol::membership::suspension::{SuspensionError, standing_digest};
+use cresset_protocol::membership::suspension::{SuspensionError, Suspensions, standing_digest};
 use cresset_protocol::membership::verify::RosterError;
 use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::CertificateDer;
@@ -43,7 +43,6 @@ use crate::state::orders::OperatorRestrictions;
 pub use crate::membership::block::{BlockedHubs, HubBlockReason};
 pub use crate::membership::conflicts::RosterConflict;
 pub use crate::membership::snapshot::MembershipSnapshot;
-pub use crate::membership::suspensions::load_suspensions;
 pub use crate::membership::switch::SwitchError;
 
 /// The time for re-verifying stored rosters and suspensions, which were checked against the clock when accepted. A clock that was
@@ -328,6 +327,18 @@ impl Membership {
         self.snapshot.send_replace(Arc::new(snapshot));
         self.transport.send_replace(Arc::new(transport));
     }
+}
+
+/// The stored suspensions that still verify; officers may have changed since.
+pub fn load_suspensions(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
+    let mut suspensions = Suspensions::new();
+    for statement in data_dir.load_suspensions()? {
+        let verified = statement.verify(chain, LATER, &Verifier);
+        if let Err(error) = verified.and_then(|suspension| suspensions.accept(suspension)) {
+            tracing::info!(%error, "ignoring a stored suspension that no longer verifies");
+        }
+    }
+    Ok(suspensions)
 }
 
 /// Why membership cannot be established or changed.

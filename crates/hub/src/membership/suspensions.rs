@@ -3,12 +3,10 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::SUSPENSION_INTERVAL_SECONDS;
-use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionError, Suspensions, VerifiedSuspension};
 
 use super::snapshot::StoredMembership;
-use super::{LATER, Membership, MembershipError};
-use crate::state::data_dir::{DataDir, DataDirError};
+use super::{Membership, MembershipError};
 
 impl Membership {
     /// Verifies and applies officers' suspensions of hubs. A refused one does not block the others: the first
@@ -75,18 +73,6 @@ fn add_new_suspensions(
         }
     }
     (accepted, first_refusal)
-}
-
-/// The stored suspensions that still verify; officers may have changed since.
-pub fn load_suspensions(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
-    let mut suspensions = Suspensions::new();
-    for statement in data_dir.load_suspensions()? {
-        let verified = statement.verify(chain, LATER, &Verifier);
-        if let Err(error) = verified.and_then(|suspension| suspensions.accept(suspension)) {
-            tracing::info!(%error, "ignoring a stored suspension that no longer verifies");
-        }
-    }
-    Ok(suspensions)
 }
 
 /// Verifies a suspension and adds it to `state`. Returns `None` if it changes nothing.

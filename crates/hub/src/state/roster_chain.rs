@@ -3,11 +3,12 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{RosterDigest, RosterVersion, UnixSeconds};
-use cresset_protocol::limits::{ROSTER_CHAIN_BYTES_MAX, ROSTER_FRAME_BYTES_MAX};
+use cresset_protocol::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, ROSTER_FRAME_BYTES_MAX};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::chain::{ChainError, RosterAcceptance, RosterArchive, RosterChain};
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::roster::SignedRoster;
+use cresset_protocol::membership::roster::{RosterBody, SignedRoster};
+use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::summary::RosterSummary;
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::signing::SignatureVerifier;
@@ -46,6 +47,15 @@ impl DataDir {
     ) -> Result<RosterChain, DataDirError> {
         let bytes = self.roster_folder().read(CHAIN, ROSTER_CHAIN_BYTES_MAX)?;
         RosterChain::from_stored(&self.load_consortium_id()?, &bytes, self, now, verifier)
+    }
+
+    /// The newest stored roster, **without verifying it**. It is quick, and serves only to name hubs in the service log.
+    pub fn peek_newest_roster(&self) -> Option<RosterBody> {
+        let bytes = self.roster_folder().read(CHAIN, ROSTER_CHAIN_BYTES_MAX).ok()?;
+        let rosters: Vec<SignedRoster> = minicbor::decode(codec::map_entries(&bytes).ok()?.get(&0)?).ok()?;
+        let body = codec::decode(&rosters.last()?.body, ROSTER_BYTES_MAX).ok()?;
+        check_body(&body).ok()?;
+        Some(body)
     }
 
     /// The stored chain, or `None` if the hub has none yet.

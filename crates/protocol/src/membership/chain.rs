@@ -2,6 +2,7 @@
 
 mod accept;
 mod archive;
+mod archived_versions;
 mod history;
 
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use std::sync::Arc;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use self::archive::ArchivedVersions;
+use self::archived_versions::ArchivedVersions;
+use super::digest::roster_digest;
 use super::roster::{RosterBody, SignedRoster};
 use super::snapshot::{RosterValidity, VerifiedRoster};
 use super::twins::{RosterConflictEvidence, SameVersionRosters};
@@ -102,7 +104,7 @@ impl RosterChain {
         verifier: &dyn SignatureVerifier,
     ) -> Result<VerifiedRoster, RosterError> {
         let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
-        verify_at_position(&self.find_position(&body)?, body, signed, now, verifier)
+        verify_at_position(&self.find_position(&body)?, body, roster_digest(&signed.body), signed, now, verifier)
     }
 
     /// Finds a roster's position in the chain from the predecessors that it lists.

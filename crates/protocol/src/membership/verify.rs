@@ -57,6 +57,7 @@ pub fn verify_next(
     verify_at_position(
         &RosterChainPosition::from_predecessor(prev),
         codec::decode(&signed.body, ROSTER_BYTES_MAX)?,
+        roster_digest(&signed.body),
         signed,
         now,
         verifier,
@@ -176,16 +177,18 @@ pub fn passed_changeover(old: &RosterBody, new: &RosterBody, now: UnixSeconds) -
     None
 }
 
-/// Verifies a roster and its signatures for the given position in the chain.
+/// Verifies a roster and its signatures for the given position in the chain. `body` and `digest` must be those of `signed`:
+/// hashing is most of the work, so it is done once.
 pub(super) fn verify_at_position(
     position: &RosterChainPosition<'_>,
     body: RosterBody,
+    digest: RosterDigest,
     signed: &SignedRoster,
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
     position.check_content(&body, now)?;
-    verify_authorisation(position, body, signed, verifier)
+    verify_authorisation(position, body, digest, signed, verifier)
 }
 
 /// Verifies a roster that was accepted before, with any earlier version that has the same officers and root as its
@@ -199,17 +202,18 @@ pub(super) fn verify_with_authority(
     ensure(body.version > authority.version(), RosterError::Predecessor)?;
     check_body(&body)?;
 
-    verify_authorisation(&RosterChainPosition::from_predecessor(authority), body, signed, verifier)
+    let position = RosterChainPosition::from_predecessor(authority);
+    verify_authorisation(&position, body, roster_digest(&signed.body), signed, verifier)
 }
 
 /// Verifies the signatures of a roster, and the old root's consent if it changes the root.
 fn verify_authorisation(
     position: &RosterChainPosition<'_>,
     body: RosterBody,
+    digest: RosterDigest,
     signed: &SignedRoster,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
-    let digest = roster_digest(&signed.body);
     position.verify_signatures(&body, &digest, signed, verifier)?;
 
     // The officers alone cannot replace the root certificate: the old root must consent.

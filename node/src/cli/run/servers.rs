@@ -145,7 +145,7 @@ impl ServerTasks {
 async fn register_names_on_roster_change(mut changes: watch::Receiver<Arc<MembershipSnapshot>>) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
-        names::register_hub_names(&changes.borrow_and_update().roster);
+        names::register_hub_names(changes.borrow_and_update().roster.body());
     }
 }
 

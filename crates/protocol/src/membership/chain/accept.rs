@@ -83,7 +83,7 @@ impl RosterChain {
 
         // The position determines which version the roster must have, and whose signatures it needs.
         let position = self.find_position(&body)?;
-        let roster = Arc::new(verify_at_position(&position, body, signed, now, verifier)?);
+        let roster = Arc::new(verify_at_position(&position, body, digest, signed, now, verifier)?);
 
         ensure(self.has_room_for(signed), RosterError::ChainFull)?;
 

@@ -17,12 +17,11 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 
+use super::archived_versions::{ArchivedVersions, Milestone};
 use super::{ChainError, RosterChain};
 use crate::codec;
-use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::ROSTER_CHAIN_BYTES_MAX;
-use crate::membership::digest::roster_digest;
 use crate::membership::roster::SignedRoster;
 use crate::membership::snapshot::VerifiedRoster;
 use crate::membership::summary::RosterSummary;
@@ -49,21 +48,6 @@ pub trait RosterArchive {
     fn load(&self, summary: &RosterSummary) -> Result<SignedRoster, Self::Error>;
 }
 
-/// What a chain keeps of its archived versions. Empty for a complete chain.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ArchivedVersions {
-    /// From version 1 up to and including the base.
-    pub(super) summaries: Vec<Arc<RosterSummary>>,
-    pub(super) milestones: Vec<Milestone>,
-}
-
-/// An archived roster that is needed to verify later ones.
-#[derive(Clone, Debug)]
-pub(super) struct Milestone {
-    pub(super) roster: Arc<VerifiedRoster>,
-    pub(super) was_in_force: bool,
-}
-
 /// The stored form of a chain. That of a complete chain is a [`RosterFile`](super::RosterFile).
 #[derive(Encode, Decode)]
 #[cbor(map)]
@@ -73,38 +57,6 @@ struct StoredChain {
     rosters: Vec<SignedRoster>,
     #[cbor(n(1), skip_if = "Vec::is_empty")]
     summaries: Vec<RosterSummary>,
-}
-
-impl ArchivedVersions {
-    pub(super) fn find_milestone(&self, digest: &RosterDigest) -> Option<&Arc<VerifiedRoster>> {
-        self.milestones.iter().map(|milestone| &milestone.roster).find(|roster| roster.digest() == *digest)
-    }
-
-    /// The last milestone in force before `version`.
-    pub(super) fn find_last_milestone_before(&self, version: RosterVersion) -> Option<&Arc<VerifiedRoster>> {
-        let in_force = self.milestones.iter().filter(|milestone| milestone.was_in_force);
-        in_force.map(|milestone| &milestone.roster).rfind(|roster| roster.version() < version)
-    }
-
-    /// The summaries of the rosters that have to be milestones.
-    fn list_needed_milestones(&self) -> Vec<Arc<RosterSummary>> {
-        let mut needed = BTreeSet::new();
-        let mut last_in_force = None;
-        for summary in &self.summaries {
-            if summary.changes_authority || summary.is_rescue {
-                needed.insert(summary.digest);
-            }
-
-            // The hubs' consents to a rescue are verified with the log keys of the version before it.
-            if summary.is_rescue {
-                needed.extend(last_in_force);
-            }
-            if summary.was_in_force {
-                last_in_force = Some(summary.digest);
-            }
-        }
-        self.summaries.iter().filter(|summary| needed.contains(&summary.digest)).cloned().collect()
-    }
 }
 
 impl RosterChain {
@@ -216,12 +168,11 @@ impl RosterChain {
         signed: &SignedRoster,
         verifier: &dyn SignatureVerifier,
     ) -> Result<Arc<VerifiedRoster>, ChainError> {
-        let damaged = ChainError::Archive(summary.version);
-        ensure(roster_digest(&signed.body) == summary.digest, damaged.clone())?;
-
         match verify_with_authority(self.find_signers(summary.version), signed, verifier) {
-            Ok(roster) if roster.version() == summary.version => Ok(Arc::new(roster)),
-            _ => Err(damaged),
+            Ok(roster) if roster.version() == summary.version && roster.digest() == summary.digest => {
+                Ok(Arc::new(roster))
+            }
+            _ => Err(ChainError::Archive(summary.version)),
         }
     }
 
