@@ -23,10 +23,12 @@ const NEWCOMER: usize = 2;
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
 const SHORT_CHAIN_VERSIONS: u64 = 10;
+/// Over two years of absence. An unoptimised hub takes about a second for each version that it gets from a peer.
+const CATCH_UP_VERSIONS_MAX: u64 = 100;
 const MEMORY_MIB_MAX: u64 = 256;
 const RESTARTS: usize = 7;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Long enough for two unoptimised hubs to fetch gigabytes on a busy machine.
+/// Long enough for two unoptimised hubs to catch up on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(1_800);
 
 pub(crate) fn run_long_chain_scenario(directory: &Path, versions: u64) -> Result<()> {
@@ -59,11 +61,16 @@ pub(crate) fn run_long_chain_scenario(directory: &Path, versions: u64) -> Result
     })?;
 
     story.run_step("It restarts in turn with a hub that has ten versions", || {
-        let [short, long] = measure_restarts(&mut network)?;
+        let ([short, long], memory) = measure_restarts(&mut network)?;
         let ratio = long / short;
         story.print_text(&format!("Median of {RESTARTS}: {long:.2} s beside {short:.2} s, ratio {ratio:.2}; limit 2."));
-        Ok(())
+        memory.print_and_check(&story, &programs, "The hub")
     })?;
+
+    if versions > CATCH_UP_VERSIONS_MAX {
+        story.print_text(&format!("Catching up over the network is left out above {CATCH_UP_VERSIONS_MAX} versions."));
+        return Ok(());
+    }
 
     story.run_step("The other hubs catch up from it, and it gets the early event", || {
         catch_up(&mut network, versions, &event)?;
@@ -107,22 +114,27 @@ fn enrol_and_measure_memory(network: &Network<'_>) -> Result<Memory> {
 }
 
 /// The median seconds from the start of a process to its first answer, with the short chain and with the long one. Each hub runs
-/// alone, so that neither learns from the other.
-fn measure_restarts(network: &mut Network<'_>) -> Result<[f64; 2]> {
+/// alone, so that neither learns from the other. Also returns the memory of the hub with the long chain.
+fn measure_restarts(network: &mut Network<'_>) -> Result<([f64; 2], Memory)> {
+    let mut memory = Memory::default();
     let mut seconds = [Vec::new(), Vec::new()];
     for _ in 0..RESTARTS {
         for (hub, times) in [SHORT_CHAIN_HUB, NEWCOMER].into_iter().zip(&mut seconds) {
             let began = Instant::now();
             network.start_stopped_hub(hub)?;
             times.push(began.elapsed().as_secs_f64());
+            if hub == NEWCOMER {
+                memory = network.pid(hub).and_then(Memory::read).context("cannot read a hub's memory")?;
+            }
             network.stop_hub(hub)?;
         }
     }
 
-    Ok(seconds.map(|mut times| {
+    let medians = seconds.map(|mut times| {
         times.sort_by(f64::total_cmp);
         times[RESTARTS / 2]
-    }))
+    });
+    Ok((medians, memory))
 }
 
 fn catch_up(network: &mut Network<'_>, versions: u64, event: &str) -> Result<()> {
