@@ -167,6 +167,9 @@ struct ScenarioArgs {
     /// Number of roster versions in `long-chain`. Each takes about 12 MB of disk.
     #[arg(long, default_value_t = 800, value_parser = clap::value_parser!(u64).range(11..=4_000))]
     versions: u64,
+    /// How many of those versions change the quorum. A hub verifies each such version when it starts.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(0..=10))]
+    quorum_changes: u64,
     /// Parts of `restore` or `bridged`, separated by commas; all by default. An unknown name lists them.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<String>,
@@ -320,8 +323,21 @@ fn run_benchmarks_and_save_results(directory: &Path, options: &load::Options, fi
 /// Runs the chosen scenario, an end-to-end test with real hubs, and passes it the options that apply to it. It
 /// works in `dir`, or in a temporary directory named after it, which is removed on success unless `keep` is set.
 fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
-    let ScenarioArgs { scenario, dir, keep, seed, hubs, rounds, mib, attributes, versions, only, from, releases } =
-        arguments;
+    let ScenarioArgs {
+        scenario,
+        dir,
+        keep,
+        seed,
+        hubs,
+        rounds,
+        mib,
+        attributes,
+        versions,
+        quorum_changes,
+        only,
+        from,
+        releases,
+    } = arguments;
 
     match scenario {
         Scenario::FirstLight => run_in_scratch_directory(dir, "first-light", keep, |directory| {
@@ -356,7 +372,7 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
             run_in_scratch_directory(dir, "roster-split", keep, roster_split::run_roster_split_scenario)
         }
         Scenario::LongChain => run_in_scratch_directory(dir, "long-chain", keep, |directory| {
-            long_chain::run_long_chain_scenario(directory, versions)
+            long_chain::run_long_chain_scenario(directory, versions, quorum_changes)
         }),
         Scenario::ClockAndDisk => {
             run_in_scratch_directory(dir, "clock-and-disk", keep, clock_and_disk::run_clock_and_disk_scenario)

@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Long enough for two unoptimised hubs to catch up on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(1_800);
 
-pub(crate) fn run_long_chain_scenario(directory: &Path, versions: u64) -> Result<()> {
+pub(crate) fn run_long_chain_scenario(directory: &Path, versions: u64, quorum_changes: u64) -> Result<()> {
     let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
@@ -45,7 +45,7 @@ pub(crate) fn run_long_chain_scenario(directory: &Path, versions: u64) -> Result
     let event =
         story.run_step("AT publishes under version 1, while a hub is away", || publish_early_event(&mut network))?;
     story.run_step(&format!("The officers sign {versions} versions"), || {
-        let [short, long] = rosters::write_chains(&topology, [SHORT_CHAIN_VERSIONS, versions])?;
+        let [short, long] = rosters::write_chains(&topology, [SHORT_CHAIN_VERSIONS, versions], quorum_changes)?;
         story.print_text(&format!("The chain has {} MiB.", std::fs::metadata(long)?.len() >> 20));
         network.hub(SHORT_CHAIN_HUB).import_roster(&short)?;
         (0..NEWCOMER).try_for_each(|hub| network.stop_hub(hub))

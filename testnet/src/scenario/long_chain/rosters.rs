@@ -30,13 +30,12 @@ const COUNTRIES: [&str; 27] = [
 const GROUPS: u8 = 20;
 /// A year of monthly keys, and the one in force.
 const ENCRYPTION_KEYS: u64 = 13;
-/// Two years at 40 versions a year. A hub reads each version that changes the officers or their quorum when it starts.
-const VERSIONS_PER_AUTHORITY: u64 = 80;
 /// The most key periods of a log that a roster may list.
 const LOG_PERIODS_MAX: usize = 32;
 
-/// Continues the founded chain up to each of `versions`, in ascending order, and writes a roster file that ends there.
-pub(super) fn write_chains(topology: &Topology, versions: [u64; 2]) -> Result<[PathBuf; 2]> {
+/// Continues the founded chain up to each of `versions`, in ascending order, and writes a roster file that ends there. The
+/// changes of the quorum are spread evenly over the longer one.
+pub(super) fn write_chains(topology: &Topology, versions: [u64; 2], quorum_changes: u64) -> Result<[PathBuf; 2]> {
     let founded = RosterFile::from_bytes(&std::fs::read(roster_file(topology, 1))?)?.rosters;
     let mut files = Vec::new();
     for newest in versions {
@@ -53,7 +52,7 @@ pub(super) fn write_chains(topology: &Topology, versions: [u64; 2]) -> Result<[P
     for (version, renewing) in (2..=versions[1]).zip(invented.iter().cycle()) {
         body.version = RosterVersion(version);
         body.predecessors = vec![predecessor];
-        body.quorum = if (version / VERSIONS_PER_AUTHORITY).is_multiple_of(2) { 2 } else { 3 };
+        body.quorum = if (version * quorum_changes / versions[1]).is_multiple_of(2) { 2 } else { 3 };
         let changeover = UnixSeconds(body.issued.0 + version);
         for hub in body.hubs.iter_mut().filter(|hub| hub.id == *renewing) {
             renew_keys(hub, changeover)?;
