@@ -76,6 +76,8 @@ impl Bench {
             alerts: false,
             subject: None,
             assistant: false,
+            arrival_times: false,
+            stix_version: None,
             read_only: false,
             days: 365,
         };

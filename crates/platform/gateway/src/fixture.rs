@@ -27,6 +27,7 @@ use tower::ServiceExt;
 
 use crate::accounts::{
     AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts, AssetChange, AssetLists, AssetRequest,
+    StixVersion,
 };
 use crate::feature::HubFeature;
 use crate::services::GatewayContext;
@@ -51,6 +52,10 @@ pub enum TestPermission {
     ReadOnly,
     /// May call only the routes for assistants.
     Assistant,
+    /// Gets arrival times in MISP's API.
+    ArrivalTimes,
+    /// Gets all STIX objects as STIX 2.1.
+    Stix21,
 }
 
 /// A complete response.
@@ -180,6 +185,8 @@ impl TestGateway {
             administers: false,
             alerts: rights.contains(&TestPermission::Alerts),
             assistant: rights.contains(&TestPermission::Assistant),
+            arrival_times: rights.contains(&TestPermission::ArrivalTimes),
+            stix_version: rights.contains(&TestPermission::Stix21).then_some(StixVersion::V21),
             subject: None,
             read_only: rights.contains(&TestPermission::ReadOnly),
             days: 365,

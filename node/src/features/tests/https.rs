@@ -144,6 +144,8 @@ impl Bench {
             administers: has("administers"),
             alerts: has("alerts"),
             assistant: has("assistant"),
+            arrival_times: false,
+            stix_version: None,
             subject: rights.iter().find_map(|right| right.strip_prefix("subject ")).map(str::to_owned),
             read_only: has("read only"),
             days: 1,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use askama::Template;
 use cresset_gateway::accounts::{
     AccountAdmin, AccountError, AccountKind, AccountList, AccountOrganisation, AccountRequest, AssetChange, AssetLists,
-    AssetRequest,
+    AssetRequest, StixVersion,
 };
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
@@ -100,6 +100,8 @@ fn parse_add_request(
         administers: rights.contains("administers"),
         alerts: false,
         assistant: form.has("assistant", "yes"),
+        arrival_times: form.has("polls", "yes"),
+        stix_version: form.has("polls", "yes").then_some(StixVersion::V21),
         subject: form.optional_text("subject"),
         read_only: form.has("read_only", "yes"),
         days: parse_key_days(form),

@@ -11,6 +11,8 @@ use cresset_policy::input::Sector;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
 use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::KeyDigest;
 
@@ -80,9 +82,26 @@ pub struct Account {
     /// Restricts the account to the officers' route. Its client kind is that of an auditor, to which policy gives no content.
     #[cbor(n(18), skip_if = "Not::not")]
     pub officer: bool,
+    /// Whether MISP's `timestamp` is the time at which something became visible at this hub, instead of its author's.
+    #[cbor(n(19), skip_if = "Not::not")]
+    pub arrival_times: bool,
+    /// The version in which TAXII serves all STIX objects. Without one, each keeps its own.
+    #[n(20)]
+    pub stix_version: Option<StixVersion>,
     /// The constituent organisation's assets, if any. Stored once for all of its accounts.
     #[cbor(skip)]
     pub assets: Option<Arc<Assets>>,
+}
+
+/// A version of STIX that an account can ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
+#[cbor(index_only)]
+pub enum StixVersion {
+    /// STIX 2.1.
+    #[n(0)]
+    #[serde(rename = "2.1")]
+    #[value(name = "2.1")]
+    V21,
 }
 
 /// The organisation of an account.
@@ -182,6 +201,8 @@ impl Account {
             email: None,
             assistant: false,
             officer: false,
+            arrival_times: false,
+            stix_version: None,
             assets: None,
         }
     }
@@ -225,6 +246,9 @@ impl Account {
             email: _,
             assistant,
             officer,
+            // These choose the form of a response, and permit nothing.
+            arrival_times: _,
+            stix_version: _,
             // The same for all accounts of one organisation and kind.
             assets: _,
         } = self;

@@ -87,6 +87,8 @@ impl AccountAdmin {
                 administers,
                 alerts,
                 assistant,
+                arrival_times,
+                stix_version,
                 subject,
                 read_only,
                 days,
@@ -111,6 +113,8 @@ impl AccountAdmin {
                     subject,
                     assistant,
                     officer,
+                    arrival_times,
+                    stix_version,
                     ..Account::new(AccountId::generate()?, &name, organisation, to_client_kind(kind), now)
                 };
                 ("added", accounts.add(account)?, Some(key))
@@ -392,6 +396,8 @@ pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot
         administers: account.administers,
         alerts: account.handles_alerts(),
         assistant: account.assistant,
+        arrival_times: account.arrival_times,
+        stix_version: account.stix_version,
         subject: account.subject.clone(),
         disabled: account.disabled.map(|since| since.0),
         email: account.email.clone(),

@@ -69,6 +69,8 @@ impl AccountAdmin {
             groups: self.resolve_group_ids(&request.groups).unwrap_or_default(),
             keys: vec![entry],
             contributes: request.contributes,
+            arrival_times: request.arrival_times,
+            stix_version: request.stix_version,
             ..Account::new(AccountId::generate()?, &request.name, organisation, administrator.kind, now)
         };
 

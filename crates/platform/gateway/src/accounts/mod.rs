@@ -21,7 +21,7 @@ mod tests;
 mod transaction;
 mod types;
 
-pub use account::{Account, AccountKey, KeyScope, Organisation};
+pub use account::{Account, AccountKey, KeyScope, Organisation, StixVersion};
 pub use admin::AccountAdmin;
 #[cfg(test)]
 pub(crate) use api_key::ApiKey;

@@ -6,6 +6,8 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::account::StixVersion;
+
 /// The kind of an account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -63,6 +65,12 @@ pub enum AccountRequest {
         /// The account is for an AI assistant, and may call only the MCP endpoint.
         #[serde(default, skip_serializing_if = "Not::not")]
         assistant: bool,
+        /// MISP's `timestamp` is the time of arrival at this hub.
+        #[serde(default, skip_serializing_if = "Not::not")]
+        arrival_times: bool,
+        /// The version in which TAXII serves all STIX objects.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stix_version: Option<StixVersion>,
         /// Its subject at the identity provider in `[national.oidc]`.
         subject: Option<String>,
         /// The key is read-only.
@@ -168,6 +176,11 @@ pub(crate) struct DelegatedAccountRequest {
     /// May submit events for an operator to review.
     #[serde(default)]
     pub(crate) contributes: bool,
+    /// MISP's `timestamp` is the time of arrival at this hub.
+    #[serde(default)]
+    pub(crate) arrival_times: bool,
+    /// The version in which TAXII serves all STIX objects.
+    pub(crate) stix_version: Option<StixVersion>,
     /// The key is read-only.
     #[serde(default)]
     pub(crate) read_only: bool,
@@ -270,6 +283,12 @@ pub struct AccountSummary {
     /// Whether the account is for an AI assistant, and may call only the MCP endpoint.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub assistant: bool,
+    /// MISP's `timestamp` is the time of arrival at this hub.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub arrival_times: bool,
+    /// The version in which TAXII serves all STIX objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stix_version: Option<StixVersion>,
     /// Its subject at the identity provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,

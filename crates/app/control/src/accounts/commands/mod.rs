@@ -10,7 +10,7 @@ use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_gateway::accounts::{
-    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, LastUse,
+    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, LastUse, StixVersion,
 };
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
@@ -116,6 +116,12 @@ pub struct AccountAddArguments {
     /// The account is for an AI assistant. It may call only the MCP endpoint, which never serves TLP:RED or TLP:AMBER+STRICT.
     #[arg(long)]
     pub(crate) assistant: bool,
+    /// In MISP's API, give the time of arrival at this hub as `timestamp`, so that a polling client misses no late event.
+    #[arg(long)]
+    pub(crate) arrival_times: bool,
+    /// Serve all STIX objects over TAXII in this version [default: the version of each object].
+    #[arg(long, value_enum, value_name = "VERSION")]
+    pub(crate) stix_version: Option<StixVersion>,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
     pub(crate) subject: Option<String>,
@@ -234,6 +240,8 @@ fn build_add_request(arguments: &AccountAddArguments) -> Result<AccountRequest, 
         administers: arguments.administers,
         alerts: arguments.alerts,
         assistant: arguments.assistant,
+        arrival_times: arguments.arrival_times,
+        stix_version: arguments.stix_version,
         subject: arguments.subject.clone(),
         read_only: arguments.read_only,
         days: arguments.days,
@@ -352,6 +360,8 @@ fn format_permissions(account: &AccountSummary) -> String {
     let alerts = if account.alerts { "; alerts" } else { "" };
     let assistant = if account.assistant { "; assistant" } else { "" };
     let assets = account.assets.map(|count| format!("; {}", pluralise_count(count, "asset"))).unwrap_or_default();
+    let times = if account.arrival_times { "; arrival times" } else { "" };
+    let stix = if account.stix_version == Some(StixVersion::V21) { "; STIX 2.1" } else { "" };
 
-    format!("{groups}{writes}{alerts}{administers}{assistant}{assets}")
+    format!("{groups}{writes}{alerts}{administers}{assistant}{assets}{times}{stix}")
 }
