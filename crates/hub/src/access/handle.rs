@@ -55,7 +55,7 @@ impl ObjectHandle {
     }
 
     /// Distinguishes the redacted copies of one version. Each partial erasure creates a copy with a new data key.
-    pub(super) fn redaction_id(&self) -> Option<u64> {
+    pub fn redaction_id(&self) -> Option<u64> {
         Some(self.record.as_deref().filter(|record| is_locally_redacted_copy(record))?.data_key?.0)
     }
 

@@ -57,6 +57,10 @@ datasets! {
         NotSearched("search their files, and import a corrected one"), Replayed, Shared;
     BlockListDecisions = "decisions on block lists" at "blocklist/":
         Absent("holds only hubs, UUIDs, times and limits"), Replayed, Shared;
+    ClientCopies = "what polling clients were served" at "endings/":
+        Absent("holds only ids, types, labels and times"),
+        RolledBack("a client that polled after the backup may miss endings, and should replace its copy by a full read"),
+        Shared;
     ConsoleLinks = "the key of the console's links" at "console-links/":
         Absent("holds only a key"), Rebuilt, Shared;
     ConsolePlans = "plans in the console" at "":

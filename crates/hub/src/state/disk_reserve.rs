@@ -60,7 +60,7 @@ impl DiskReserve {
     }
 
     /// Fails if only the reserve is left.
-    pub(crate) fn check_room_for_content(&self) -> Result<(), StoreError> {
+    pub fn check_room_for_content(&self) -> Result<(), StoreError> {
         if self.is_full() { Err(StoreError::DiskFull { path: self.directory.clone() }) } else { Ok(()) }
     }
 

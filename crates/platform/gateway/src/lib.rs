@@ -16,6 +16,7 @@ pub mod body;
 mod caller;
 pub mod config;
 pub mod connector;
+pub mod endings;
 mod error;
 mod feature;
 #[cfg(any(test, feature = "test-util"))]

@@ -9,6 +9,7 @@ use cresset_hub::subject::DataSubjectService;
 use cresset_hub::withdrawal::Withdrawals;
 
 use crate::accounts::Accounts;
+use crate::endings::EndingLedger;
 use crate::hub_info::HubInfo;
 use crate::storage::GatewayStorage;
 use crate::submissions::SubmissionQueue;
@@ -32,6 +33,8 @@ pub struct GatewayContext {
     pub accounts: Arc<Accounts>,
     /// The queue of documents that await an operator's review.
     pub submissions: Arc<SubmissionQueue>,
+    /// Tells polling clients what has ended.
+    pub endings: Arc<EndingLedger>,
     /// Handles for a gateway's private state.
     pub storage: GatewayStorage,
 }
@@ -58,6 +61,7 @@ impl GatewayContext {
             sightings: hub.sightings.clone(),
             accounts,
             submissions: Arc::new(SubmissionQueue::new(hub)),
+            endings: Arc::new(EndingLedger::new(hub)),
             storage: GatewayStorage::from_hub(hub),
         }
     }

@@ -1,0 +1,204 @@
+//! One request's access to the record of what its account was served.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use cresset_crypto::random_bytes;
+use cresset_hub::access::{ObjectHandle, ReadCheckpoint, Reader};
+use cresset_hub::state::disk_reserve::DiskReserve;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
+use cresset_provenance::StoreError;
+use parking_lot::Mutex;
+
+use super::comparison::Comparison;
+use super::rows::{CopyHead, CopyRows, DocumentState, ElementRow, ROWS_PAGE, Writes, next_version, put};
+use super::types::{CurrentView, Notice, ServedElement};
+
+/// How long a notice is kept for a client that repeats a poll, or shares its account with another.
+const NOTICE_DAYS: u64 = 30;
+/// A response that needs more rows may not use the disk space that is reserved for withdrawals.
+const RESERVE_ROWS_MAX: usize = 500;
+const MICROS_PER_DAY: u64 = SECONDS_PER_DAY * 1_000_000;
+
+/// How far this process has compared a copy. Without a checkpoint, it checks the state of every served document.
+#[derive(Default)]
+pub(super) struct CopyProgress {
+    checkpoint: Option<ReadCheckpoint>,
+    /// Documents recorded since the checkpoint. A slow request may have read them before it.
+    recorded: BTreeSet<ObjectUuid>,
+}
+
+/// What one account was served on one channel. Every call blocks.
+pub struct ClientCopy<'a> {
+    pub(super) reader: &'a Reader<'a>,
+    pub(super) rows: CopyRows,
+    pub(super) disk: Arc<DiskReserve>,
+    /// Also the lock for writing the rows.
+    pub(super) progress: Arc<Mutex<CopyProgress>>,
+    pub(super) today: u64,
+}
+
+impl ClientCopy<'_> {
+    /// Writes a notice for each served element that has ended or returned. Returns the time up to which the notices are complete:
+    /// a response must not move the client's cursor beyond it.
+    pub fn reconcile(&self, view: &mut dyn CurrentView) -> Result<u64, StoreError> {
+        let mut progress = self.progress.lock();
+        let (checkpoint, changed) = self.reader.find_changes_since(progress.checkpoint.as_ref())?;
+        let Some(mut head) = self.rows.load_head()? else {
+            progress.checkpoint = Some(checkpoint);
+            return view.reserve_times(0);
+        };
+        self.remove_old_notices(&mut head)?;
+
+        let documents = match changed {
+            Some(changed) => changed.union(&progress.recorded).copied().collect(),
+            None => self.rows.list_documents()?,
+        };
+
+        let mut comparison = Comparison { reader: self.reader, rows: &self.rows, head, view };
+        for document in documents.iter().take_while(|_| !self.reader.is_cancelled()) {
+            comparison.compare_document(document)?;
+        }
+
+        if !self.reader.is_cancelled() {
+            *progress = CopyProgress { checkpoint: Some(checkpoint), recorded: BTreeSet::new() };
+        }
+        Ok(comparison.view.reserve_times(0)?.max(comparison.head.last_notice))
+    }
+
+    /// Runs once a day. Age counts up to the previous request, so that nothing expires while a client is away.
+    fn remove_old_notices(&self, head: &mut CopyHead) -> Result<(), StoreError> {
+        if head.last_day >= self.today {
+            return Ok(());
+        }
+
+        let limit = head.last_day.saturating_sub(NOTICE_DAYS).saturating_mul(MICROS_PER_DAY);
+        let mut after = 0;
+        loop {
+            let mut writes = Writes::new();
+            for notice in self.rows.load_notices_after(after, ROWS_PAGE)?.iter().take_while(|notice| notice.at < limit)
+            {
+                writes.push((self.rows.notice_key(notice.at), None));
+                writes.push((self.rows.latest_key(&head.digest_id(&notice.element.id)), None));
+                after = notice.at;
+            }
+
+            if writes.is_empty() {
+                head.last_day = self.today;
+                put(&mut writes, self.rows.head_key.clone(), head);
+                return self.rows.commit(writes);
+            }
+            self.rows.commit(writes)?;
+        }
+    }
+
+    /// Up to `limit` notices after a time, in order.
+    pub fn load_notices_after(&self, time: u64, limit: usize) -> Result<Vec<Notice>, StoreError> {
+        self.rows.load_notices_after(time, limit)
+    }
+
+    /// The notice of an id.
+    pub fn find_notice(&self, id: &str) -> Result<Option<Notice>, StoreError> {
+        let Some(head) = self.rows.load_head()? else { return Ok(None) };
+        self.rows.find_notice(&head.digest_id(id))
+    }
+
+    /// The time of the newest notice, or 0.
+    pub fn load_last_notice_time(&self) -> Result<u64, StoreError> {
+        Ok(self.rows.load_head()?.map_or(0, |head| head.last_notice))
+    }
+
+    /// Records the elements of a response before it is sent, and writes only what is new. For each id that has a notice, returns
+    /// the least version that replaces the client's copy.
+    pub fn record_served(
+        &self,
+        served: &[(ObjectHandle, Vec<ServedElement>)],
+    ) -> Result<HashMap<String, u64>, StoreError> {
+        let mut versions = HashMap::new();
+        if served.iter().all(|(_, elements)| elements.is_empty()) {
+            return Ok(versions);
+        }
+
+        let mut progress = self.progress.lock();
+        let mut writes = Writes::new();
+        let head = self.load_or_create_head(&mut writes)?;
+        for (handle, elements) in served {
+            let count = writes.len();
+            self.record_elements(&head, &handle.object.uuid, elements, &mut writes, &mut versions)?;
+            if writes.len() > count {
+                self.record_document(handle, &mut writes)?;
+                progress.recorded.insert(handle.object.uuid);
+            }
+        }
+
+        if writes.len() > RESERVE_ROWS_MAX {
+            self.disk.check_room_for_content()?;
+        }
+        self.rows.commit(writes)?;
+        Ok(versions)
+    }
+
+    fn load_or_create_head(&self, writes: &mut Writes) -> Result<CopyHead, StoreError> {
+        if let Some(head) = self.rows.load_head()? {
+            return Ok(head);
+        }
+
+        let key = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
+        let head = CopyHead { key, last_notice: 0, last_day: self.today };
+        put(writes, self.rows.head_key.clone(), &head);
+        Ok(head)
+    }
+
+    fn record_document(&self, handle: &ObjectHandle, writes: &mut Writes) -> Result<(), StoreError> {
+        let key = self.rows.document_key(&handle.object.uuid);
+        let state = DocumentState::load(self.reader, Some(handle))?;
+        match self.rows.load::<DocumentState>(&key)? {
+            None => put(writes, key, &state),
+            // The rows now come from two states, so the next request must compare them whatever it finds.
+            Some(earlier) if earlier != state => {
+                put(
+                    writes,
+                    key,
+                    &DocumentState { version: state.version.max(earlier.version), is_stale: true, ..state },
+                );
+            }
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    fn record_elements(
+        &self,
+        head: &CopyHead,
+        document: &ObjectUuid,
+        elements: &[ServedElement],
+        writes: &mut Writes,
+        versions: &mut HashMap<String, u64>,
+    ) -> Result<(), StoreError> {
+        let prefix = self.rows.element_prefix(document);
+        let by_digest = BTreeMap::from_iter(elements.iter().map(|element| (head.digest_id(&element.id), element)));
+        let keys = by_digest.keys().flat_map(|digest| [format!("{prefix}{digest}"), self.rows.latest_key(digest)]);
+        let _prefetch = self.rows.store.prefetch(keys);
+
+        for (digest, element) in by_digest {
+            let key = format!("{prefix}{digest}");
+            let is_known = self.rows.load::<ElementRow>(&key)?.is_some_and(|row| {
+                !row.is_ended && row.element.version >= element.version && row.element.note == element.note
+            });
+            if !is_known {
+                put(writes, key, &ElementRow { element: element.clone(), is_ended: false });
+            }
+
+            let notice = if head.last_notice == 0 { None } else { self.rows.find_notice(&digest)? };
+            let Some(mut notice) = notice else { continue };
+            if notice.is_ended || !is_known {
+                notice.is_ended = false;
+                notice.document = *document;
+                notice.element.version = next_version(notice.element.version);
+                put(writes, self.rows.notice_key(notice.at), &notice);
+            }
+            versions.insert(notice.element.id, notice.element.version);
+        }
+        Ok(())
+    }
+}

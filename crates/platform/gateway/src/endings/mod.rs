@@ -1,0 +1,20 @@
+//! Tells polling clients what has ended, whatever the protocol and whatever the cause.
+//!
+//! The ledger records the ids that each account was served. At the account's next request it compares them with what the account
+//! sees now, and turns each difference into a [`Notice`]. Hence:
+//!
+//! - No code knows why something ended, so none can forget a cause.
+//! - A notice names only an id that this account already has. The ledger holds no values.
+//! - It needs no earlier version of a document, and publishing and receiving never touch it.
+//!
+//! A request calls [`ClientCopy::reconcile`], reads notices and objects, and calls [`ClientCopy::record_served`] before it responds.
+
+mod client_copy;
+mod comparison;
+mod ledger;
+mod rows;
+mod types;
+
+pub use client_copy::ClientCopy;
+pub use ledger::EndingLedger;
+pub use types::{CurrentView, Location, Notice, ServedElement};

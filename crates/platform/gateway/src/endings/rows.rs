@@ -1,0 +1,147 @@
+//! The encrypted rows that describe one client's copy.
+//!
+//! | Name | Value |
+//! |---|---|
+//! | `head/COPY` | [`CopyHead`] |
+//! | `copy/COPY/document/UUID` | [`DocumentState`] |
+//! | `copy/COPY/element/UUID/DIGEST` | [`ElementRow`] |
+//! | `copy/COPY/notice/TIME` | [`Notice`] |
+//! | `copy/COPY/latest/DIGEST` | The time of the id's notice |
+
+use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
+use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
+use data_encoding::BASE64URL_NOPAD;
+use minicbor::{Decode, Encode};
+
+use super::types::{Notice, ServedElement};
+use crate::storage::KeyValueStore;
+
+pub(super) const HEADS: &str = "head/";
+/// Rows that are read or deleted at a time.
+pub(super) const ROWS_PAGE: usize = 4_096;
+const DIGEST_BYTES: usize = 12;
+const MICROS_PER_MILLISECOND: u64 = 1_000;
+
+pub(super) type Writes = Vec<(String, Option<Vec<u8>>)>;
+
+#[derive(Clone, Copy, Encode, Decode)]
+pub(super) struct CopyHead {
+    /// Names of rows are not encrypted, and an id may be derived from a value. So they have a digest under this key.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub(super) key: [u8; 16],
+    /// The time of the newest notice, or 0.
+    #[n(1)]
+    pub(super) last_notice: u64,
+    /// The day of the last request, counted from 1970.
+    #[n(2)]
+    pub(super) last_day: u64,
+}
+
+impl CopyHead {
+    pub(super) fn digest_id(&self, id: &str) -> String {
+        let digest = domain::NATIVE.digest(&[&self.key, id.as_bytes()]);
+        BASE64URL_NOPAD.encode(digest.get(..DIGEST_BYTES).unwrap_or_default())
+    }
+}
+
+/// Identifies what an account sees of a document. The default is that of an absent one.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub(super) struct DocumentState {
+    #[n(0)]
+    pub(super) version: Option<(ObjectVersion, LeafIndex)>,
+    /// The digest of the grant; `None` if the document is hidden.
+    #[n(1)]
+    pub(super) grant: Option<u64>,
+    /// Whether the rows of its elements must be compared, whatever the account sees.
+    #[n(2)]
+    pub(super) is_stale: bool,
+}
+
+impl DocumentState {
+    pub(super) fn load(reader: &Reader<'_>, handle: Option<&ObjectHandle>) -> Result<Self, StoreError> {
+        let Some(handle) = handle else { return Ok(Self::default()) };
+        let grant = reader.resolve_visibility(handle)?.grant().map(|grant| grant.digest());
+        Ok(Self { version: Some((handle.object.version, handle.object.index)), grant, is_stale: false })
+    }
+}
+
+#[derive(Encode, Decode)]
+pub(super) struct ElementRow {
+    #[n(0)]
+    pub(super) element: ServedElement,
+    /// Whether it has ended, and is watched because it may return without a new version of its document.
+    #[n(1)]
+    pub(super) is_ended: bool,
+}
+
+pub(super) struct CopyRows {
+    pub(super) store: KeyValueStore,
+    pub(super) head_key: String,
+    pub(super) prefix: String,
+}
+
+impl CopyRows {
+    pub(super) fn new(store: &KeyValueStore, name: &str) -> Self {
+        Self { store: store.clone(), head_key: format!("{HEADS}{name}"), prefix: format!("copy/{name}/") }
+    }
+
+    pub(super) fn document_key(&self, document: &ObjectUuid) -> String {
+        format!("{}document/{}", self.prefix, document.hyphenated())
+    }
+
+    pub(super) fn element_prefix(&self, document: &ObjectUuid) -> String {
+        format!("{}element/{}/", self.prefix, document.hyphenated())
+    }
+
+    pub(super) fn notice_key(&self, at: u64) -> String {
+        format!("{}notice/{at:016x}", self.prefix)
+    }
+
+    pub(super) fn latest_key(&self, digest: &str) -> String {
+        format!("{}latest/{digest}", self.prefix)
+    }
+
+    pub(super) fn load<T: for<'b> Decode<'b, ()>>(&self, key: &str) -> Result<Option<T>, StoreError> {
+        self.store.get(key)?.as_deref().map(decode).transpose()
+    }
+
+    pub(super) fn load_head(&self) -> Result<Option<CopyHead>, StoreError> {
+        self.load(&self.head_key)
+    }
+
+    pub(super) fn list_documents(&self) -> Result<Vec<ObjectUuid>, StoreError> {
+        let names = self.store.list_names(&format!("{}document/", self.prefix))?;
+        Ok(names.iter().filter_map(|name| ObjectUuid::parse_hyphenated(name).ok()).collect())
+    }
+
+    pub(super) fn find_notice(&self, digest: &str) -> Result<Option<Notice>, StoreError> {
+        let Some(at) = self.load(&self.latest_key(digest))? else { return Ok(None) };
+        self.load(&self.notice_key(at))
+    }
+
+    pub(super) fn load_notices_after(&self, time: u64, limit: usize) -> Result<Vec<Notice>, StoreError> {
+        let from = format!("{:016x}", time.saturating_add(1));
+        let rows = self.store.read_range(&format!("{}notice/", self.prefix), &from, limit)?;
+        rows.iter().map(|(_, row)| decode(row)).collect()
+    }
+
+    /// Commits the writes, if there are any.
+    pub(super) fn commit(&self, writes: Writes) -> Result<(), StoreError> {
+        if writes.is_empty() { Ok(()) } else { self.store.commit_changes(writes) }
+    }
+}
+
+pub(super) fn put(writes: &mut Writes, key: String, value: &impl Encode<()>) {
+    writes.push((key, Some(codec::encode(value))));
+}
+
+pub(super) fn decode<T: for<'b> Decode<'b, ()>>(row: &[u8]) -> Result<T, StoreError> {
+    minicbor::decode(row).map_err(|_| StoreError::Inconsistent { what: "record of what clients were served" })
+}
+
+/// The next whole millisecond, because many clients compare versions no more precisely.
+pub(super) fn next_version(version: u64) -> u64 {
+    (version - version % MICROS_PER_MILLISECOND).saturating_add(MICROS_PER_MILLISECOND)
+}
