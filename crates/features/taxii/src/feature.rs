@@ -34,7 +34,7 @@ impl HubFeature for TaxiiGateway {
             self.pollers.iter().map(|poller| (poller.handle.clone(), ScheduledPoller(poller.clone()))).collect();
         Box::pin(async move {
             join(
-                stop.run_until_cancelled(self.run_maintenance()),
+                stop.run_until_cancelled(join(self.run_maintenance(), self.forget_idle_clients())),
                 connector::run_connectors_until_stopped(pollers, stop.clone()),
             )
             .await;

@@ -15,6 +15,7 @@ use crate::write::TaxiiWriter;
 /// Interval for polling the change feed. Requests also catch up on it, so this only reduces their latency.
 const UPKEEP_PAUSE: Duration = Duration::from_secs(1);
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+const IDLE_CLIENTS_PAUSE: Duration = Duration::from_secs(6 * 3_600);
 
 /// The TAXII server and the pollers.
 pub struct TaxiiGateway {
@@ -39,6 +40,16 @@ impl TaxiiGateway {
     /// The pollers, one per configured collection.
     pub fn pollers(&self) -> &[Arc<Poller>] {
         &self.pollers
+    }
+
+    /// Covers the clients of every protocol, since they share one ledger.
+    pub(crate) async fn forget_idle_clients(&self) {
+        loop {
+            if let Err(error) = block_in_place(|| self.server.repository.endings.remove_idle_copies()) {
+                tracing::warn!(%error, "cannot delete the records of clients that no longer poll");
+            }
+            tokio::time::sleep(IDLE_CLIENTS_PAUSE).await;
+        }
     }
 
     pub(crate) async fn run_maintenance(&self) {

@@ -5,6 +5,9 @@ use std::fmt;
 use jiff::Timestamp;
 use minicbor::{Decode, Encode};
 
+pub(crate) const MICROS_PER_SECOND: u64 = 1_000_000;
+const MICROS_PER_MILLISECOND: u64 = 1_000;
+
 /// Microseconds since 1970, the precision of TAXII's timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]
@@ -17,6 +20,15 @@ impl UnixMicros {
 
     pub(crate) fn saturating_add(self, micros: u64) -> Self {
         Self(self.0.saturating_add(micros))
+    }
+
+    pub(crate) fn round_up_to_millisecond(self) -> Self {
+        Self(self.0.checked_next_multiple_of(MICROS_PER_MILLISECOND).unwrap_or(self.0))
+    }
+
+    /// The time in milliseconds, which STIX 2.0 requires and 2.1 allows.
+    pub(crate) fn to_stix_time(self) -> String {
+        format!("{:.3}", self.to_timestamp())
     }
 
     /// A string key that sorts chronologically.

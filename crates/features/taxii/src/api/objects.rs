@@ -195,8 +195,9 @@ fn render_page(page: &CollectionPage, key: &str, items: impl Iterator<Item = imp
     let mut response = raw_json_response(StatusCode::OK, render_page_json(page, key, items));
 
     // An empty page reports the time at which the next one starts.
-    for (name, object) in [(ADDED_FIRST, page.objects().next()), (ADDED_LAST, page.objects().next_back())] {
-        let Some(added) = object.map(|object| object.added).or(page.next) else { continue };
+    let first = page.objects().next().map(|object| object.added).or(page.next);
+    for (name, added) in [(ADDED_FIRST, first), (ADDED_LAST, page.last_added())] {
+        let Some(added) = added else { continue };
         if let Ok(value) = HeaderValue::try_from(added.to_string()) {
             response.headers_mut().insert(name, value);
         }
@@ -206,8 +207,8 @@ fn render_page(page: &CollectionPage, key: &str, items: impl Iterator<Item = imp
 
 /// Writes the body of a page. Omits `key` if there are no items, since TAXII forbids empty lists.
 fn render_page_json(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> String {
-    let mut json = match page.next {
-        Some(next) => format!(r#"{{"more":true,"next":"{}""#, next.to_key()),
+    let mut json = match page.next_token() {
+        Some(next) => format!(r#"{{"more":true,"next":"{next}""#),
         None => r#"{"more":false"#.to_owned(),
     };
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use cresset_gateway::accounts::StixVersion;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubInfo, read_as_caller};
 use cresset_hub::access::Reader;
@@ -57,9 +58,10 @@ impl TaxiiServerState {
     ) -> Result<T, HttpError> {
         let library = self.repository.clone();
         let account = caller.clone();
+        let filter = TaxiiFilter { upgrades_to_2_1: caller.stix_version == Some(StixVersion::V21), ..filter };
 
         read_as_caller(&self.repository.access, caller, OUTPUT, move |reader| {
-            let page = StixReadSession::new(&library, reader)?.build_page(&collection, &filter)?;
+            let page = StixReadSession::new(&library, reader)?.serve_page(&collection, &filter)?;
             spawn_prefetch_tasks(&library, &account, &page);
             Ok(render(page))
         })

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cresset_hub::access::{Memo, ObjectHandle, Query, Reader, SearchTerm};
 use cresset_hub::catalog::ownership::{Owner, OwnershipResolver, content_hash};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
@@ -28,6 +28,7 @@ const OPEN_BYTES_MAX: usize = 32 << 20;
 /// Sizes of documents to prefetch: large enough to justify a thread, small enough that two fit in memory.
 const READ_AHEAD_UNITS: RangeInclusive<u64> = 200..=25_000;
 
+#[derive(Clone)]
 pub(crate) struct VisibleDocument {
     pub(super) slot: TimelineSlot,
     pub(crate) handle: ObjectHandle,
@@ -44,7 +45,7 @@ pub(crate) struct StixReadSession<'a> {
     /// Cached owners by STIX id.
     pub(super) owners: HashMap<String, Option<Owner>>,
     known: HashMap<ObjectUuid, Option<Rc<VisibleDocument>>>,
-    open: HashMap<ObjectUuid, Arc<StixDocumentView>>,
+    open: HashMap<(ObjectUuid, ObjectVersion), Arc<StixDocumentView>>,
     open_bytes: usize,
 }
 
@@ -52,9 +53,13 @@ impl<'a> StixReadSession<'a> {
     /// Updates the timeline first, so that the session sees everything stored so far.
     pub(crate) fn new(library: &'a StixRepository, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
         library.timeline.process_all_changes()?;
+        Ok(Self::without_update(library, reader))
+    }
+
+    pub(super) fn without_update(library: &'a StixRepository, reader: &'a Reader<'a>) -> Self {
         let seniority = library.publisher.ownership_resolver();
         let owners = HashMap::new();
-        Ok(Self { library, reader, seniority, owners, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
+        Self { library, reader, seniority, owners, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 }
     }
 
     /// Looks up the document of a timeline slot; `None` if the reader may not see it, or if it has a newer version by now.
@@ -69,21 +74,27 @@ impl<'a> StixReadSession<'a> {
         &mut self,
         holder: &VisibleDocument,
     ) -> Result<Option<Arc<StixDocumentView>>, StoreError> {
-        if let Some(document) = self.open.get(&holder.slot.document) {
+        self.open_version(&holder.handle)
+    }
+
+    /// Like [`Self::open_document`], for a version that need not have a slot yet.
+    pub(super) fn open_version(&mut self, handle: &ObjectHandle) -> Result<Option<Arc<StixDocumentView>>, StoreError> {
+        let key = (handle.object.uuid, handle.object.version);
+        if let Some(document) = self.open.get(&key) {
             return Ok(Some(document.clone()));
         }
 
-        let _opening = self.library.opening.lock([holder.slot.document].into());
+        let _opening = self.library.opening.lock([handle.object.uuid].into());
         let document = self
             .reader
-            .derive_cached(&holder.handle, |shown| StixDocumentView::from_view(&self.library.formats, shown.view()))?;
+            .derive_cached(handle, |shown| StixDocumentView::from_view(&self.library.formats, shown.view()))?;
         if let Some(document) = &document {
             if self.open_bytes > OPEN_BYTES_MAX {
                 self.open.clear();
                 self.open_bytes = 0;
             }
             self.open_bytes += document.heap_bytes();
-            self.open.insert(holder.slot.document, document.clone());
+            self.open.insert(key, document.clone());
         }
         Ok(document)
     }
@@ -167,7 +178,7 @@ impl<'a> StixReadSession<'a> {
         collection: &Collection,
     ) -> Result<bool, StoreError> {
         let Some(object) = document.objects.get(position) else { return Ok(false) };
-        let added = holder.slot.date_added(position);
+        let added = holder.slot.date_added(position, document.objects.len());
 
         // `None` means that somebody else owns the id, and has published no identical copy.
         let Some(rivals) = self.find_competing_documents(holder, object, others)? else { return Ok(false) };
@@ -241,7 +252,7 @@ impl CopyComparison<'_> {
 
         // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
         let is_stricter = !std::ptr::eq(other, self.holder) && copy.marking.tlp > object.marking.tlp;
-        let is_later = other.slot.date_added(position) > self.added && !is_stricter;
+        let is_later = other.slot.date_added(position, opened.objects.len()) > self.added && !is_stricter;
         let is_wider = copy.marking.tlp < object.marking.tlp && content_hash(&copy.json) == content_hash(&object.json);
         is_later || is_wider
     }

@@ -1,7 +1,7 @@
 //! What a reader sees of a document, as STIX objects.
 
 use std::cmp::Ordering;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use cresset_hub::access::{Memo, SearchTerm};
 use cresset_interop::Formats;
@@ -10,7 +10,9 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
+use serde_json::{Map, Value};
 
+#[derive(Clone)]
 pub(crate) struct ServedStixObject {
     pub(crate) id: Box<str>,
     pub(crate) spec_version: &'static str,
@@ -44,6 +46,13 @@ impl ServedStixObject {
     fn memory_bytes(&self) -> usize {
         let text_bytes = self.id.len() + self.json.len() + self.version.as_deref().map_or(0, str::len);
         size_of::<Self>() + size_of::<usize>() + text_bytes
+    }
+
+    /// A copy whose JSON is changed by `edit`.
+    pub(super) fn with_properties(&self, edit: impl FnOnce(&mut Map<String, Value>)) -> Option<Self> {
+        let mut properties = serde_json::from_str(&self.json).ok()?;
+        edit(&mut properties);
+        Some(Self { json: Value::Object(properties).to_string().into(), ..self.clone() })
     }
 
     pub(super) fn type_name(&self) -> &str {
@@ -83,6 +92,22 @@ impl StixDocumentView {
 
         let bytes = objects.iter().map(ServedStixObject::memory_bytes).sum();
         Some(Self { objects, by_id, bytes })
+    }
+
+    /// The objects from a position on, with their positions. If there are `ids`, only those, without a pass over the others.
+    pub(super) fn list_objects_from<'d>(
+        &'d self,
+        start: usize,
+        ids: &'d BTreeSet<String>,
+    ) -> Box<dyn Iterator<Item = (usize, &'d ServedStixObject)> + 'd> {
+        if ids.is_empty() {
+            return Box::new(self.objects.iter().enumerate().skip(start));
+        }
+
+        let mut named = Vec::from_iter(ids.iter().flat_map(|id| self.find_versions(id)));
+        named.retain(|(position, _)| *position >= start);
+        named.sort_unstable_by_key(|(position, _)| *position);
+        Box::new(named.into_iter())
     }
 
     /// The versions of an object with their positions, oldest first.

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 
 use super::document::ServedStixObject;
 use super::properties::{PropertyFilters, parse_timestamp};
+use super::upgrade::upgrade_object;
 use crate::time::UnixMicros;
 
 /// Objects in a page, unless the client asks for another number.
@@ -57,6 +58,12 @@ impl VersionFilter {
 pub(crate) struct TaxiiFilter {
     /// From `added_after` and `next`.
     pub(crate) after: UnixMicros,
+    /// Whether the request has `added_after`.
+    pub(crate) is_poll: bool,
+    /// The endings and returns after this time are served; `None` on the first page of a full read.
+    pub(crate) notices_after: Option<UnixMicros>,
+    /// Whether the account gets STIX 2.0 objects as 2.1. Filters then apply to that form.
+    pub(crate) upgrades_to_2_1: bool,
     pub(crate) limit: usize,
     pub(crate) ids: BTreeSet<String>,
     pub(crate) types: BTreeSet<String>,
@@ -83,13 +90,21 @@ impl TaxiiFilter {
         if !version_names.is_empty() {
             filter.versions = VersionFilter::parse(&version_names)?;
         }
+
+        // A client that polls the manifest then asks for the versions that it lists.
+        if !filter.versions.exact.is_empty() {
+            filter.notices_after.get_or_insert_default();
+        }
         Ok(filter)
     }
 
     /// Returns the filter of a request without parameters.
-    fn with_versions(versions: VersionFilter) -> Self {
+    pub(super) fn with_versions(versions: VersionFilter) -> Self {
         Self {
             after: UnixMicros::default(),
+            is_poll: false,
+            notices_after: None,
+            upgrades_to_2_1: false,
             limit: LIMIT_DEFAULT,
             ids: BTreeSet::new(),
             types: BTreeSet::new(),
@@ -105,8 +120,16 @@ impl TaxiiFilter {
         match name {
             // Clients send empty parameters for what they do not use.
             _ if value.is_empty() => {}
-            "added_after" => self.after = self.after.max(parse_timestamp("added_after", value)?.into()),
-            "next" => self.after = self.after.max(parse_next_page_token(value)?),
+            "added_after" => {
+                self.is_poll = true;
+                self.after = self.after.max(parse_timestamp("added_after", value)?.into());
+                self.notices_after.get_or_insert_default();
+            }
+            "next" => {
+                let mut times = value.splitn(2, '-').map(parse_next_page_token);
+                self.after = self.after.max(times.next().transpose()?.unwrap_or_default());
+                self.notices_after = Some(times.next().transpose()?.unwrap_or_default());
+            }
             "limit" => self.limit = parse_limit(value)?.min(LIMIT_MAX),
             "match[id]" => self.ids.extend(values),
             "match[type]" => self.types.extend(values),
@@ -123,11 +146,23 @@ impl TaxiiFilter {
 
     /// Checks the conditions that do not depend on other versions of the object.
     pub(crate) fn accepts(&self, object: &ServedStixObject) -> bool {
+        if !self.accepts_identity(object) {
+            return false;
+        }
+
+        let upgraded = if self.upgrades_to_2_1 && self.properties.values > 0 { upgrade_object(object) } else { None };
+        self.properties.matches(upgraded.as_ref().unwrap_or(object))
+    }
+
+    /// Like [`Self::accepts`] for an ending, which lacks the properties by which the client has selected the object.
+    pub(super) fn accepts_ending(&self, ending: &ServedStixObject) -> bool {
+        self.accepts_identity(ending) && self.properties.matches_tlp(ending.marking.tlp)
+    }
+
+    fn accepts_identity(&self, object: &ServedStixObject) -> bool {
         let has = |values: &BTreeSet<String>, value: &str| values.is_empty() || values.contains(value);
-        has(&self.ids, &object.id)
-            && has(&self.types, object.type_name())
-            && has(&self.spec_versions, object.spec_version)
-            && self.properties.matches(object)
+        let spec_version = if self.upgrades_to_2_1 { "2.1" } else { object.spec_version };
+        has(&self.ids, &object.id) && has(&self.types, object.type_name()) && has(&self.spec_versions, spec_version)
     }
 }
 

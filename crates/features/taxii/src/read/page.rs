@@ -1,10 +1,10 @@
 //! One page of a collection.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::hash::BuildHasher;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cresset_gateway::endings::Notice;
 use cresset_hub::access::{AccessAction, Query, SearchTerm};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -12,12 +12,13 @@ use cresset_provenance::StoreError;
 use super::collection::Collection;
 use super::copies::{COMPARED_MAX, HOLDERS_MAX, StixReadSession, VisibleDocument, VisibleDocuments};
 use super::document::{ServedStixObject, StixDocumentView};
-use super::filter::TaxiiFilter;
+use super::ending::build_ending;
+use super::filter::{TaxiiFilter, VersionFilter};
+use super::notices::PendingNotices;
+use super::results::{CollectionPage, PageEntry, StoredCopy};
 use super::timeline::TimelineSlot;
 use crate::time::UnixMicros;
 
-/// A page ends with the object that takes it over this size.
-const PAGE_BYTES_MAX: usize = 16 << 20;
 /// A page ends after this time even if it is not full, which bounds searches with rarely matching filters.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The least number of ids that are looked up together.
@@ -27,74 +28,12 @@ const READ_AHEAD_LIMIT_MIN: usize = 100;
 /// Documents to prefetch. Opening one takes about twice as long as serving it.
 const READ_AHEAD_DOCUMENTS: usize = 2;
 
-pub(crate) struct PagedObject<'p> {
-    pub(crate) object: &'p ServedStixObject,
-    pub(crate) added: UnixMicros,
-}
-
-impl PagedObject<'_> {
-    /// The object's version, or its `date_added` if it has none.
-    pub(crate) fn version(&self) -> String {
-        self.object.version.as_deref().map_or_else(|| self.added.to_string(), str::to_owned)
-    }
-}
-
-/// Objects in the order in which they were added.
-#[derive(Default)]
-pub(crate) struct CollectionPage {
-    objects: Vec<(Arc<StixDocumentView>, usize, UnixMicros)>,
-    /// The cursor for the next page, if any. It is always the `date_added` of an object visible to the reader.
-    pub(crate) next: Option<UnixMicros>,
-    /// Documents that the next pages will need, for [`StixReadSession::prefetch_document`].
-    pub(crate) to_prefetch: Vec<TimelineSlot>,
-    /// Hashes of the objects' JSON, for deduplication: documents repeat marking definitions and identities.
-    texts: HashSet<u64>,
-    bytes: usize,
-}
-
-impl CollectionPage {
-    pub(crate) fn objects(&self) -> impl DoubleEndedIterator<Item = PagedObject<'_>> {
-        let objects = self.objects.iter();
-        objects
-            .filter_map(|(document, at, added)| Some(PagedObject { object: document.objects.get(*at)?, added: *added }))
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.objects.is_empty()
-    }
-
-    /// Adds an object, unless the page has it already or is full.
-    fn try_add_object(
-        &mut self,
-        document: &Arc<StixDocumentView>,
-        position: usize,
-        added: UnixMicros,
-        limit: usize,
-    ) -> bool {
-        let Some(ServedStixObject { json, .. }) = document.objects.get(position) else { return false };
-        if !self.texts.insert(self.texts.hasher().hash_one(json)) {
-            return false;
-        }
-
-        // Never split objects with the same `date_added` across pages, or a client paging by time would miss some.
-        let boundary = self.objects.last().map(|(.., last)| *last).filter(|last| *last != added);
-        let is_full = self.objects.len() >= limit || self.bytes > PAGE_BYTES_MAX;
-        self.next = if is_full { boundary } else { None };
-        if self.next.is_some() {
-            return false;
-        }
-
-        self.bytes += json.len();
-        self.objects.push((document.clone(), position, added));
-        true
-    }
-}
-
 struct PageBuilder<'s> {
     collection: &'s Collection,
     filter: &'s TaxiiFilter,
     /// The documents of each id, if the filter names ids.
     by_id: HashMap<&'s str, VisibleDocuments>,
+    notices: PendingNotices<'s>,
     page: CollectionPage,
     began: Instant,
 }
@@ -102,26 +41,80 @@ struct PageBuilder<'s> {
 impl PageBuilder<'_> {
     /// How many objects to examine next: at least one more than fits, to learn whether there is a next page.
     fn next_batch_size(&self) -> usize {
-        let room = self.filter.limit.saturating_sub(self.page.objects.len());
+        let room = self.filter.limit.saturating_sub(self.page.entries.len());
         (room + 1).max(LOOKUPS_MIN)
     }
 }
 
 impl StixReadSession<'_> {
     /// Builds a page. Its cost depends on the page size and the objects filtered out, not on the objects before the cursor.
-    pub(crate) fn build_page(
+    pub(super) fn build_page(
         &mut self,
         collection: &Collection,
         filter: &TaxiiFilter,
+        notices: PendingNotices<'_>,
     ) -> Result<CollectionPage, StoreError> {
         let page = CollectionPage::default();
-        let mut search = PageBuilder { collection, filter, by_id: HashMap::new(), page, began: Instant::now() };
+        let mut search =
+            PageBuilder { collection, filter, by_id: HashMap::new(), notices, page, began: Instant::now() };
         if filter.ids.is_empty() {
             self.fill_page_from_timeline(&mut search)
         } else {
             self.fill_page_from_requested_ids(&mut search)
         }?;
+        // After a cancelled scan, later notices would move the cursor past documents.
+        if !self.reader.is_cancelled() {
+            self.add_notices_until(search.notices.horizon, &mut search)?;
+        }
         Ok(search.page)
+    }
+
+    /// The copy of an object that a request for its id would get.
+    pub(super) fn find_latest_copy(
+        &mut self,
+        collection: &Collection,
+        id: &str,
+    ) -> Result<Option<StoredCopy>, StoreError> {
+        let filter = TaxiiFilter { ids: [id.to_owned()].into(), ..TaxiiFilter::with_versions(VersionFilter::last()) };
+        let mut page = self.build_page(collection, &filter, PendingNotices::none())?;
+        Ok(page.entries.pop().and_then(|entry| entry.stored))
+    }
+
+    /// Adds the endings and returns up to a time, until the page is full.
+    fn add_notices_until(&mut self, time: UnixMicros, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+        while search.page.next.is_none()
+            && let Some(notice) = search.notices.take_next_until(time)?
+        {
+            if let Some(entry) = self.resolve_notice(&notice, search)? {
+                search.page.try_add(entry, search.filter.limit);
+            }
+            if search.page.next.is_none() && search.began.elapsed() > PAGE_TIME_MAX {
+                search.page.next = Some(UnixMicros(notice.at));
+            }
+        }
+        Ok(())
+    }
+
+    /// The ending or the returned object, if the request asks for it.
+    fn resolve_notice(&mut self, notice: &Notice, search: &PageBuilder<'_>) -> Result<Option<PageEntry>, StoreError> {
+        let added = UnixMicros(notice.at);
+        if !search.filter.versions.matches(UnixMicros(notice.element.version).to_timestamp(), true, false) {
+            return Ok(None);
+        }
+        if notice.is_ended {
+            let ending = build_ending(notice).filter(|ending| search.filter.accepts_ending(ending));
+            return Ok(ending.map(|ending| PageEntry { stored: None, replacement: Some(Box::new(ending)), added }));
+        }
+
+        // The index lacks the ids that a conversion generates.
+        let id = &notice.element.id;
+        let hint = self.library.hash_account_and_stix_id(self.reader.principal().account, id);
+        self.library.hints.insert(hint, notice.document);
+
+        let stored = self.find_latest_copy(search.collection, id)?;
+        let is_requested =
+            stored.as_ref().and_then(StoredCopy::object).is_some_and(|object| search.filter.accepts(object));
+        Ok(is_requested.then_some(PageEntry { stored, replacement: None, added }))
     }
 
     fn fill_page_from_timeline(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
@@ -244,10 +237,16 @@ impl StixReadSession<'_> {
         holder: &VisibleDocument,
         builder: &mut PageBuilder<'_>,
     ) -> Result<(), StoreError> {
+        self.add_notices_until(holder.slot.last, builder)?;
+        if builder.page.next.is_some() || holder.slot.last > builder.notices.horizon {
+            return Ok(());
+        }
+
         let Some(document) = self.open_document(holder)? else { return Ok(()) };
+        let count = document.objects.len();
 
         // Skip the objects that earlier pages have covered.
-        let start = holder.slot.position_after(builder.filter.after);
+        let start = holder.slot.position_after(builder.filter.after, count);
         let has_red_object = self.add_matching_objects(holder, &document, start, builder)?;
 
         // Every read of the most sensitive data (TLP:RED) must be logged.
@@ -256,9 +255,9 @@ impl StixReadSession<'_> {
         }
 
         // If the search has taken too long, end the page here and let the client ask for the rest.
-        let has_advanced = start < document.objects.len();
+        let has_advanced = start < count;
         if builder.page.next.is_none() && has_advanced && builder.began.elapsed() > PAGE_TIME_MAX {
-            builder.page.next = Some(holder.slot.date_added(document.objects.len() - 1));
+            builder.page.next = Some(holder.slot.date_added(count - 1, count));
         }
         Ok(())
     }
@@ -273,7 +272,7 @@ impl StixReadSession<'_> {
         builder: &mut PageBuilder<'_>,
     ) -> Result<bool, StoreError> {
         let PageBuilder { collection, filter, .. } = *builder;
-        let objects = document.objects.iter().enumerate().skip(start);
+        let objects = document.list_objects_from(start, &filter.ids);
         let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
 
         // Work in batches, so that the objects' copies in other documents can be looked up together.
@@ -325,8 +324,11 @@ impl StixReadSession<'_> {
                 continue;
             }
 
+            let stored = Some(StoredCopy { holder: holder.clone(), document: document.clone(), position });
+            let added = slot.date_added(position, document.objects.len());
+
             // This fails if the page has the same object already, or turns out to be full.
-            if page.try_add_object(document, position, slot.date_added(position), filter.limit) {
+            if page.try_add(PageEntry { stored, replacement: None, added }, filter.limit) {
                 has_red_object |= object.marking.tlp == Tlp::Red;
                 self.remember_generated_ids(object, document, slot);
             }

@@ -129,6 +129,12 @@ impl PropertyFilters {
         Ok(())
     }
 
+    /// Whether `match[tlp]` admits a label.
+    pub(super) fn matches_tlp(&self, tlp: Tlp) -> bool {
+        let wanted = self.conditions.get(&(MatchProperty::Tlp, Comparison::Equal));
+        wanted.is_none_or(|wanted| wanted.contains(&Operand::Tlp(tlp)))
+    }
+
     pub(super) fn matches(&self, object: &ServedStixObject) -> bool {
         let mut json = None;
         self.conditions.iter().all(|((property, comparison), wanted)| {

@@ -53,18 +53,35 @@ pub(crate) struct TimelineSlot {
     /// Whether it was published as STIX, and is not converted.
     #[n(5)]
     pub(super) is_stix: bool,
+    /// Whether the last object is dated at a whole millisecond. Slots of earlier releases keep their dates.
+    #[n(6)]
+    is_aligned: Option<bool>,
+    /// Changes when this hub erases a part of the version.
+    #[n(7)]
+    redaction: Option<u64>,
 }
 
 impl TimelineSlot {
-    /// The `date_added` of the object at a position among those that a reader sees. Should a conversion yield more objects than there is
-    /// room for, the rest share the last microsecond.
-    pub(super) fn date_added(&self, position: usize) -> UnixMicros {
-        self.first.saturating_add(position as u64).min(self.last)
+    /// The `date_added` of the object at a position among the `count` that a reader sees. Should a conversion yield more objects than
+    /// there is room for, the rest share the last microsecond.
+    pub(super) fn date_added(&self, position: usize, count: usize) -> UnixMicros {
+        self.first_date(count).saturating_add(position as u64).min(self.last)
     }
 
     /// The first position that may have been added after a time.
-    pub(super) fn position_after(&self, time: UnixMicros) -> usize {
-        usize::try_from(time.saturating_add(1).0.saturating_sub(self.first.0)).unwrap_or(usize::MAX)
+    pub(super) fn position_after(&self, time: UnixMicros, count: usize) -> usize {
+        usize::try_from(time.saturating_add(1).0.saturating_sub(self.first_date(count).0)).unwrap_or(usize::MAX)
+    }
+
+    /// Some clients cut their cursor to milliseconds, and would get the objects of an incomplete one with every poll.
+    fn first_date(&self, count: usize) -> UnixMicros {
+        if self.is_aligned != Some(true) {
+            return self.first;
+        }
+
+        let span = (count as u64).saturating_sub(1);
+        let end = self.first.saturating_add(span).round_up_to_millisecond().min(self.last);
+        UnixMicros(end.0.saturating_sub(span)).max(self.first)
     }
 }
 
@@ -226,7 +243,7 @@ impl Timeline {
         let (Some(slot), Some(live)) = (slot, live) else { return Ok(slot.is_none() && live.is_none()) };
         let object = live.handle.object;
         if slot.version == object.version && slot.leaf == object.index {
-            return Ok(true);
+            return Ok(slot.redaction == live.handle.redaction_id());
         }
 
         // A revocation only removes values from an earlier document, so its objects keep their dates.
@@ -246,7 +263,27 @@ impl Timeline {
         let [before, after] = [0, 1].map(|side| self.random.hash_one((end.0, side)));
         let first = end.max(UnixMicros::now()).saturating_add(1 + before % GAP_MICROS);
         let last = first.saturating_add(objects).saturating_add(SPARE_MICROS + after % objects.max(1));
-        TimelineSlot { document: object.uuid, version: object.version, leaf: object.index, first, last, is_stix }
+        TimelineSlot {
+            document: object.uuid,
+            version: object.version,
+            leaf: object.index,
+            first,
+            last: last.round_up_to_millisecond(),
+            is_stix,
+            is_aligned: Some(true),
+            redaction: live.handle.redaction_id(),
+        }
+    }
+
+    /// Reserves `count` dates after all slots, and returns the last. For none, returns the end of the timeline.
+    pub(super) fn reserve_dates(&self, count: u64) -> Result<UnixMicros, StoreError> {
+        let _writing = self.writing.lock();
+        let mut position: TimelinePosition = self.load_row(POSITION)?.unwrap_or_default();
+        if count > 0 {
+            position.end = position.end.max(UnixMicros::now()).saturating_add(count).round_up_to_millisecond();
+            self.rows.commit_changes([(POSITION.to_owned(), Some(codec::encode(&position)))])?;
+        }
+        Ok(position.end)
     }
 
     pub(super) fn load_slot(&self, document: &ObjectUuid) -> Result<Option<TimelineSlot>, StoreError> {

@@ -1,5 +1,6 @@
 //! The gateway on a real hub, through the real router.
 
+mod endings;
 mod filters;
 mod hidden;
 mod owners;

@@ -7,9 +7,11 @@ use axum::extract::Query;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::outbound::fixture::TestServer;
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 use parking_lot::Mutex;
 
+use super::endings::{attribute, publish_event};
 use super::*;
 use crate::ADDED_FIRST;
 use crate::client::{PollState, SourceConfig};
@@ -83,6 +85,27 @@ async fn a_hub_polls_another_hub() {
     assert!(state.added_after >= Some(there.latest(&there.reader).await), "{state:?}");
     assert_eq!(poll(&here, &source, true).await.added, state.added);
     assert_eq!(here.indicators(&here.writer, "").await, ids([1, 3]));
+
+    // An ending replaces the value, and a return brings it back.
+    let request = Arc::new(());
+    let account = here.hub.context.accounts.snapshot().all().next().unwrap().principal();
+    let reader = here.hub.context.access.reader(account, crate::read::OUTPUT, Arc::downgrade(&request));
+    for (version, number) in [(1, 4), (2, 5), (3, 4)] {
+        publish_event(&there, version, &[attribute(number, true, "PAP:GREEN")]).await;
+        let state = poll(&here, &source, false).await;
+        assert_eq!((state.error, state.rejections), (None, Vec::new()));
+
+        let latest = here.get(&here.reader, "objects/").await.to_string();
+        assert_eq!(latest.contains("beacon4"), number == 4, "{latest}");
+
+        let mut domains = 0;
+        for handle in reader.scan_candidates(&Default::default()) {
+            let Some(opened) = reader.open(&handle.unwrap()).unwrap() else { continue };
+            domains +=
+                opened.view().units().of_kind(UnitKind::Attribute).filter(|unit| unit.type_name == "domain").count();
+        }
+        assert_eq!(domains, 3, "version {version}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
