@@ -92,6 +92,8 @@ pub(crate) struct Options {
 pub(super) enum YearStage {
     /// `--editions` editions of a list of `--feed` values, with 1 % churn.
     Feed,
+    /// Pages of ten from MISP's search in a list of `--feed` values, compared with a small one.
+    Pages,
     /// The disk space of `--intelmq` events.
     Telemetry,
     /// `--events` events of many sizes, with edits and sightings. The later stages run on this pool.

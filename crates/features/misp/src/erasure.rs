@@ -28,6 +28,9 @@ pub(crate) fn erase_data_of_removed_versions(
         // the erasure.
         let class = events.withdrawals.latest_withdrawal_class(&removal.uuid)?;
         discard_erased_drafts_and_clusters(events, removal, class)?;
+        if removal.is_erased {
+            events.arrivals.erase_version(&removal.uuid, removal.version)?;
+        }
 
         // Annotations and local tags go only once no version of the event is left. Handle each such event once.
         let is_destroyed = removal.is_erased && removal.live_since.is_none();

@@ -9,6 +9,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod api;
+mod arrivals;
 pub mod commands;
 pub mod connector;
 pub mod contributions;
@@ -22,6 +23,7 @@ mod local_tags;
 mod organisations;
 mod pushed_clusters;
 pub mod reader;
+mod result_keys;
 mod taxonomies;
 
 pub use copies::ServerCopy;

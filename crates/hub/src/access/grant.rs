@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_interop::assets::{Assets, VictimUnits};
 use cresset_policy::{MarkingClass, Obligation};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::{Attribute, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::schema::Schema;
@@ -99,6 +99,12 @@ impl ReadGrant {
     /// Whether anything that is shown belongs to an exercise.
     pub fn shows_exercise(&self) -> bool {
         self.profile.summary.classes.iter().zip(&self.verdict).any(|(class, shown)| class.exercise && shown.is_some())
+    }
+
+    /// When the last embargo on anything that is shown has ended.
+    pub fn last_embargo_end(&self, now: UnixSeconds) -> Option<UnixSeconds> {
+        let shown = self.profile.summary.classes.iter().zip(&self.verdict).filter(|(_, shown)| shown.is_some());
+        shown.filter_map(|(class, _)| class.not_before).filter(|end| *end <= now).max()
     }
 
     /// An opaque number that changes when policy or assets show more or less of the version.

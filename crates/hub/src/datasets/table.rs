@@ -93,6 +93,8 @@ datasets! {
         Shared;
     MatchingSecrets = "values asked in private matching" at "matching":
         ErasedByFeature, Rebuilt, Shared;
+    MispArrivals = "arrival times of MISP events" at "misp-arrivals/":
+        Absent("holds only UUIDs, account ids, digests and times"), Rebuilt, Shared;
     MispConnectors = "the state of MISP connectors" at "misp/":
         ErasedByFeature, Rebuilt, Shared;
     MispContributions = "MISP drafts" at "":

@@ -5,6 +5,7 @@
 mod console;
 mod edits;
 mod feed;
+mod pages;
 mod pair;
 mod pollers;
 mod pool;
@@ -26,8 +27,9 @@ use crate::topology::Topology;
 use crate::{disk, founding};
 
 /// Stages that share two hubs. Those that measure disk space get empty ones, where no compaction of other data distorts it.
-const GROUPS: [&[YearStage]; 3] = [
+const GROUPS: [&[YearStage]; 4] = [
     &[YearStage::Feed],
+    &[YearStage::Pages],
     &[YearStage::Telemetry],
     &[YearStage::Pool, YearStage::Situation, YearStage::Edits, YearStage::Pollers, YearStage::Console],
 ];
@@ -121,6 +123,7 @@ fn run_stage(
 
     let title = match stage {
         YearStage::Feed => format!("{} editions of a feed of {values} values", options.editions),
+        YearStage::Pages => format!("Pages of ten of {} values", values.max(pages::VALUES_MIN)),
         YearStage::Telemetry => format!("{telemetry} IntelMQ events"),
         YearStage::Pool => format!("A pool of {events} events"),
         YearStage::Situation => "A restart and a change of policy".to_owned(),
@@ -131,6 +134,7 @@ fn run_stage(
 
     let figures = story.run_step(&title, || match stage {
         YearStage::Feed => feed::benchmark_feed_editions(pair, values, options.editions.into()),
+        YearStage::Pages => pages::compare_page_costs_by_size(pair, values.max(pages::VALUES_MIN)),
         YearStage::Telemetry => telemetry::measure_telemetry_disk_usage(pair, telemetry),
         YearStage::Pool => pool::fill_and_measure_overhead(pair, events),
         YearStage::Situation => situation::benchmark_situation_page(pair),

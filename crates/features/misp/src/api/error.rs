@@ -58,6 +58,11 @@ impl ApiError {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "The response is too long. Request pages with `limit` and `page`.")
     }
 
+    pub(super) fn too_many_results() -> Self {
+        let message = "The search has too many results to sort. Request shorter periods with `timestamp: [FROM, TO]`.";
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+    }
+
     /// The error for a task that ended without a result.
     pub(super) fn interrupted() -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "The response could not be completed.")

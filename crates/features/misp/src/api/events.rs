@@ -22,7 +22,7 @@ use super::params::MispParams;
 use super::read::delay_if_not_found;
 use super::streaming::stream_response;
 use super::{Api, ApiState, schemas};
-use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, VisibleDrafts};
+use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, TimeUse, VisibleDrafts};
 
 /// Lists the visible events, including those converted from other formats. With `minimal`, returns the short list that servers use
 /// to pull.
@@ -70,18 +70,19 @@ fn build_index_page_if_changed(
 ) -> Result<ListWithEtag<EventIndexPage>> {
     let reader = &match (request.is_pull, request.is_minimal) {
         (true, _) => reader.for_pull(),
-        (false, true) => reader.clone(),
-        (false, false) => reader.with_other_formats(),
+        (false, true) => reader.with_arrival_times(TimeUse::Cursor)?,
+        (false, false) => reader.with_other_formats().with_arrival_times(TimeUse::Cursor)?,
     };
 
-    // Servers that pull get no drafts.
-    let with_drafts = !request.is_minimal && !is_true(params.get("published"));
+    // Servers that pull get no drafts, and neither do accounts with arrival times: a draft has not arrived.
+    let with_drafts = !request.is_minimal && !is_true(params.get("published")) && !reader.has_arrival_times();
     let drafts = if with_drafts { reader.list_drafts()? } else { VisibleDrafts::default() };
 
     // The ETag is cached only if the result depends on the store alone. Drafts and relative times such as `7d` can
     // change the result without a change to the store.
     let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
-    let cache_key = if is_stable { Some(format!("index {}", Value::Object(params))) } else { None };
+    let cache_key =
+        if is_stable { Some(format!("index {} {}", reader.arrivals_revision(), Value::Object(params))) } else { None };
     reader
         .build_list_with_etag(cache_key.as_deref(), build_etag_matcher(headers), || request.build_page(reader, &drafts))
 }
@@ -150,7 +151,8 @@ impl ViewOptions {
         let event = if self.is_pull {
             reader.for_pull().open_published(name)?
         } else {
-            reader.with_other_formats().with_related_events(self.with_related).open_draft_or_published(name)?
+            let reader = reader.with_other_formats().with_arrival_times(TimeUse::Display)?;
+            reader.with_related_events(self.with_related).open_draft_or_published(name)?
         };
         let Some(mut event) = event else { return Ok(None) };
         let sightings = if self.with_sightings { reader.load_sightings_with_draft(&event)? } else { Vec::new() };

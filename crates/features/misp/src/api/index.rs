@@ -160,7 +160,10 @@ impl EventIndexBuilder<'_> {
     /// Whether an event passes the filters that need only its handle.
     fn passes_handle_filters(&self, handle: &ObjectHandle) -> bool {
         !self.drafts.lines.contains_key(&handle.object.uuid)
-            && self.request.criteria.accept_published(handle.object.version, self.reader.find_publish_time(handle))
+            && self
+                .request
+                .criteria
+                .accept_published(self.reader.find_timestamp(handle), self.reader.find_publish_time(handle))
     }
 
     /// Whether the entries of all the next `count` candidates will be read, so that they can be read together.
@@ -215,9 +218,11 @@ impl EventIndexBuilder<'_> {
             IndexRow::Published(handle) => handle,
             IndexRow::Line(line) => return Ok(Some(order.key(line.fields(), line.fields()))),
         };
-        if let Some(key) =
-            order.key_of_published(&handle.object.uuid, handle.object.version, self.reader.find_publish_time(handle))
-        {
+        if let Some(key) = order.key_of_published(
+            &handle.object.uuid,
+            self.reader.find_timestamp(handle),
+            self.reader.find_publish_time(handle),
+        ) {
             return Ok(Some(key));
         }
         Ok(self.take_or_load_index_entry(handle)?.map(|line| order.key(line.fields(), line.fields())))

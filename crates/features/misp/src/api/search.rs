@@ -4,10 +4,16 @@ mod decay;
 mod detail;
 mod detection;
 pub(super) mod download;
+mod endings;
 mod execution;
+mod keyed_results;
 mod matches;
 mod output_options;
+mod paging;
+mod response;
 mod results;
+#[cfg(test)]
+mod tests;
 mod url;
 
 use axum::extract::State;
@@ -18,8 +24,9 @@ use cresset_hub::access::ReadLane;
 use cresset_interop::misp::server::{Fields, IndexFeature, RestSearchScope, SearchCriteria};
 use tokio::time::Instant;
 
-use self::execution::write_search_results;
 use self::output_options::{ReturnFormat, SearchOutputOptions};
+use self::paging::RequestDigest;
+use self::response::write_search_results;
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::streaming::stream_response;
@@ -77,13 +84,14 @@ async fn stream_search_results(
     scope: RestSearchScope,
 ) -> Result<Response> {
     let (criteria, options) = parse_search(&params, scope, api.hub.now().0)?;
+    let request = RequestDigest::new(params, scope);
     let publisher = api.publisher.clone();
     let started = Instant::now();
     let is_lookup = is_value_lookup(&criteria);
     let lane = if is_lookup { ReadLane::Lookup } else { ReadLane::Bulk };
 
     let response = stream_response(api, caller, options.output_target().in_lane(lane), move |reader, out| {
-        write_search_results(reader, &publisher, &criteria, &options, out)
+        write_search_results(reader, &publisher, &criteria, &options, request, out)
     });
     let response = response.await;
 

@@ -1,14 +1,22 @@
 //! State that event readers keep between requests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use cresset_gateway::storage::KeyValueStore;
-use cresset_hub::access::{AccountId, ReadCheckpoint};
+use cresset_hub::access::{AccountId, ObjectHandle, ReadCheckpoint};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
+use crate::arrivals::Arrivals;
 use crate::local_tags::OrganisationTags;
+
+/// An account's arrival times as one request sees them.
+pub(super) struct RequestArrivals {
+    pub(super) times: Arrivals,
+    /// The version of each event that the request opened last, and so serves.
+    pub(super) opened: parking_lot::Mutex<HashMap<ObjectUuid, ObjectHandle>>,
+}
 
 /// Maximum cached entity tags across all accounts.
 const LISTS_MAX: u64 = 4_096;

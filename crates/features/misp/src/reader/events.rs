@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 
 use cresset_gateway::accounts::{Account, Accounts};
 use cresset_gateway::config::EventFormat;
+use cresset_gateway::endings::EndingLedger;
 use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
 use cresset_hub::access::{AccessAction, AccessService, OutputTarget, Reader, SearchTerm};
@@ -17,11 +18,13 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::caches::{EtagCache, HiddenAfterPullCache, OutlineStore};
+use super::caches::{EtagCache, HiddenAfterPullCache, OutlineStore, RequestArrivals};
+use crate::arrivals::ArrivalStore;
 use crate::contributions::Contributions;
 use crate::ids::NumericIds;
 use crate::local_tags::{LocalTags, OrganisationTags};
 use crate::pushed_clusters::PushedClusters;
+use crate::result_keys::SearchCache;
 
 /// The shared state from which [`EventReader`]s are created.
 pub struct MispEventService {
@@ -44,6 +47,9 @@ pub struct MispEventService {
     pub(crate) withdrawals: Arc<Withdrawals>,
     pub(super) retired: HiddenAfterPullCache,
     pub(super) etags: EtagCache,
+    pub(crate) searches: SearchCache,
+    pub(crate) arrivals: ArrivalStore,
+    pub(super) endings: Arc<EndingLedger>,
 }
 
 /// Reads for one account, under one state of the policy. Every call blocks.
@@ -52,7 +58,7 @@ pub struct EventReader<'a> {
     pub(crate) events: &'a MispEventService,
     pub(crate) account: &'a Account,
     pub(super) objects: Reader<'a>,
-    pub(super) local_tags: Arc<OrganisationTags>,
+    pub(crate) local_tags: Arc<OrganisationTags>,
     /// Whether to read annotation events (containers for notes and proposals) instead of ordinary ones: see [`Self::for_kind_of_event`].
     pub(super) reads_annotation_events: bool,
     /// When reading for a MISP server, the other formats that it receives as events.
@@ -63,6 +69,10 @@ pub struct EventReader<'a> {
     pub(super) adds_related: bool,
     /// If set, an opened event may lack the elements that have none of these terms.
     pub(super) element_filter: Option<Arc<[SearchTerm]>>,
+    /// Whether a large event that must be opened whole is kept for the next request.
+    pub(super) caches_large_events: bool,
+    /// If set, these times replace the authors' timestamps.
+    pub(super) arrivals: Option<Arc<RequestArrivals>>,
 }
 
 impl MispEventService {
@@ -85,6 +95,9 @@ impl MispEventService {
             withdrawals,
             retired: HiddenAfterPullCache::default(),
             etags: EtagCache::default(),
+            searches: SearchCache::default(),
+            arrivals: ArrivalStore::new(&storage.key_value_store(Dataset::MispArrivals), context.hub.now()),
+            endings: context.endings.clone(),
         }
     }
 
@@ -134,6 +147,8 @@ impl MispEventService {
             is_brief: false,
             adds_related: false,
             element_filter: None,
+            caches_large_events: false,
+            arrivals: None,
         }
     }
 
@@ -171,7 +186,7 @@ impl<'a> EventReader<'a> {
 
     /// A reader that ignores PAP; see [`Reader::ignoring_pap`]. Its results must not be served.
     pub(crate) fn without_pap(&self) -> Self {
-        Self { objects: self.objects.ignoring_pap(), ..self.clone() }
+        Self { objects: self.objects.ignoring_pap(), arrivals: None, ..self.clone() }
     }
 
     /// A copy of this reader for a MISP server, which redistributes what it receives.

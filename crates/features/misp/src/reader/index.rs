@@ -117,7 +117,10 @@ impl<'a> EventReader<'a> {
         let published = self.find_publish_time(handle);
         let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published };
 
-        let line = IndexEntry::from_parts(found.rows, uuid, self.events.ids.numbering().number_of(uuid), context)?;
+        let mut line = IndexEntry::from_parts(found.rows, uuid, self.events.ids.numbering().number_of(uuid), context)?;
+        if let Some(time) = self.find_arrival_time(uuid) {
+            line = line.with_timestamp(time.0);
+        }
         Some(match self.local_tags.contains_key(uuid) {
             true => line.with_local_tags(self.local_tags_of(uuid)),
             false => line,

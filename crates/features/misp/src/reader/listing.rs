@@ -15,6 +15,7 @@ use cresset_provenance::StoreError;
 
 use super::{EventReader, EventView};
 use crate::contributions::{ContributionEntry, Result};
+use crate::result_keys::EventState;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListingScope {
@@ -63,6 +64,29 @@ impl ListedEvent<'_, '_> {
         self.draft.is_none().then_some(self.handle)
     }
 
+    /// A draft's place in the order of saving.
+    pub(crate) fn draft_number(&self) -> Option<u64> {
+        self.draft.map(|(entry, _)| entry.number.0)
+    }
+
+    /// Identifies what the account sees of the event; `None` if it is hidden.
+    pub(crate) fn find_state(&self) -> Result<Option<EventState>, StoreError> {
+        let shown = match self.draft_number() {
+            Some(number) => Some(number),
+            None => self.reader.decide_visibility(self.handle)?.grant().map(|grant| grant.digest()),
+        };
+        Ok(shown.map(|shown| EventState {
+            content: Some((self.handle.object, shown)),
+            published: self.reader.find_publish_time(self.handle),
+            revision: self.reader.find_arrival(self.uuid()).map_or(0, |arrival| arrival.revision),
+        }))
+    }
+
+    pub(crate) fn is_feed_edition(&self) -> Result<bool, StoreError> {
+        let Some(handle) = self.published_handle() else { return Ok(false) };
+        Ok(self.reader.decide_visibility(handle)?.grant().is_some_and(|grant| grant.is_feed_edition()))
+    }
+
     pub(crate) fn load_index_entry(&self) -> Result<Option<IndexEntry>, StoreError> {
         self.draft.map_or_else(|| self.reader.load_index_entry(self.handle), |(_, line)| Ok(Some(line.clone())))
     }
@@ -70,7 +94,11 @@ impl ListedEvent<'_, '_> {
     /// The event's sort key, for an order based on event fields.
     pub(crate) fn compute_sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
         let to_key = |handle: &ObjectHandle| {
-            order.key_of_published(&handle.object.uuid, handle.object.version, self.reader.find_publish_time(handle))
+            order.key_of_published(
+                &handle.object.uuid,
+                self.reader.find_timestamp(handle),
+                self.reader.find_publish_time(handle),
+            )
         };
         match self.published_handle().and_then(to_key) {
             Some(key) => Ok(self.reader.decide_visibility(self.handle)?.grant().map(|_| key)),
@@ -197,6 +225,15 @@ impl<'a> EventReader<'a> {
             })?;
         }
         Ok((!is_done).then_some(drafted))
+    }
+
+    /// The events of which `listing` may have a draft.
+    pub(crate) fn list_drafted_events(&self, listing: ListingScope) -> Result<BTreeSet<ObjectUuid>> {
+        if listing == ListingScope::Published {
+            return Ok(BTreeSet::new());
+        }
+        let drafts = self.refresh_and_list_own_drafts(&Query::default().uuids)?;
+        Ok(drafts.iter().map(|entry| entry.contribution.event).collect())
     }
 
     pub(crate) fn open_listed_event(&self, listing: ListingScope, event: ObjectUuid) -> Result<Option<EventView>> {

@@ -4,9 +4,12 @@
 //! drafts, local tags, numeric ids, annotations of other organisations, tombstones for servers that pull, and objects of other formats as events.
 
 mod annotations;
+mod arrival_updates;
+mod arrivals;
 mod caches;
 mod converted;
 mod drafts;
+mod endings;
 mod etags;
 mod events;
 mod fetches;
@@ -14,6 +17,7 @@ mod history;
 mod index;
 mod listing;
 mod outlines;
+mod pages;
 mod published;
 mod quarantine;
 mod query;
@@ -24,7 +28,9 @@ mod sync;
 mod timestamps;
 mod view;
 
+pub(crate) use arrival_updates::TimeUse;
 pub(crate) use drafts::{OVERTAKEN, VisibleDrafts};
+pub(crate) use endings::Ending;
 pub(crate) use etags::ListWithEtag;
 pub use events::{EventReader, MispEventService};
 pub(crate) use index::IndexExtract;

@@ -64,6 +64,10 @@ impl<'a> EventReader<'a> {
         if !self.is_served_as_event(handle)? {
             return Ok(None);
         }
+        if self.should_cache_event(handle)? {
+            return self.complete_event(handle, self.open_cached_event(handle)?);
+        }
+
         let Some(authorised) = self.open_with_element_filter(handle)? else { return Ok(None) };
         let related = if self.adds_related { Some(self.find_related_to_view(&authorised)?) } else { None };
 
@@ -71,7 +75,7 @@ impl<'a> EventReader<'a> {
         if let (Some(EventView::Small(event)), Some(mut related)) = (&mut event, related) {
             related.move_into_event(event);
         }
-        Ok(event.map(|event| event.with_local_tags(self.local_tags_of(&handle.object.uuid))))
+        self.complete_event(handle, event)
     }
 
     fn open_with_element_filter(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
@@ -142,13 +146,19 @@ impl<'a> EventReader<'a> {
         }
 
         // The index has the times of storing, but a quarantine brings back older events.
-        let since = UnixSeconds(*query.stored.start());
-        query.stored = self.events.access.find_search_start(since)..=*query.stored.end();
+        let mut since = UnixSeconds(*query.stored.start());
+        if self.has_arrival_times() {
+            since = self.convert_query_to_storage_times(&mut query);
+        } else {
+            query.stored = self.events.access.find_search_start(since)..=*query.stored.end();
+        }
 
+        let is_recent = move |handle: &ObjectHandle| match self.has_arrival_times() {
+            true => self.find_arrival_time(&handle.object.uuid).is_some_and(|time| time >= since),
+            false => handle.stored >= since || self.find_publish_time(handle) >= since,
+        };
         let is_covered = move |handle: &ObjectHandle| {
-            self.handles_kind_of_event(&handle.object.uuid)
-                && self.serves_format(handle)
-                && (handle.stored >= since || self.find_publish_time(handle) >= since)
+            self.handles_kind_of_event(&handle.object.uuid) && self.serves_format(handle) && is_recent(handle)
         };
         self.objects.scan_candidates(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
     }
@@ -171,7 +181,8 @@ impl<'a> EventReader<'a> {
 
         let Some(creator) = creator else { return self.load_index_entry(handle) };
         let event = &handle.object.uuid;
-        Ok(Some(IndexEntry::outline(event, self.events.ids.get_or_assign_id(event), handle.object.version, &creator)))
+        let id = self.events.ids.get_or_assign_id(event);
+        Ok(Some(IndexEntry::outline(event, id, self.find_timestamp(handle), &creator)))
     }
 
     pub(super) fn register_ids_and_render(&self, authorised: AuthorisedView) -> Option<EventView> {

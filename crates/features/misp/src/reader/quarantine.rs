@@ -9,7 +9,7 @@ use super::EventReader;
 impl EventReader<'_> {
     /// An event's `publish_timestamp`. It moves when a quarantine brings the version back, so that polls find it.
     pub(crate) fn find_publish_time(&self, handle: &ObjectHandle) -> UnixSeconds {
-        self.objects.find_served_since(handle)
+        self.find_arrival_time(&handle.object.uuid).unwrap_or_else(|| self.objects.find_served_since(handle))
     }
 
     /// An event's versions in the order in which the account's server must see them. The last is the one to serve.

@@ -136,16 +136,15 @@ impl EventReader<'_> {
         let are_registered = self.events.ids.register_events(opened.iter().flatten().map(|it| it.view()));
 
         let mut opened = opened.into_iter();
-        let render = |handle: &ObjectHandle| {
+        let mut render = |handle: &ObjectHandle| {
             let authorised = if has_non_misp_format(handle) { None } else { opened.next()? }?;
-            let event = if are_registered {
+            if are_registered {
                 self.render_authorised_view(authorised)
             } else {
                 self.register_ids_and_render(authorised)
-            }?;
-            Some(event.with_local_tags(self.local_tags_of(&handle.object.uuid)))
+            }
         };
-        Ok(handles.iter().map(render).collect())
+        handles.iter().map(|handle| self.complete_event(handle, render(handle))).collect()
     }
 }
 

@@ -41,6 +41,11 @@ impl<'a> DetectionResultFilter<'a> {
         Ok(Some(Self { reader, detector, criteria, options: form, feeds_detection }))
     }
 
+    /// Whether it can remove attributes, and not only add scores.
+    pub(super) fn may_exclude(&self) -> bool {
+        self.feeds_detection || self.options.without_listed || self.options.decay.excludes_decayed
+    }
+
     /// Filters and scores a portion of an event in place.
     pub(super) fn filter_and_score(&self, portion: &mut ServedEvent) -> Result<(), StoreError> {
         self.remove_excluded_and_add_scores(&self.assess_attributes(portion)?, portion);

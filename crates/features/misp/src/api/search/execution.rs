@@ -5,7 +5,6 @@ use std::io::Write;
 use std::ops::ControlFlow;
 
 use cresset_hub::access::{ObjectHandle, Query};
-use cresset_hub::publish::Publisher;
 use cresset_interop::misp::server::{
     Fields, Page, RestSearchScope, ResultOrder, SearchCriteria, ServedEvent, SightingsByAttribute, SortKey,
 };
@@ -26,59 +25,19 @@ use crate::contributions::ContributionError;
 use crate::organisations::host_organisation;
 use crate::reader::{EventReader, EventView, ListedEvent, ListingScope, RelatedEvents};
 
-/// Answers MISP's `restSearch`: finds the events, attributes or objects that match `criteria` among those that
-/// `reader` may see. Writes one page of them to `out`, with the HTTP headers, in the format that `options` asks
-/// for, such as JSON, CSV or a block list.
-pub(super) fn write_search_results(
-    reader: &EventReader<'_>,
-    publisher: &Publisher,
-    criteria: &SearchCriteria,
-    options: &SearchOutputOptions,
-    out: &mut ResponseWriter,
-) -> Result<()> {
-    // Objects of other formats are searched too, as if they were MISP events.
-    let reader = reader.with_other_formats();
-
-    // If only single elements are returned, avoid opening the rest of each event.
-    let reader = &if options.omits_other_event_elements() { reader.for_attribute_search(criteria)? } else { reader };
-
-    // Collect the whole page first, because the headers count its results.
-    let query = reader.build_search_query(criteria)?;
-    let guard = publisher.benign().get_or_rebuild_guard();
-    let detection = DetectionResultFilter::new(reader, criteria, options)?;
-    let search = RestSearch {
-        reader,
-        query: &query,
-        criteria,
-        options,
-        warning_lists: guard.warning_lists(),
-        detection_filter: detection.as_ref(),
-    };
-    let page = search.collect_result_page()?;
-
-    // A usage restriction (PAP label) can forbid blocking a value. Tell the client if that is the only reason why
-    // its block list is empty.
-    let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.has_results_without_pap()?;
-    out.headers = options.build_response_headers(page.count, page.skipped, is_emptied_by_pap);
-    search.write_response(page, out)?;
-
-    // End with the closing brackets of JSON, or with the notice about PAP.
-    out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(response_write_error)
-}
-
-struct RestSearch<'r, 'a> {
-    reader: &'r EventReader<'a>,
+pub(super) struct RestSearch<'r, 'a> {
+    pub(super) reader: &'r EventReader<'a>,
     /// Selects the published events that may match.
-    query: &'r Query,
-    criteria: &'r SearchCriteria,
-    options: &'r SearchOutputOptions,
-    warning_lists: &'r WarningLists,
-    detection_filter: Option<&'r DetectionResultFilter<'r>>,
+    pub(super) query: &'r Query,
+    pub(super) criteria: &'r SearchCriteria,
+    pub(super) options: &'r SearchOutputOptions,
+    pub(super) warning_lists: &'r WarningLists,
+    pub(super) detection_filter: Option<&'r DetectionResultFilter<'r>>,
 }
 
 impl RestSearch<'_, '_> {
     /// Collects the requested page of results.
-    fn collect_result_page(&self) -> Result<RestSearchPage> {
+    pub(super) fn collect_result_page(&self) -> Result<RestSearchPage> {
         let Self { criteria, options, .. } = *self;
         if options.format == ReturnFormat::Text && criteria.is_plain() && !options.without_listed {
             return self.collect_value_list_page();
@@ -91,10 +50,20 @@ impl RestSearch<'_, '_> {
         }
 
         if page.is_too_long() {
-            return Err(ApiError::response_too_long());
+            let is_deep_page = criteria.page.before > 0 && self.sorts_elements();
+            return Err(if is_deep_page { ApiError::too_many_results() } else { ApiError::response_too_long() });
         }
         page.append_sorted_results();
         Ok(page)
+    }
+
+    pub(super) fn sorts_elements(&self) -> bool {
+        self.criteria.order.as_ref().is_some_and(|order| !order.is_by_event())
+    }
+
+    /// Whether time, sightings or warning lists decide what is a result, beside the events themselves.
+    pub(super) fn may_exclude_matches(&self) -> bool {
+        self.detection_filter.is_some_and(DetectionResultFilter::may_exclude)
     }
 
     /// Fills the page in an order that comes from records or index entries, so events are sorted before any is opened.
@@ -132,7 +101,7 @@ impl RestSearch<'_, '_> {
             // One extra result shows that the page is full.
             let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
             let accept = |handle: &ObjectHandle| {
-                criteria.accept_published(handle.object.version, reader.find_publish_time(handle))
+                criteria.accept_published(reader.find_timestamp(handle), reader.find_publish_time(handle))
             };
             reader.for_each_prefetched_event(self.listing_scope(), query, accept, expected, &mut visit)?;
         } else {
@@ -159,8 +128,8 @@ impl RestSearch<'_, '_> {
     }
 
     /// Returns whether the version and storage time of a published event meet the criteria.
-    fn matches_version_and_storage_time(&self, handle: &ObjectHandle) -> bool {
-        self.criteria.accept_published(handle.object.version, self.reader.find_publish_time(handle))
+    pub(super) fn matches_version_and_storage_time(&self, handle: &ObjectHandle) -> bool {
+        self.criteria.accept_published(self.reader.find_timestamp(handle), self.reader.find_publish_time(handle))
     }
 
     /// Opens a published event, and returns it if it passes the filters on event fields.
@@ -175,7 +144,7 @@ impl RestSearch<'_, '_> {
     }
 
     /// Whether an event may match, judging by its index entry. That of a published event is read only if needed.
-    fn entry_may_match(&self, listed: &ListedEvent<'_, '_>) -> Result<bool, ContributionError> {
+    pub(super) fn entry_may_match(&self, listed: &ListedEvent<'_, '_>) -> Result<bool, ContributionError> {
         if listed.published_handle().is_some() && !self.criteria.asks_for_event_fields() {
             return Ok(true);
         }
@@ -233,15 +202,15 @@ impl RestSearch<'_, '_> {
         Ok(self.add_matches(&event, page)?)
     }
 
-    /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.
-    fn listing_scope(&self) -> ListingScope {
+    /// Analysts find their organisation's drafts, as in MISP. Exports and arrival times are for published events only.
+    pub(super) fn listing_scope(&self) -> ListingScope {
         let is_for_people = matches!(self.options.format, ReturnFormat::Json | ReturnFormat::Csv);
-        let with_drafts = is_for_people && !self.criteria.asks_for_published();
+        let with_drafts = is_for_people && !self.criteria.asks_for_published() && !self.reader.has_arrival_times();
         if with_drafts { ListingScope::WithDrafts } else { ListingScope::Published }
     }
 
     /// Whether the search would have a result if PAP allowed it.
-    fn has_results_without_pap(&self) -> Result<bool> {
+    pub(super) fn has_results_without_pap(&self) -> Result<bool> {
         let mut criteria = self.criteria.clone();
         criteria.page = Page { limit: Some(1), before: 0 };
         criteria.order = None;
@@ -288,7 +257,7 @@ impl RestSearch<'_, '_> {
     }
 
     /// Whether an event still matches after the detection and warning-list filters.
-    fn matches_after_filtering(&self, event: &EventView) -> Result<bool, StoreError> {
+    pub(super) fn matches_after_filtering(&self, event: &EventView) -> Result<bool, StoreError> {
         for portion in event.readable_portions().filter(|portion| self.criteria.accept_event(portion)) {
             if self.criteria.accept_event(&*self.filter_and_score_portion(portion)?) {
                 return Ok(true);
@@ -298,16 +267,18 @@ impl RestSearch<'_, '_> {
     }
 
     /// Adds a whole event; a large one is rendered only when it is written.
-    fn add_event(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        match (page.begin_next_result(), event) {
-            (PagePosition::Before, _) => Ok(true),
-            (PagePosition::After, _) => Ok(false),
-            (PagePosition::On, EventView::Large(_)) => {
+    pub(super) fn add_event(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
+        // Recording can fail, and a small event can have any number of endings.
+        let is_streamed = matches!(event, EventView::Large(_)) || self.records_results();
+        match page.begin_next_result() {
+            PagePosition::Before => Ok(true),
+            PagePosition::After => Ok(false),
+            PagePosition::On if is_streamed => {
                 page.large_events.push((std::mem::take(&mut page.text), *event.uuid()));
                 Ok(true)
             }
             // Writing to memory cannot fail.
-            (PagePosition::On, EventView::Small(_)) => {
+            PagePosition::On => {
                 Ok(self.write_event(event, self.load_sightings(event)?, &mut page.shared, &mut page.text)?.is_ok())
             }
         }
@@ -342,6 +313,7 @@ impl RestSearch<'_, '_> {
 
         let written = match self.options.format {
             ReturnFormat::Stix => write_stix(event, change, shared, out),
+            _ if self.records_results() => self.write_recorded_event(event, change, out),
             _ => write_event_json(event, change, &Fields::new(), out),
         };
 
@@ -372,7 +344,7 @@ impl RestSearch<'_, '_> {
         self.options.detail.apply_detail_options_recursively(portion.fields_mut(), self.warning_lists);
     }
 
-    fn write_response(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
+    pub(super) fn write_response(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
         if self.options.format != ReturnFormat::Stix {
             return self.write_results(&mut page, out);
         }
@@ -387,22 +359,27 @@ impl RestSearch<'_, '_> {
             out.write_all(before).map_err(response_write_error)?;
             // For a slow client this runs much later, so reread the event under the current policy. If it is gone, the response
             // fails.
-            let event = self
-                .reader
-                .with_current_policy()
-                .open_listed_event(self.listing_scope(), *uuid)?
-                .ok_or_else(ApiError::interrupted)?;
-            self.write_event(&event, self.load_sightings(&event)?, &mut page.shared, out)??;
+            let reader = &self.reader.with_current_policy();
+            let event = match reader.open_listed_event(self.listing_scope(), *uuid)? {
+                Some(event) => event,
+                None => self.open_ended_event(uuid)?.ok_or_else(ApiError::interrupted)?,
+            };
+            RestSearch { reader, ..*self }.write_event(
+                &event,
+                self.load_sightings(&event)?,
+                &mut page.shared,
+                out,
+            )??;
         }
         out.write_all(&page.text).map_err(response_write_error)
     }
 
-    fn load_sightings(&self, event: &EventView) -> Result<SightingsByAttribute, ContributionError> {
+    pub(super) fn load_sightings(&self, event: &EventView) -> Result<SightingsByAttribute, ContributionError> {
         let seen = if self.options.with_sightings { self.reader.load_sightings_with_draft(event)? } else { Vec::new() };
         Ok(seen.into_iter().collect())
     }
 
-    fn filter_and_score_portion<'e>(
+    pub(super) fn filter_and_score_portion<'e>(
         &self,
         mut portion: Cow<'e, ServedEvent>,
     ) -> Result<Cow<'e, ServedEvent>, StoreError> {

@@ -27,7 +27,17 @@ pub(super) fn find_and_render_matches<'e>(
     options: &'e SearchOutputOptions,
     lists: &'e WarningLists,
 ) -> PortionMatches<'e> {
-    let matches = select_elements(event, criteria, options);
+    render_matches(event, select_elements(event, criteria, options), criteria, options, lists)
+}
+
+/// Pairs the sort key of each of some matches with its rendered text.
+pub(super) fn render_matches<'e>(
+    event: &'e ServedEvent,
+    matches: Vec<ElementMatch<'e>>,
+    criteria: &'e SearchCriteria,
+    options: &'e SearchOutputOptions,
+    lists: &'e WarningLists,
+) -> PortionMatches<'e> {
     let fields = event.fields();
     let keys: Vec<SortKey> =
         matches.iter().map(|element| compute_sort_key(fields, *element, criteria, options.scope)).collect();
@@ -75,7 +85,7 @@ fn returns_objects(options: &SearchOutputOptions) -> bool {
 }
 
 /// Selects the matching attributes, or the objects that have one.
-fn select_elements<'e>(
+pub(super) fn select_elements<'e>(
     event: &'e ServedEvent,
     criteria: &SearchCriteria,
     options: &SearchOutputOptions,
@@ -99,7 +109,7 @@ fn select_elements<'e>(
 }
 
 /// The sort key of a match. In a search for objects, an attribute sorts by its object.
-fn compute_sort_key(
+pub(super) fn compute_sort_key(
     event: &Fields,
     (object, element): ElementMatch<'_>,
     criteria: &SearchCriteria,

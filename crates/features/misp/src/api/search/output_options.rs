@@ -117,7 +117,17 @@ impl SearchOutputOptions {
 
     /// Whether a result shows nothing of its event's other elements, such as its galaxies.
     pub(super) fn omits_other_event_elements(&self) -> bool {
-        self.scope != RestSearchScope::Events && self.format != ReturnFormat::Stix && !self.detail.with_galaxies
+        self.scope != RestSearchScope::Events && self.renders_elements_alone()
+    }
+
+    /// Whether an attribute or object that is known to match can be rendered without the others.
+    pub(super) fn renders_elements_alone(&self) -> bool {
+        self.format != ReturnFormat::Stix && !self.detail.with_galaxies
+    }
+
+    /// Whether each result is a whole event. The other formats list its attributes.
+    pub(super) fn returns_events(&self) -> bool {
+        self.scope == RestSearchScope::Events && matches!(self.format, ReturnFormat::Json | ReturnFormat::Stix)
     }
 
     pub(super) fn body_prefix(&self) -> String {

@@ -18,7 +18,7 @@ const SORTED_OVERHEAD_BYTES: usize = 256;
 pub(super) struct RestSearchPage {
     page: Page,
     format: ReturnFormat,
-    count_before_page: usize,
+    pub(super) count_before_page: usize,
     pub(super) count: usize,
     /// Matches that the format cannot express, such as an invalid address in a block list.
     pub(super) skipped: usize,
@@ -54,6 +54,11 @@ impl RestSearchPage {
     pub(super) fn new(criteria: &SearchCriteria, format: ReturnFormat) -> Self {
         let sorted = criteria.order.as_ref().filter(|order| !order.is_by_event()).map(|_| SortBuffer::default());
         Self { page: criteria.page, format, sorted, ..Self::default() }
+    }
+
+    /// A page that takes every result, for a caller that has chosen them.
+    pub(super) fn for_all_results(format: ReturnFormat) -> Self {
+        Self { format, ..Self::default() }
     }
 
     /// Counts the next result. If it falls on the page, the caller must append it.
@@ -103,7 +108,7 @@ impl RestSearchPage {
         sorted.bytes <= RESPONSE_BYTES_MAX
     }
 
-    fn append_if_on_page(&mut self, text: &str) -> bool {
+    pub(super) fn append_if_on_page(&mut self, text: &str) -> bool {
         let position = self.begin_next_result();
         if position == PagePosition::On {
             self.text.extend_from_slice(text.as_bytes());

@@ -1,6 +1,7 @@
 //! The search criteria of MISP's `restSearch` and `index` endpoints.
 
 mod attributes;
+mod endings;
 mod order;
 mod parameters;
 mod selection;

@@ -99,6 +99,13 @@ impl IndexEntry {
         Ok(whole)
     }
 
+    /// The same entry with another `timestamp`.
+    #[must_use]
+    pub fn with_timestamp(mut self, seconds: u64) -> Self {
+        self.event.insert("timestamp".into(), seconds.to_string().into());
+        self
+    }
+
     /// Packs the entry to use less memory.
     pub fn pack(self) -> PackedEntry {
         PackedEntry {

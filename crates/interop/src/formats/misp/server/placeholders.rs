@@ -2,9 +2,10 @@
 
 use std::borrow::Borrow;
 
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::{Value, json};
 
+use super::deleted::nothing_said;
 use super::number::derive_v8_uuid;
 use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, number_of, portable_uuid, text_field};
 use crate::values::timestamps::format_utc_date;
@@ -19,6 +20,27 @@ impl ServedEvent {
         event.fields.insert("Tag".into(), Value::Array(Vec::new()));
         event.fields.insert("locked".into(), true.into());
         event
+    }
+
+    /// An attribute of this event that was deleted at `time`. It says nothing but which attribute it was.
+    pub fn build_deleted_attribute(&self, uuid: &ObjectUuid, id: u64, time: UnixSeconds) -> Fields {
+        let fields: [(&str, Value); 11] = [
+            ("id", id.to_string().into()),
+            ("event_id", text_field(&self.fields, "id").into()),
+            ("object_id", "0".into()),
+            ("object_relation", Value::Null),
+            ("uuid", uuid.hyphenated().into()),
+            ("timestamp", time.to_string().into()),
+            ("distribution", "0".into()),
+            ("sharing_group_id", "0".into()),
+            ("disable_correlation", true.into()),
+            ("first_seen", Value::Null),
+            ("last_seen", Value::Null),
+        ];
+
+        let mut attribute = nothing_said("Attribute");
+        attribute.extend(fields.map(|(key, value)| (key.to_owned(), value)));
+        attribute
     }
 
     /// Whether this portion holds an attribute or report that is not deleted.

@@ -70,6 +70,18 @@ impl EventPortions {
         self.plan.portion_count() == 1
     }
 
+    /// The number of portions.
+    pub fn portion_count(&self) -> u32 {
+        self.plan.portion_count()
+    }
+
+    /// An estimate of the memory that it takes.
+    pub fn bytes(&self) -> usize {
+        const UNIT_OVERHEAD_BYTES: usize = 96;
+        let units = self.view.units();
+        usize::try_from(units.octets()).unwrap_or(usize::MAX).saturating_add(units.len() * UNIT_OVERHEAD_BYTES)
+    }
+
     /// Builds the portions lazily. `attribute_count` is a running total, so the last portion has the event's count.
     ///
     /// # Errors
@@ -138,7 +150,11 @@ impl EventPortions {
         Some(count)
     }
 
-    fn build_portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
+    /// Builds one portion, without a correct `attribute_count`. One beyond the last has no elements.
+    ///
+    /// # Errors
+    /// As [`Self::iter`].
+    pub fn build_portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
         let document = self.plan.build_document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
         let context = ServerContext { host: &self.host, creator: &self.creator, published: self.published };
         ServedEvent::from_document(self.view.share(), &document, self.markings.clone(), context, self.numbering.clone())

@@ -109,6 +109,18 @@ impl ResultOrder {
     }
 }
 
+impl SortKey {
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        let text_bytes = |value: &DirectedValue| match value {
+            DirectedValue::Ascending(SortValue::Text(text))
+            | DirectedValue::Descending(Reverse(SortValue::Text(text))) => text.len(),
+            _ => 0,
+        };
+        size_of::<Self>() + size_of_val(self.0.as_slice()) + self.0.iter().map(text_bytes).sum::<usize>()
+    }
+}
+
 impl SortField {
     fn apply_direction(&self, scalar: SortValue) -> DirectedValue {
         if self.is_descending { DirectedValue::Descending(Reverse(scalar)) } else { DirectedValue::Ascending(scalar) }

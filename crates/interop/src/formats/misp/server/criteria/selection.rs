@@ -6,6 +6,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
 use super::SearchCriteria;
+use super::parameters::TimeFilter;
 use crate::formats::misp::server::ElementKind;
 use crate::formats::misp::server::event_name::EventName;
 use crate::formats::misp::server::terms::FilterTerms;
@@ -134,11 +135,20 @@ impl SearchCriteria {
 
     /// Whether the search has a time filter, which may be relative to the current time.
     pub fn asks_for_times(&self) -> bool {
+        !self.list_time_filters().all(|span| span.is_unbounded())
+    }
+
+    /// Whether two searches have the same time filters. A span such as `7d` differs from one second to the next.
+    pub fn has_same_times(&self, other: &Self) -> bool {
+        self.list_time_filters().eq(other.list_time_filters())
+    }
+
+    fn list_time_filters(&self) -> impl Iterator<Item = TimeFilter> {
         let event = &self.event;
         let attribute = &self.attribute;
         let of_event = [event.timestamp, event.publish_timestamp, event.date];
         let of_attribute = [attribute.timestamp, attribute.own_timestamp, attribute.first_seen, attribute.last_seen];
-        !of_event.iter().chain(&of_attribute).all(|span| span.is_unbounded())
+        of_event.into_iter().chain(of_attribute)
     }
 }
 

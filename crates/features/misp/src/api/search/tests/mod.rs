@@ -1,0 +1,5 @@
+//! Searches over several requests, through the API.
+
+mod hub;
+mod pages;
+mod polling;
