@@ -40,7 +40,7 @@ mod values;
 pub use file_intake::assets;
 pub use file_intake::import::{DocumentWithLayout, FileImportOptions, ImportedDocument, ListOptions};
 pub use file_intake::list::{ColumnChoice, ColumnUse, LineOutcome, LineRun, ListLayout, Row, TableRows, read_rows};
-pub use file_intake::list::{ListDate, UnreadLine, date_list, hold_list};
+pub use file_intake::list::{KnownFeed, KnownFeeds, ListDate, UnreadLine, date_list, hold_list};
 pub use file_intake::parser_jobs::run_parser_job;
 pub use formats::builtin::{category, check, rebuild};
 pub use formats::correction::{CorrectedDocument, Correction, CorrectionError};

@@ -9,6 +9,7 @@ use crate::formats::format::Format;
 use crate::formats::intake::{FileSample, IntakeError, decode, is_blank_or_json_or_xml};
 use crate::formats::misp::{self, MispFormat};
 use crate::formats::registry::Formats;
+use crate::values::json;
 
 /// The `--format` name for indicator lists, which are converted to MISP events.
 const LIST: &str = "list";
@@ -201,6 +202,9 @@ impl Formats {
         }
 
         self.refuse_prefixed_json(&text)?;
+        if options.feed.is_some() && list::may_be_json_records(&text) && !list::is_n6_stix1_or_openioc(&text) {
+            return import_as_list(&text, options, false).map(DetectedFile::Imported);
+        }
         if options.feed.is_some() {
             self.reject_non_list_feed_content(&text)?;
         }
@@ -225,10 +229,26 @@ impl Formats {
 
         if list::is_n6_stix1_or_openioc(&text) {
             list_to_document(list::import_list_file(&text, options)?).map(DetectedFile::Imported)
+        } else if list::may_be_json_records(&text) {
+            self.read_as_records_or_misp(text, options)
         } else if is_blank_or_json_or_xml(&text) {
             Ok(DetectedFile::Unwrapped(&MispFormat, self.validate_unrecognised_input_as_misp(text)?))
         } else {
             self.read_as_list_or_rules(text, options)
+        }
+    }
+
+    /// Reads unrecognised JSON as records. If it is invalid or has none, MISP's reader explains what it is.
+    fn read_as_records_or_misp(
+        &self,
+        text: Vec<u8>,
+        options: list::ListReadOptions<'_>,
+    ) -> Result<DetectedFile<'_>, IntakeError> {
+        match import_as_list(&text, options, true) {
+            Err(error) if error.cause == list::NO_RECORDS || FileSample::of(&text).json().is_none() => {
+                Ok(DetectedFile::Unwrapped(&MispFormat, self.validate_unrecognised_input_as_misp(text)?))
+            }
+            imported => imported.map(DetectedFile::Imported),
         }
     }
 
@@ -290,6 +310,7 @@ impl Formats {
         let name = match self.recognise(rest) {
             Some(format) => format.name(),
             None if list::is_n6_stix1_or_openioc(rest) => "n6",
+            None if is_json_to_its_end(rest) => LIST,
             None => return Ok(()),
         };
         let cause = format!("unexpected text before a JSON document of the format `{name}`");
@@ -316,6 +337,13 @@ impl Formats {
             checked => checked.map(|_| text),
         }
     }
+}
+
+/// Whether nothing but the end of a code fence follows the JSON in a text. A report that quotes JSON goes on.
+fn is_json_to_its_end(text: &[u8]) -> bool {
+    let text = text.trim_ascii_end();
+    json::parse_sequence(text.strip_suffix(b"```").unwrap_or(text))
+        .is_ok_and(|mut values| values.all(|value| value.is_ok()))
 }
 
 /// Returns the given title, or else the name of the feed or the file. Refuses a blank or overlong one.
@@ -389,7 +417,7 @@ fn import_as_list(
 
 /// Refuses a text or PDF in which too few lines are indicators.
 fn refuse_prose(list: &ImportedList, feed: Option<&FeedOptions>, may_be_report: bool) -> Result<(), IntakeError> {
-    let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf);
+    let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf | ListFileKind::Json);
     let found = list.understood;
     let is_prose = match feed {
         // Nobody reads each edition, and an error message often quotes the client's address.
@@ -414,6 +442,7 @@ fn list_to_document(list: ImportedList) -> Result<DocumentWithLayout<'static>, I
             ListFileKind::Workbook => "it is a spreadsheet without indicators",
             ListFileKind::Mail => "it is a mail without a list of indicators",
             ListFileKind::Pdf => "it is a PDF document without a list of indicators",
+            ListFileKind::Json => list::NO_RECORDS,
             ListFileKind::Text | ListFileKind::Records => NO_LIST,
         };
         return Err(IntakeError::new(cause, hint));

@@ -66,7 +66,7 @@ impl HostRole {
                 Self::Infrastructure
             }
             "malurl" | "malware-action" | "malware-download" | "malwareurl" | "phish" => Self::Infrastructure,
-            "sandbox-url" | "scam" | "spam-url" => Self::Infrastructure,
+            "malware-url" | "payload-delivery" | "sandbox-url" | "scam" | "spam-url" => Self::Infrastructure,
             "amplifier" | "bot" | "bots" | "ddos-target" | "deface" | "dos-victim" | "drone" | "hacked" => Self::Victim,
             "compromised-account" | "compromised-host" | "infected" | "infected-host" | "infection" => Self::Victim,
             "malware-infection" | "open-resolver" | "openrelay" | "openresolver" | "openresolvers" => Self::Victim,

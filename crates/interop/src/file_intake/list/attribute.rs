@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::details::ValueDetails;
 use super::entry::ListValue;
 use super::labels::{ListLabels, Tag};
 use crate::formats::misp::UNKNOWN_ROLE_TAG;
@@ -33,13 +34,14 @@ pub(super) struct PendingAttribute {
     pub(super) comment: String,
     pub(super) labels: ListLabels,
     pub(super) dates: ValueDates,
+    pub(super) details: ValueDetails,
     /// The index of its line in the report.
     pub(super) report_index: usize,
 }
 
 impl PendingAttribute {
     pub(super) fn is_for_detection(&self) -> bool {
-        self.to_ids.unwrap_or(self.entry.is_for_detection())
+        self.to_ids.unwrap_or(self.entry.is_for_detection()) && !self.entry.is_hosting && !self.details.has_ended()
     }
 
     /// Adds what a later row says about the same value.
@@ -55,6 +57,7 @@ impl PendingAttribute {
         self.entry.is_announced |= is_declared_indicator;
         self.entry.could_be_file &= duplicate.could_be_file;
         self.entry.has_unknown_role |= duplicate.has_unknown_role;
+        self.entry.is_hosting &= duplicate.is_hosting;
         self.dates.merge(dates);
     }
 
@@ -70,6 +73,9 @@ impl PendingAttribute {
         let mut tags = self.labels.to_misp_tags(Some(list_labels));
         if self.entry.has_unknown_role {
             tags.push(Tag { name: UNKNOWN_ROLE_TAG.to_owned() });
+        }
+        if !self.entry.is_victim() {
+            tags.extend(self.details.to_tag_names().into_iter().map(|name| Tag { name }));
         }
 
         ListAttributeJson {

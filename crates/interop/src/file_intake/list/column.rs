@@ -1,14 +1,17 @@
 //! The meaning of each column of a table: by its header, by its content, by the other columns, or as the operator says.
 
+mod details;
 mod feeds;
 mod inference;
 
 use std::str::FromStr;
 
+pub(super) use details::is_family_header;
 pub(super) use feeds::is_abuse_report;
-pub(super) use inference::infer_columns;
+pub(super) use inference::{TableSource, assign_known_columns, infer_columns};
 
 use super::cell::{is_blank_or_placeholder, sanitise_and_shorten_name};
+use super::details::RowState;
 use super::handling;
 use super::hint::{self, TypeHint, has_any_word, has_word, split_words};
 use super::layout::ColumnUse;
@@ -38,12 +41,23 @@ pub(super) enum ColumnMeaning {
     FirstSeen,
     LastSeen,
     ValidUntil,
+    /// Whether the source calls the row online, offline or removed.
+    State,
+    /// The date or flag of the row's removal from the list.
+    Removed,
+    /// The malware family.
+    Malware,
+    Confidence,
+    /// The port of the row's address.
+    Port,
+    /// Where the row's indicator is hosted. It is for detection only in a row without one.
+    Hosting,
     /// The column is not shared, because its content is unknown.
     Ignore,
 }
 
 /// Each meaning, its `--column` name, and its headers in lower case without spaces or punctuation.
-const MEANINGS: [(ColumnMeaning, &str, &str); 14] = [
+const MEANINGS: [(ColumnMeaning, &str, &str); 20] = [
     (
         ColumnMeaning::Type,
         "type",
@@ -85,12 +99,20 @@ const MEANINGS: [(ColumnMeaning, &str, &str); 14] = [
          expirationtime expirationdatetime gültigbis ablaufdatum",
     ),
     (ColumnMeaning::RangeEnd, "range-end", "endip ipend lastip toip ipto rangeend endaddress netmask mask subnetmask"),
+    (ColumnMeaning::State, "state", ""),
+    (ColumnMeaning::Removed, "removed", ""),
+    (ColumnMeaning::Malware, "malware", ""),
+    (ColumnMeaning::Confidence, "confidence", ""),
+    (ColumnMeaning::Port, "port", ""),
+    (ColumnMeaning::Hosting, "hosting", ""),
     (ColumnMeaning::Ignore, "ignore", ""),
 ];
 /// Headers of reports about vulnerable, exposed or infected hosts, such as Shadowserver's and those of scanners.
 const SCAN_HEADERS: &str = "geo naics banner cvss plugin qid vulnerable vulnerability vulnerabilities vuln vulns infection \
-                            patched exposed exposure schwachstelle botname";
+                            patched exposed exposure schwachstelle botname defaced defacement defacer";
 const AS_HEADERS: &str = "as asname asnum asnumber asnummer autonomoussystem originas sourceas srcas";
+/// The value of `decided_by` for a meaning from the table of known feeds.
+const BY_KNOWN_FEED: &str = "known feed";
 const RECIPIENTS: &str = "recipient recipients rcpt empfänger destinataire";
 const SOURCES: &str = "src source srcip ipsrc sender from";
 const DESTINATIONS: &str = "dst dest destination dstip ipdst";
@@ -120,6 +142,9 @@ impl ColumnMeaning {
         if let Some(meaning) = Self::from_restricting_header(header, &words, &joined) {
             return Some(meaning);
         }
+        if let Some(meaning) = Self::from_restricting_outer_key(header) {
+            return Some(meaning);
+        }
         if let Some((meaning, ..)) = MEANINGS.iter().find(|(.., headers)| has_word(headers, &joined)) {
             return Some(*meaning);
         }
@@ -144,6 +169,17 @@ impl ColumnMeaning {
         let is_recipient = joined == "to" || words.len() <= 3 && has_any_word(words, RECIPIENTS);
         let is_victim = signs::names_victim(header) || is_recipient || hint::mentions_victim_machines(words);
         is_victim.then_some(Self::Victim)
+    }
+
+    /// Recognises a nested key with a part that restricts, such as `tlp.name` or `target.geo.ip`.
+    fn from_restricting_outer_key(header: &str) -> Option<Self> {
+        if !header.contains('.') || header.contains(' ') {
+            return None;
+        }
+        header.split('.').find_map(|key| {
+            let words = split_words(key);
+            Self::from_restricting_header(key, &words, &words.concat())
+        })
     }
 
     /// The meaning of a header that names a type of indicator.
@@ -171,6 +207,11 @@ impl ColumnMeaning {
         }
     }
 
+    /// Whether the column describes the row's values, in a way that is shared as a tag or as a part of the value.
+    pub(super) const fn is_detail(self) -> bool {
+        matches!(self, Self::State | Self::Removed | Self::Malware | Self::Confidence | Self::Port)
+    }
+
     pub(super) const fn is_indicator_value_column(self) -> bool {
         matches!(self, Self::Values(_))
     }
@@ -190,7 +231,8 @@ impl FromStr for ColumnChoice {
 
     fn from_str(text: &str) -> Result<Self, IntakeError> {
         const HINT: &str = "write NAME=MEANING with indicator, type, comment, label, victim, detection, benign, reference, \
-                            category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain or ip-src";
+                            category, date, first-seen, last-seen, valid-until, state, removed, malware, confidence, port, \
+                            hosting, range-end, ignore, or a type such as domain or ip-src";
         let invalid =
             |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", escape_for_display(text)), HINT);
         let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;
@@ -205,6 +247,14 @@ impl FromStr for ColumnChoice {
 impl ColumnChoice {
     pub(super) fn matches_column(&self, number: usize, header: &str) -> bool {
         self.name.parse() == Ok(number) || !header.is_empty() && self.name.to_lowercase() == header.to_lowercase()
+    }
+
+    /// Whether a header is the choice's name, apart from case, spaces and punctuation.
+    pub(super) fn matches_header(&self, header: &str) -> bool {
+        fn letters(text: &str) -> impl Iterator<Item = char> {
+            text.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase)
+        }
+        letters(&self.name).eq(letters(header))
     }
 }
 
@@ -259,6 +309,27 @@ impl Column {
         !self.is_hostile && has_any_word(&self.words, DESTINATIONS)
     }
 
+    fn is_source(&self) -> bool {
+        has_any_word(&self.words, SOURCES)
+    }
+
+    /// Whether a known feed's entry says that the cells, such as brands or reporters, are no remarks about the row.
+    pub(super) fn is_known_to_be_irrelevant(&self) -> bool {
+        self.decided_by == BY_KNOWN_FEED && matches!(self.meaning, ColumnMeaning::Ignore | ColumnMeaning::Malware)
+    }
+
+    /// The states that "yes" and "no" mean under this header. Under `status`, 0 and 1 can mean anything.
+    pub(super) fn state_of_flag(&self, is_set: bool) -> Option<RowState> {
+        let has = |list| has_any_word(&self.words, list);
+        match is_set {
+            _ if has("state status") => None,
+            true if has("offline") => Some(RowState::Offline),
+            false if has("alive online") => Some(RowState::Offline),
+            false if !has("offline") => Some(RowState::Removed),
+            _ => Some(RowState::Listed),
+        }
+    }
+
     fn has_asn_header(&self) -> bool {
         has_any_word(&self.words, "asn") || !self.words.is_empty() && has_word(AS_HEADERS, &self.words.concat())
     }
@@ -267,7 +338,9 @@ impl Column {
         use ColumnMeaning::{Comment, Date, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
         let Self { meaning, decided_by, .. } = *self;
         let shared =
-            matches!(meaning, Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil);
+            matches!(meaning, Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil)
+                || meaning == ColumnMeaning::Hosting
+                || meaning.is_detail();
         ColumnUse {
             number: at + 1,
             name: sanitise_and_shorten_name(&self.header),
@@ -276,6 +349,11 @@ impl Column {
             decided_by,
         }
     }
+}
+
+/// Whether a header is typical of reports about vulnerable or infected hosts.
+pub(super) fn is_scan_header(header: &str) -> bool {
+    has_any_word(&split_words(header), SCAN_HEADERS)
 }
 
 /// Whether something is true of most cells of a column.

@@ -23,8 +23,11 @@ const EPOCH_SERIAL: f64 = 25_569.0;
 /// Parses a time, in UTC unless it has an offset. Returns `None` for ambiguous dates such as `01/02/2026`.
 pub(super) fn parse_time(cell: &str) -> Option<Timestamp> {
     let cell = cell.trim_end_matches("UTC").trim();
-    if cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit()) {
-        return Timestamp::from_second(cell.parse().ok()?).ok();
+    // JSON also has fractions of seconds, and milliseconds.
+    let whole = cell.split('.').next().unwrap_or_default();
+    if [EPOCH_DIGITS, EPOCH_DIGITS + 3].contains(&whole.len()) && cell.bytes().all(|c| c.is_ascii_digit() || c == b'.')
+    {
+        return Timestamp::from_second(whole.get(..EPOCH_DIGITS)?.parse().ok()?).ok();
     }
     if let Some(days) = cell.parse::<f64>().ok().filter(|days| SERIALS.contains(days)) {
         return Timestamp::from_second(((days - EPOCH_SERIAL) * 86_400.0).round() as i64).ok();

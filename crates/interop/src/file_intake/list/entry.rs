@@ -81,6 +81,8 @@ pub(super) struct ListValue {
     pub(super) has_hostile_heading: bool,
     /// Whether a reviewer has to say if it is an attacker's or a victim's.
     pub(super) has_unknown_role: bool,
+    /// Whether it only says where the indicator of its row is hosted.
+    pub(super) is_hosting: bool,
 }
 
 impl ListValue {

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::attribute::{ListAttributeJson, PendingAttribute};
+use super::details::RowState;
 use super::entry::{ListValue, TypeAmbiguity};
 use super::labels::{ListLabels, Tag};
 use super::layout::LineOutcome;
@@ -177,7 +178,7 @@ impl ListEventBuilder {
     }
 
     /// Adds the values of a row under the labels that apply to it, and records its outcome in the report.
-    pub(super) fn add_row(&mut self, line: LineLocation, row: ParsedRow) -> Result<(), IntakeError> {
+    pub(super) fn add_row(&mut self, line: LineLocation, mut row: ParsedRow) -> Result<(), IntakeError> {
         self.has_values = true;
         self.is_above_sheet = false;
         self.section_labels.merge(take(&mut self.pending_labels));
@@ -191,7 +192,9 @@ impl ListEventBuilder {
 
         let labels = self.collect_and_propagate_row_labels(&row);
         let to_ids = if row.is_benign { Some(false) } else { row.to_ids };
-        let report_index = self.report.record_line(line, classify_row(&row.entries, to_ids), labels);
+        row.details = take(&mut row.details).with_date(row.latest_date());
+        let outcome = classify_row(&row.entries, if row.details.has_ended() { Some(false) } else { to_ids });
+        let report_index = self.report.record_line(line, outcome, labels);
         self.report_review_reasons(line, &row, labels);
         self.insert_values(ParsedRow { to_ids, ..row }, labels, report_index)
     }
@@ -264,6 +267,7 @@ impl ListEventBuilder {
                 earlier.labels.merge(labels);
                 earlier.labels.merge(row.comment_signs);
                 earlier.merge_duplicate(&entry, to_ids, dates);
+                earlier.details.merge(&row.details);
                 // A feed is imported again and again, and reordering its lines must not change which comment wins.
                 // Taking the shorter one also keeps the text within its limit.
                 if self.feed.is_some() {
@@ -276,7 +280,8 @@ impl ListEventBuilder {
             // The value is new. Count it against the size limits before adding it.
             self.count_attribute_against_limits(entry.value.len() + comment.len())?;
             let comment = comment.to_owned();
-            self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, report_index });
+            let details = row.details.clone();
+            self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, details, report_index });
         }
         Ok(())
     }
@@ -359,8 +364,8 @@ impl ListEventBuilder {
     fn drop_sightings_or_count_undated(&mut self) {
         if self.feed.is_some() {
             // A feed vouches for a value for as long as it lists it, so the value ages from the edition. A last sighting would
-            // also change the unit in every edition.
-            for attribute in &mut self.attributes {
+            // also change the unit in every edition. It does not vouch for a value that it calls offline.
+            for attribute in self.attributes.iter_mut().filter(|it| it.details.state() != RowState::Offline) {
                 attribute.dates.last_seen = None;
             }
         } else {
@@ -382,6 +387,12 @@ impl ListEventBuilder {
             && let Some(summary) = labels.describe()
         {
             self.report.notes.push(format!("the whole list is restricted: {summary}"));
+        }
+        let ended = self.attributes.iter().filter(|attribute| attribute.details.has_ended()).count();
+        if ended > 0 {
+            self.report
+                .notes
+                .push(format!("values that are removed, or offline without a date, and so not for detection: {ended}"));
         }
         if self.repeated > 0 {
             self.report.notes.push(format!("repeated indicators, each shared once: {}", self.repeated));

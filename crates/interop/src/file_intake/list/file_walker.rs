@@ -2,11 +2,15 @@
 
 use std::collections::HashSet;
 
+use super::category::is_victim_category;
 use super::cell::sanitise_and_shorten_name;
+use super::column::ColumnMeaning;
 use super::decode::{DecodedFile, ListFileKind};
+use super::handling::find_restrictions_in_json_field;
 use super::hint::{mentions_victim_machines, split_words};
 use super::labels::{ListLabels, find_restrictions_in_prose};
 use super::neighbours::TextKind;
+use super::prose::remark_needs_review;
 use super::reader::ListReader;
 use super::workbook::Sheet;
 use crate::formats::extract::{TextFragment, TextLocation};
@@ -39,7 +43,9 @@ fn has_title_of_victims(document: &DecodedFile) -> bool {
         matches!(piece.place, TextLocation::Margin | TextLocation::Comment)
             && piece.text.lines().any(signs::names_victim)
     };
+    let describes_victims = |piece: &TextFragment| is_victim_title(&piece.text) || is_victim_category(&piece.text);
     is_victim_title(&document.subject)
+        || document.kind == ListFileKind::Json && document.metadata.iter().any(describes_victims)
         || document.metadata.iter().find(is_title).is_some_and(|title| is_victim_title(&title.text))
         || document.kind != ListFileKind::Mail && document.metadata.iter().any(is_heading)
 }
@@ -134,8 +140,12 @@ impl DecodedFileWalker<'_, '_> {
         // In a PDF or a mail, a label such as TLP:RED may cover more than the lines below it.
         self.prepare_for_pdf_or_mail(document, sheet);
 
-        // The closure tells the reader which rows are hidden in the spreadsheet. Those are not shared.
-        self.reader.read_sheet(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
+        if document.kind == ListFileKind::Json {
+            self.reader.read_records(title, &sheet.name, &sheet.text, document.sheets.len() == 1)?;
+        } else {
+            // The closure tells the reader which rows are hidden in the spreadsheet. Those are not shared.
+            self.reader.read_sheet(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
+        }
 
         // Keep the full text, which the import returns beside the list.
         for name in names {
@@ -172,6 +182,13 @@ impl DecodedFileWalker<'_, '_> {
             match place {
                 // A sheet's name is read with that sheet.
                 TextLocation::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
+                TextLocation::Property(key) if document.kind == ListFileKind::Json => {
+                    if remark_needs_review(text) {
+                        report.record_unread_metadata(location, text);
+                    }
+                    self.reader.apply_label_in_key(key);
+                    self.text.extend([key.as_str(), "\n"]);
+                }
                 TextLocation::Margin => report.record_unread_metadata(location, text),
                 TextLocation::Body | TextLocation::Comment if has_comments => {
                     report.record_unread_metadata(location, text)
@@ -205,6 +222,7 @@ fn describe_location(place: &TextLocation, kind: ListFileKind) -> &'static str {
         (TextLocation::Property(name), _) if is_sensitivity_label(name) => "its sensitivity label",
         (TextLocation::Property(_), ListFileKind::Mail) => "a header of the mail",
         (TextLocation::Property(_), ListFileKind::Records) => "a marking or description",
+        (TextLocation::Property(_), ListFileKind::Json) => "a field outside the records",
         (TextLocation::Property(_), _) => "a document property",
         (TextLocation::Margin, ListFileKind::Mail) => "the subject",
         (TextLocation::Margin, ListFileKind::Records) => "a marking",
@@ -222,6 +240,11 @@ fn find_metadata_labels(place: &TextLocation, text: &str, kind: ListFileKind) ->
             let lines = text.split(['\n', '\t']).map(signs::in_cell);
             ListLabels::from(lines.fold(signs::in_text(text), RestrictionSigns::and))
         }
+        TextLocation::Property(name) if kind == ListFileKind::Json => {
+            let is_label_field = ColumnMeaning::from_header(name) == Some(ColumnMeaning::Label);
+            let by_key = find_restrictions_in_json_field(name, text, is_label_field);
+            ListLabels::from(by_key.and(signs::find_signs_in_list_cell(text))).keep_restrictions()
+        }
         TextLocation::Property(name) => {
             let field = if is_sensitivity_label(name) { "classification" } else { name };
             ListLabels::from(signs::in_field(field, text)).keep_restrictions()
@@ -230,7 +253,8 @@ fn find_metadata_labels(place: &TextLocation, text: &str, kind: ListFileKind) ->
         TextLocation::Body | TextLocation::Comment => ListLabels::from(signs::in_cell(text)).keep_restrictions(),
     };
 
-    let is_prose = !matches!(place, TextLocation::Property(_)) || kind == ListFileKind::Records;
+    let is_prose =
+        !matches!(place, TextLocation::Property(_)) || matches!(kind, ListFileKind::Records | ListFileKind::Json);
     if is_prose {
         labels.merge(ListLabels::from(find_restrictions_in_prose(text)).keep_restrictions());
     }

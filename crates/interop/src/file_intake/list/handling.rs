@@ -60,6 +60,25 @@ pub(super) fn find_restrictions_in_handling_cell(header: &str, cell: &str) -> Re
     if is_understood { found } else { RestrictionSigns { suspected: Some(Tlp::Red), ..found } }
 }
 
+/// The restrictions in a JSON field: each of its labels if `is_label_field`, or a flag such as `"public": false`.
+pub(super) fn find_restrictions_in_json_field(key: &str, text: &str, is_label_field: bool) -> RestrictionSigns {
+    if is_label_field {
+        let labels = text.split(", ").filter(|label| !label.is_empty());
+        return labels
+            .map(|label| find_restrictions_in_handling_cell(key, label))
+            .fold(RestrictionSigns::default(), RestrictionSigns::and);
+    }
+
+    let restricting_keys = match text {
+        "true" | "1" => ["private", "isprivate"],
+        "false" | "0" => ["public", "ispublic"],
+        _ => return signs::in_field(key, text),
+    };
+    let name = split_words(key.rsplit('.').next().unwrap_or(key)).concat();
+    let suspected = restricting_keys.contains(&name.as_str()).then_some(Tlp::Amber);
+    signs::in_field(key, text).and(RestrictionSigns { suspected, ..RestrictionSigns::default() })
+}
+
 fn is_unrestricted(header: &[String], cell: &str) -> bool {
     let joined = split_words(cell).concat();
     let allowing =

@@ -19,6 +19,9 @@ pub struct ListLayout {
     pub unread_omitted: usize,
     /// The number of undated detection values. They count as seen at publication.
     pub undated: usize,
+    /// The entry in the table of known feeds that gave the columns their meanings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known_feed: Option<&'static str>,
 }
 
 /// Unrecognised text in a list, which a person must check.
@@ -43,7 +46,7 @@ pub struct ColumnUse {
     pub meaning: &'static str,
     /// Whether its cells go into the event for other hubs.
     pub shared: bool,
-    /// How the meaning was determined: `header`, `content`, `other columns`, `option` or `unknown`.
+    /// How the meaning was determined: `header`, `content`, `other columns`, `known feed`, `option` or `unknown`.
     pub decided_by: &'static str,
 }
 
@@ -106,6 +109,7 @@ impl LineOutcome {
 impl ListLayout {
     /// Display rows: each column and how it was interpreted.
     pub fn column_rows(&self) -> Vec<(String, String)> {
+        let by_known_feed = format!(" (known feed {})", self.known_feed.unwrap_or_default());
         let row = |column: &ColumnUse| {
             let fate = match (column.shared, column.meaning) {
                 (true, meaning) => meaning.to_owned(),
@@ -117,6 +121,7 @@ impl ListLayout {
             let reason = match column.decided_by {
                 "content" => " (guessed from its content)",
                 "other columns" => " (guessed from the other columns)",
+                "known feed" => &by_known_feed,
                 "option" => " (set by you)",
                 _ => "",
             };

@@ -9,11 +9,13 @@ mod cell;
 mod column;
 mod date;
 mod decode;
+mod details;
 mod entry;
 mod event;
 mod file_walker;
 mod handling;
 mod hint;
+mod known;
 mod labels;
 mod layout;
 mod limits;
@@ -39,7 +41,8 @@ use cresset_protocol::object::marking::Tlp;
 pub use amend::{ListDate, date_list, hold_list};
 pub use column::ColumnChoice;
 pub(super) use decode::decode_container_in_place;
-pub(crate) use decode::{ListFileKind, is_n6_stix1_or_openioc};
+pub(crate) use decode::{ListFileKind, NO_RECORDS, is_n6_stix1_or_openioc, may_be_json_records};
+pub use known::{KnownFeed, KnownFeeds};
 pub(crate) use labels::describe_restriction_hidden_by_encoding;
 pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 pub use rows::{Row, TableRows, read_rows};
@@ -93,6 +96,12 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     let mut reader = create_reader(file, options);
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.decode_file(file, None)?;
+    if document.kind == ListFileKind::Json
+        && let Some(feed) = &mut reader.event.feed
+    {
+        // JSON that is cut off within a record is invalid.
+        feed.ends_mid_line = false;
+    }
     let text = file_walker::read_document_tree(&document, options.file_name, &mut reader)?;
     hold_or_reject_undecodable(&mut decoder, document.kind, &mut reader)?;
     reader.reject_unmatched_column_choices()?;

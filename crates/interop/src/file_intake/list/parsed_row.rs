@@ -5,6 +5,7 @@ use std::mem::take;
 use jiff::Timestamp;
 
 use super::attribute::ValueDates;
+use super::details::{RowState, ValueDetails};
 use super::entry::ListValue;
 use super::layout::LineOutcome;
 use crate::formats::signs::RestrictionSigns;
@@ -19,6 +20,7 @@ pub(super) struct ParsedRow {
     pub(super) distribution: Option<u8>,
     pub(super) to_ids: Option<bool>,
     pub(super) is_benign: bool,
+    pub(super) details: ValueDetails,
     pub(super) first_seen: Option<Timestamp>,
     pub(super) last_seen: Option<Timestamp>,
     pub(super) valid_until: Option<Timestamp>,
@@ -33,9 +35,25 @@ impl ParsedRow {
         self.entries = take(&mut self.entries).into_iter().map(ListValue::into_victim).collect();
     }
 
+    /// Joins the row's single addresses with their port.
+    pub(super) fn add_port(&mut self, port: u16) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.type_name == "ip-dst" && !entry.value.contains('/')) {
+            entry.type_name = "ip-dst|port";
+            entry.value = format!("{}|{port}", entry.value);
+        }
+    }
+
+    /// The latest of the row's own sightings.
+    pub(super) fn latest_date(&self) -> Option<Timestamp> {
+        self.last_seen.or(self.date).max(self.first_seen)
+    }
+
     /// The dates of the row's values. `date_above` is that of a date line above the row.
     pub(super) fn resolve_dates(&self, date_above: Option<Timestamp>) -> ValueDates {
         let Self { first_seen, valid_until, .. } = *self;
+        if self.details.state() == RowState::Offline {
+            return ValueDates { first_seen, last_seen: self.latest_date(), valid_until };
+        }
         let observed = if self.date.is_some() { self.date.max(first_seen) } else { None };
 
         // A value ages from `last_seen`. MISP has no expiry field, and its own STIX import also stores the expiry there.

@@ -1,5 +1,6 @@
 //! Reads a text or sheet line by line, as standalone lines or as rows of [`tables`].
 
+mod records;
 mod tables;
 
 use std::collections::BTreeSet;
@@ -145,6 +146,9 @@ impl<'c> ListReader<'c> {
     /// Reads a line that stands alone or begins a table, and returns the number of lines consumed.
     fn read_line_outside_table(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
         let is_comment = is_comment(cursor.line);
+        if !is_comment && self.try_begin_known_table(cursor)? {
+            return self.read_table_row(cursor);
+        }
         let row = if is_comment { None } else { line::parse_row(cursor.line, self.choose_hint_and_mark_used()) };
 
         let may_be_table = !line::is_ad_block_rule(cursor.line);

@@ -44,6 +44,7 @@ pub(super) struct ListReport {
     known_unread: HashSet<String>,
     unread_omitted: usize,
     pub(super) undated: usize,
+    pub(super) known_feed: Option<&'static str>,
     pub(super) notes: Vec<String>,
 }
 
@@ -151,12 +152,18 @@ impl ListReport {
     pub(super) fn finish(mut self) -> (ListLayout, Vec<String>) {
         let mut notes = std::mem::take(&mut self.notes);
         notes.extend(self.describe_unknown_columns());
+        for column in self.columns.iter().filter(|it| it.meaning == "hosting" && it.decided_by == "other columns") {
+            let name = truncate_and_escape(&column.name, NAME_CHARS_MAX);
+            notes.push(format!(
+                "`{name}` is not for detection beside another indicator; `--column {name}=indicator` changes that"
+            ));
+        }
         notes.extend(self.quoted.concat());
         notes.extend(self.describe_remaining_unrecognised_lines());
 
         let lines = self.group_into_runs(&self.lines, |_, _| true);
-        let Self { columns, unread, unread_omitted, undated, .. } = self;
-        (ListLayout { columns, lines, unread, unread_omitted, undated }, notes)
+        let Self { columns, unread, unread_omitted, undated, known_feed, .. } = self;
+        (ListLayout { columns, lines, unread, unread_omitted, undated, known_feed }, notes)
     }
 
     /// Names the columns of unknown meaning, if there are any.

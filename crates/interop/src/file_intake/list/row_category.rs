@@ -26,6 +26,11 @@ pub(super) fn infer_host_role(columns: &[Column], cells: &[String], is_abuse_rep
     if !is_abuse_report {
         return None;
     }
+    // A feed with `type` and `threat type` may fill only the first.
+    if !categories.is_empty() && categories.iter().all(|name| super::cell::is_blank_or_placeholder(name)) {
+        let types = select_cells(columns, cells, |column| column.meaning == ColumnMeaning::Type);
+        return Some(find_stated_role(types, Vec::new()));
+    }
     Some(find_stated_role(categories, remarks))
 }
 
@@ -35,7 +40,8 @@ fn select_cells<'c>(columns: &[Column], cells: &'c [String], is_selected: fn(&Co
 }
 
 fn is_remark_column(column: &Column) -> bool {
-    matches!(column.meaning, ColumnMeaning::Ignore | ColumnMeaning::Comment | ColumnMeaning::Type)
+    let is_text = matches!(column.meaning, ColumnMeaning::Ignore | ColumnMeaning::Comment | ColumnMeaning::Type);
+    (is_text || column.meaning.is_detail()) && !column.is_known_to_be_irrelevant()
 }
 
 /// Returns the role that a row's categories state, or its remarks if it has no category.
@@ -55,7 +61,8 @@ fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> boo
 
 fn has_address(columns: &[Column], cells: &[String]) -> bool {
     columns.iter().zip(cells).any(|(column, cell)| {
-        column.meaning.is_indicator_value_column() && super::cell::starts_with_address_or_network(cell)
+        (column.meaning.is_indicator_value_column() || column.meaning == ColumnMeaning::Hosting)
+            && super::cell::starts_with_address_or_network(cell)
     })
 }
 

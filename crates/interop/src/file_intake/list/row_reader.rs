@@ -4,6 +4,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::cell::{self, is_blank_or_placeholder};
 use super::column::{Column, ColumnMeaning};
+use super::details::RowState;
 use super::entry::ListValue;
 use super::hint::{self, TypeHint, has_word, split_words};
 use super::labels::find_restrictions_in_remark;
@@ -32,7 +33,7 @@ pub(super) fn filled_cells<'r>(columns: &'r [Column], cells: &'r [String]) -> im
     cells.iter().map(String::as_str).enumerate().filter(|(index, cell)| {
         // In a label column such as `Sharing`, "None" is an instruction and not a blank.
         let is_label = columns.get(*index).is_some_and(|column| column.is_label_field);
-        !is_blank_or_placeholder(cell) || (is_label && cell.eq_ignore_ascii_case("none"))
+        !(is_blank_or_placeholder(cell) || *cell == "/") || (is_label && cell.eq_ignore_ascii_case("none"))
     })
 }
 
@@ -53,6 +54,9 @@ pub(super) struct RowReader<'r> {
     row: ParsedRow,
     unread: Option<String>,
     victims: Vec<ListValue>,
+    port: Option<u16>,
+    /// A state, family, confidence or port that is not understood.
+    unread_detail: Option<String>,
     /// Texts that may describe the values. They are applied once all values are known.
     remarks: Vec<String>,
 }
@@ -86,6 +90,8 @@ impl<'r> RowReader<'r> {
             row: ParsedRow::default(),
             unread: None,
             victims: Vec::new(),
+            port: None,
+            unread_detail: None,
             remarks: Vec::new(),
         }
     }
@@ -102,6 +108,12 @@ impl<'r> RowReader<'r> {
 
         self.apply_remarks();
         self.mark_victim_or_informational_values();
+        if let Some(port) = self.port {
+            self.row.add_port(port);
+        }
+        if self.row.entries.iter().any(|entry| !entry.is_victim()) {
+            self.unread = self.unread.or(self.unread_detail);
+        }
         self.row.entries.extend(self.victims);
         TableRow { row: self.row, unread: self.unread }
     }
@@ -140,7 +152,10 @@ impl<'r> RowReader<'r> {
         if column.is_some_and(|column| column.is_quotation) {
             // "Confidential" in a lure is the attacker's word. A classification mark still needs review.
             signs.suspected = signs.suspected.filter(|tlp| *tlp == Tlp::Red);
-        } else if meaning == ColumnMeaning::Ignore && signs.is_empty() && prose::remark_needs_review(cell) {
+        } else if (meaning == ColumnMeaning::Ignore || meaning.is_detail())
+            && signs.is_empty()
+            && prose::remark_needs_review(cell)
+        {
             self.row.unread.push(cell.to_owned());
         }
 
@@ -168,7 +183,10 @@ impl<'r> RowReader<'r> {
     }
 
     fn read_cell_by_column_meaning(&mut self, index: usize, cell: &str) {
-        use ColumnMeaning::{Category, Date, FirstSeen, Ignore, Label, LastSeen, Type, ValidUntil};
+        use ColumnMeaning::{
+            Category, Confidence, Date, FirstSeen, Ignore, Label, LastSeen, Malware, Port, Removed, State, Type,
+            ValidUntil,
+        };
         let Some(column) = self.columns.get(index) else { return self.add_short_remark(cell) };
 
         match column.meaning {
@@ -176,9 +194,14 @@ impl<'r> RowReader<'r> {
             ColumnMeaning::Comment => self.read_comment(cell),
             ColumnMeaning::Victim => self.read_victim(column, cell),
             ColumnMeaning::Detection => self.row.to_ids = parse_flag(cell).or(self.row.to_ids),
+            ColumnMeaning::Hosting => self.read_hosting(index, column, cell),
+            State | Removed | Malware | Confidence | Port => self.read_detail(column, cell),
+            // `deleted` and `revoked` have either flags or dates.
+            ColumnMeaning::Benign if date::parse_time(cell).is_some() => self.row.details.add_state(RowState::Removed),
             ColumnMeaning::Benign => self.row.is_benign |= parse_flag(cell) == Some(true),
             Date | FirstSeen | LastSeen | ValidUntil => self.read_date(column.meaning, cell),
-            Label if column.decided_by == "option" => self.merge_row_restrictions(signs::in_field("TLP", cell)),
+            Ignore if column.is_known_to_be_irrelevant() => {}
+            Label if column.decided_by != "header" => self.merge_row_restrictions(signs::in_field("TLP", cell)),
             Category | Type | Ignore | Label => self.add_short_remark(cell),
             ColumnMeaning::RangeEnd | ColumnMeaning::Distribution => {}
         }
@@ -197,6 +220,42 @@ impl<'r> RowReader<'r> {
 
         self.read_value_remark(cell, &entries, remark);
         self.add_values(column, entries);
+    }
+
+    /// Adds a host or an address that other sites may share with the row's indicator.
+    fn read_hosting(&mut self, index: usize, column: &Column, cell: &str) {
+        let has_indicator = filled_cells(self.columns, self.cells)
+            .any(|(at, _)| column_meaning(self.columns, at).is_indicator_value_column());
+        let earlier = self.row.entries.len();
+        self.read_values(index, column, cell, TypeHint::Host);
+        self.row.entries.iter_mut().skip(earlier).for_each(|entry| entry.is_hosting = has_indicator);
+    }
+
+    /// Reads a state, family, confidence or port. Like any other cell, it can also say "victim" or "harmless".
+    fn read_detail(&mut self, column: &Column, cell: &str) {
+        let details = &mut self.row.details;
+        let is_understood = match column.meaning {
+            ColumnMeaning::State | ColumnMeaning::Removed => {
+                let state = parse_state(column, cell);
+                details.add_state(state.unwrap_or_default());
+                state.is_some() || hint::states_benign_verdict(&split_words(cell))
+            }
+            // In a shifted row this may be the text of another column.
+            _ if self.is_shifted => false,
+            ColumnMeaning::Malware => details.read_families(cell),
+            ColumnMeaning::Confidence => details.read_confidence(cell),
+            _ => {
+                self.port = cell.trim_end_matches(".0").parse().ok().filter(|port| *port != 0);
+                self.port.is_some()
+            }
+        };
+
+        if !is_understood {
+            self.unread_detail = Some(cell.to_owned());
+        }
+        if !column.is_known_to_be_irrelevant() {
+            self.add_short_remark(cell);
+        }
     }
 
     /// Reads the restrictions in a cell of values, and keeps the remark that follows them.
@@ -355,6 +414,11 @@ fn parse_values(
 ) -> (Vec<ListValue>, String) {
     let hint = refine_column_hint(column_hint, stated);
 
+    // JSON has the number of an autonomous system without its prefix.
+    if hint == TypeHint::Type("AS") && cell.parse::<u32>().is_ok() {
+        return (Vec::from_iter(ListValue::from_word(&format!("AS{cell}"), hint)), String::new());
+    }
+
     // An address range can span this cell and the next.
     if let Some(end) = range_end {
         return (range::parse_range_in_cells(cell, end, hint).unwrap_or_default(), String::new());
@@ -399,6 +463,19 @@ pub(super) fn parse_victims(cell: &str) -> Vec<ListValue> {
         entries.push(ListValue::new("text", cell.to_owned()));
     }
     entries.into_iter().map(ListValue::into_victim).collect()
+}
+
+fn parse_state(column: &Column, cell: &str) -> Option<RowState> {
+    let flag = parse_flag(cell);
+    if column.meaning == ColumnMeaning::State {
+        return flag.map_or_else(|| RowState::from_text(cell), |is_set| column.state_of_flag(is_set));
+    }
+
+    // Databases write a missing date in these ways.
+    let is_unset = ["0000-", "0001-", "1970-01-01", "9999-", "never", "NaN", "NaT", "\\N"]
+        .iter()
+        .any(|start| cell.starts_with(start));
+    Some(if is_unset || flag == Some(false) { RowState::Listed } else { RowState::Removed })
 }
 
 fn parse_flag(cell: &str) -> Option<bool> {

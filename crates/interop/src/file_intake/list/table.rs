@@ -1,7 +1,10 @@
 //! Finds the header of a table, and reads its rows.
 
-use super::column::{Column, ColumnChoice, ColumnMeaning, infer_columns, is_abuse_report};
+use super::column::{
+    Column, ColumnChoice, ColumnMeaning, TableSource, assign_known_columns, infer_columns, is_abuse_report,
+};
 use super::hint::{self, TypeHint, split_words};
+use super::known::{FeedLayout, KnownFeeds};
 use super::labels::keep_only_restrictions;
 use super::line::{self, ROLE_WORDS_MAX, is_comment};
 use super::record::{SEPARATORS, Separator, is_divider_or_code_fence};
@@ -39,6 +42,8 @@ pub(super) struct Table {
     pub(super) filled: Vec<bool>,
     /// Whether its hosts may be victims unless a row says otherwise.
     is_abuse_report: bool,
+    /// The known feed whose layout it has.
+    pub(super) known_feed: Option<&'static str>,
 }
 
 fn sample_rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec<String>> + 'l {
@@ -100,6 +105,11 @@ impl Header {
 
     /// Splits a line at `separator`, and judges by its cells and the lines `below` whether it is a table's header.
     fn detect_with_separator(text: &str, below: &[&str], separator: Separator, is_commented: bool) -> Option<Self> {
+        let cells = separator.split(text);
+        if cells.len() > 1 && KnownFeeds::current().find_by_header(&cells).is_some() {
+            return Some(Self { separator, known: cells.len(), names_victims: false, cells });
+        }
+
         let candidate = HeaderCandidate::parse(text, below, separator, is_commented)?;
 
         // A sentence such as "During the infection, victims are asked for their password." is not a header.
@@ -215,13 +225,70 @@ impl Table {
             .filter(|row| row.len() > 1 || header.cells.len() == 1)
             .take(SAMPLED_ROWS)
             .collect();
-        let columns = infer_columns(&header.cells, &sample, choices)?;
+        if let Some(feed) = KnownFeeds::current().find_by_header(&header.cells) {
+            return Self::from_known_feed(header.separator, &header.cells, feed, choices);
+        }
+        let columns = infer_columns(&header.cells, &sample, choices, TableSource::Text)?;
         Ok(Self::from_columns(header.separator, columns, header.known, &sample))
+    }
+
+    /// Creates the table of JSON records, which are given as tab-separated rows.
+    pub(super) fn from_records(
+        headers: &[String],
+        rows: &[&str],
+        choices: &[ColumnChoice],
+        source: TableSource,
+    ) -> Result<Self, IntakeError> {
+        let separator = Separator::Character('\t');
+        if let Some(feed) = KnownFeeds::current().find_by_header(headers) {
+            return Self::from_known_feed(separator, headers, feed, choices);
+        }
+
+        // A row is wider than those above it if its record has a new key, which needs a sample too.
+        let mut sample: Vec<Vec<String>> = Vec::new();
+        for row in rows {
+            if sample.len() < SAMPLED_ROWS || Some(row.split('\t').count()) > sample.last().map(Vec::len) {
+                sample.push(separator.split(row));
+            }
+        }
+        let columns = infer_columns(headers, &sample, choices, source)?;
+        Ok(Self::from_columns(separator, columns, headers.len(), &sample))
+    }
+
+    /// Whether the first line below the comments is a row of a known feed without a header.
+    pub(super) fn has_known_rows(lines: &[&str]) -> bool {
+        let first = lines.iter().take(SAMPLED_LINES).find(|line| !is_comment(line) && !line.is_empty());
+        first.is_some_and(|line| {
+            line.len() <= SAMPLED_BYTES_MAX && KnownFeeds::current().find_by_row(line.trim()).is_some()
+        })
+    }
+
+    /// Recognises a known feed without a header by its first row.
+    pub(super) fn detect_known_row(line: &str, choices: &[ColumnChoice]) -> Result<Option<Self>, IntakeError> {
+        let Some((name, layout, separator)) = KnownFeeds::current().find_by_row(line) else { return Ok(None) };
+        let headers: Vec<String> = layout.columns.iter().map(|column| column.name.clone()).collect();
+        Self::from_known_feed(separator, &headers, (name, layout), choices).map(Some)
+    }
+
+    fn from_known_feed(
+        separator: Separator,
+        headers: &[String],
+        (name, layout): (&'static str, &FeedLayout),
+        choices: &[ColumnChoice],
+    ) -> Result<Self, IntakeError> {
+        let columns = assign_known_columns(headers, &layout.columns, choices)?;
+        // The entry says whose hosts these are, unless each row has a category.
+        let is_abuse_report = columns.iter().any(|column| column.is_category);
+        Ok(Self {
+            is_abuse_report,
+            known_feed: Some(name),
+            ..Self::from_columns(separator, columns, headers.len(), &[])
+        })
     }
 
     fn from_columns(separator: Separator, columns: Vec<Column>, known: usize, sample: &[Vec<String>]) -> Self {
         let is_abuse_report = is_abuse_report(&columns, sample);
-        Self { separator, filled: vec![false; columns.len()], columns, known, is_abuse_report }
+        Self { separator, filled: vec![false; columns.len()], columns, known, is_abuse_report, known_feed: None }
     }
 
     /// Detects a headerless table at the start of `lines`: most lines must have the separator, and more than just values.
@@ -235,7 +302,7 @@ impl Table {
 
             // The first separator that fits decides.
             let width = sample.iter().map(Vec::len).fold(cells.len(), usize::max);
-            let columns = infer_columns(&vec![String::new(); width], &sample, choices)?;
+            let columns = infer_columns(&vec![String::new(); width], &sample, choices, TableSource::Text)?;
             let has_values = columns.iter().any(|column| column.meaning.is_indicator_value_column());
             return Ok(has_values.then(|| Self::from_columns(separator, columns, 0, &sample)));
         }
@@ -261,6 +328,20 @@ impl Table {
             }
         }
         parsed
+    }
+
+    /// The restrictions that only JSON has: flags such as `"confidential": true`, and arrays of labels.
+    pub(super) fn find_field_restrictions(&self, cells: &[String]) -> RestrictionSigns {
+        let mut found = RestrictionSigns::default();
+        for (column, cell) in self.columns.iter().zip(cells) {
+            let is_unread =
+                if column.is_label_field { cell.contains(", ") } else { (1..="false".len()).contains(&cell.len()) };
+            if is_unread {
+                found =
+                    found.and(handling::find_restrictions_in_json_field(&column.header, cell, column.is_label_field));
+            }
+        }
+        found
     }
 
     /// The restrictions that a row without values imposes on other rows. The TLP cell of a mistyped indicator is ignored.

@@ -3,6 +3,8 @@
 mod code_pages;
 mod documents;
 mod editions;
+mod json;
+mod known_feeds;
 mod mail;
 mod records;
 mod reports;

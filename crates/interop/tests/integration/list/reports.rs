@@ -35,7 +35,7 @@ fn intelmq_csv_is_read_like_its_json() {
         "feed.name,source.ip,classification.type,malware.name,destination.ip\n\
          a,198.51.100.1,infected-system,heron,203.0.113.1\na,198.51.100.2,vulnerable-system,,\n\
          a,203.0.113.1,c2-server,heron,\na,203.0.113.2,scanner,,198.51.100.3\na,203.0.113.3,tor,,\n",
-        "~target-machine 198.51.100.1; ~target-machine 198.51.100.2; ip-dst 203.0.113.1; ip-src 203.0.113.2; \
+        "~target-machine 198.51.100.1; ~target-machine 198.51.100.2; ip-dst 203.0.113.1 malware:heron; ip-src 203.0.113.2; \
          ~target-machine 198.51.100.3; ~ip-dst 203.0.113.3",
     )]);
 }

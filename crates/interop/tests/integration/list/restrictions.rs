@@ -87,7 +87,7 @@ fn victims_stay_national() {
         ("Victim IP,Attacker IP\n198.51.100.1,203.0.113.1\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
         ("Victim IP    Attacker IP\n198.51.100.1  203.0.113.1\n", "ip-dst 203.0.113.1; ~target-machine 198.51.100.1"),
         ("port,src_ip,dst_ip\n22,203.0.113.1,198.51.100.1\n", "ip-src 203.0.113.1; ~target-machine 198.51.100.1"),
-        ("dst_ip,dst_port\n203.0.113.1,443\n", "ip-dst 203.0.113.1"),
+        ("dst_ip,dst_port\n203.0.113.1,443\n", "ip-dst|port 203.0.113.1|443"),
         (
             "ip,port,hostname,asn,geo\n198.51.100.1,3389,rdp.a.example,64500,AT\n",
             "~target-machine 198.51.100.1; ~target-machine rdp.a.example",

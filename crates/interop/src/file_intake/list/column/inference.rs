@@ -2,13 +2,49 @@
 
 use super::feeds::is_abuse_report;
 use super::{
-    Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES, feeds, most_cells_match, non_blank_cells,
+    BY_KNOWN_FEED, Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES, details, feeds,
+    most_cells_match, non_blank_cells,
 };
 use crate::file_intake::list::entry::ListValue;
 use crate::file_intake::list::hint::{TypeHint, has_any_word};
 use crate::file_intake::list::{cell, hint, range};
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
+
+/// What a table was in its file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::file_intake::list) enum TableSource {
+    Text,
+    Json {
+        /// Whether indicators may be found by their form, under a key that is not known.
+        may_guess_values: bool,
+    },
+}
+
+/// Gives columns the meanings in a known feed's `layout`. A column that the feed has added can restrict, but lists nothing.
+///
+/// # Errors
+/// Fails if a choice would override a column of victims.
+pub(in crate::file_intake::list) fn assign_known_columns(
+    headers: &[String],
+    layout: &[ColumnChoice],
+    choices: &[ColumnChoice],
+) -> Result<Vec<Column>, IntakeError> {
+    let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
+    for column in &mut columns {
+        if let Some(known) = layout.iter().find(|known| known.matches_header(&column.header)) {
+            column.set_meaning(known.meaning, BY_KNOWN_FEED);
+            column.is_category = known.meaning == ColumnMeaning::Category;
+        } else if column.meaning.is_indicator_value_column() {
+            column.set_meaning(ColumnMeaning::Ignore, "unknown");
+        }
+    }
+
+    details::mark_removal_columns(&mut columns);
+    details::mark_detail_columns(&mut columns, &[]);
+    apply_operator_column_choices(&mut columns, &[], choices)?;
+    Ok(columns)
+}
 
 /// Infers a table's columns from its headers (empty strings if it has none), a sample of rows and the operator's choices.
 ///
@@ -18,19 +54,26 @@ pub(in crate::file_intake::list) fn infer_columns(
     headers: &[String],
     sample: &[Vec<String>],
     choices: &[ColumnChoice],
+    source: TableSource,
 ) -> Result<Vec<Column>, IntakeError> {
     let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
 
+    details::mark_removal_columns(&mut columns);
     feeds::mark_category_and_date_columns(&mut columns, sample);
     feeds::mark_range_and_contact_columns(&mut columns, sample);
     mark_type_and_valueless_columns(&mut columns, sample);
+    details::mark_family_columns(&mut columns, sample);
     reclassify_non_indicator_host_columns(&mut columns, sample);
-    apply_operator_column_choices(&mut columns, choices)?;
+    if source != TableSource::Text {
+        details::mark_hosting_columns(&mut columns, sample);
+    }
+    apply_operator_column_choices(&mut columns, sample, choices)?;
 
     let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
-    if !columns.iter().any(is_main) {
+    if !columns.iter().any(is_main) && source != (TableSource::Json { may_guess_values: false }) {
         mark_value_columns_by_content(&mut columns, sample);
     }
+    details::mark_detail_columns(&mut columns, sample);
     Ok(columns)
 }
 
@@ -71,13 +114,19 @@ fn has_text_without_values(sample: &[Vec<String>], index: usize) -> bool {
 }
 
 /// Applies the operator's `--column` options. For each column, the last one wins.
-fn apply_operator_column_choices(columns: &mut [Column], choices: &[ColumnChoice]) -> Result<(), IntakeError> {
+fn apply_operator_column_choices(
+    columns: &mut [Column],
+    sample: &[Vec<String>],
+    choices: &[ColumnChoice],
+) -> Result<(), IntakeError> {
     for (at, column) in columns.iter_mut().enumerate() {
         let Some(choice) = choices.iter().rfind(|choice| choice.matches_column(at + 1, &column.header)) else {
             continue;
         };
-        let names_victims = column.meaning == ColumnMeaning::Victim && column.decided_by == "header";
-        if names_victims && choice.meaning != ColumnMeaning::Victim {
+        let names_victims =
+            column.meaning == ColumnMeaning::Victim && ["header", BY_KNOWN_FEED].contains(&column.decided_by);
+        let ignores_brands = choice.meaning == ColumnMeaning::Ignore && details::may_name_brands(column, sample, at);
+        if names_victims && !ignores_brands && choice.meaning != ColumnMeaning::Victim {
             let header = escape_for_display(&column.header);
             let cause = format!("the column `{header}` names victims, and `--column` does not override that");
             return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));

@@ -23,6 +23,9 @@ pub(crate) enum ListFileKind {
     /// n6, STIX 1 or OpenIOC.
     #[n(4)]
     Records,
+    /// Other JSON records, with one sheet for each list.
+    #[n(5)]
+    Json,
 }
 
 /// A decoded file. Its labels govern the files in it.

@@ -3,6 +3,8 @@
 //! An undecodable file is an error. Inside a mail or archive it holds the list for review instead, as it may contain a label.
 
 mod document;
+mod json_records;
+mod json_shape;
 mod n6;
 mod openioc;
 mod pdf;
@@ -15,6 +17,7 @@ use minicbor::{Decode, Encode};
 
 pub(super) use document::DecodedFile;
 pub(crate) use document::ListFileKind;
+pub(crate) use json_records::{NO_RECORDS, may_be_json_records};
 
 use super::cell::sanitise_and_shorten_name;
 use super::labels::describe_restriction_hidden_by_encoding;
@@ -180,6 +183,9 @@ impl Decoder {
 
         if n6::is_n6(text.as_bytes()) {
             return Ok(n6::convert_events_to_table(text.as_bytes())?.finish(&mut self.notes));
+        }
+        if may_be_json_records(text.as_bytes()) {
+            return json_records::convert_records_to_tables(text.as_bytes(), self.depth > 0, &mut self.notes);
         }
 
         // A mail with bare carriage returns is recognised only now that its line ends are normalised.

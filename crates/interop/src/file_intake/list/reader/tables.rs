@@ -6,6 +6,7 @@ use crate::file_intake::list::event::LabelScope;
 use crate::file_intake::list::hint::TypeHint;
 use crate::file_intake::list::labels::ListLabels;
 use crate::file_intake::list::layout::LineOutcome;
+use crate::file_intake::list::line::is_comment;
 use crate::file_intake::list::record::{Record, Separator};
 use crate::file_intake::list::report::NoteKind;
 use crate::file_intake::list::row_reader::TableRow;
@@ -143,7 +144,12 @@ impl ListReader<'_> {
     }
 
     /// Adds the values of a table row to the event, and reports a cell that was left out.
-    fn add_table_row(&mut self, cursor: LineCursor<'_>, record: &Record, parsed: TableRow) -> Result<(), IntakeError> {
+    pub(super) fn add_table_row(
+        &mut self,
+        cursor: LineCursor<'_>,
+        record: &Record,
+        parsed: TableRow,
+    ) -> Result<(), IntakeError> {
         let TableRow { mut row, unread } = parsed;
         let line = self.event.report.line_location(cursor.number);
         if let Some(cell) = unread {
@@ -177,6 +183,15 @@ impl ListReader<'_> {
         is_fresh: bool,
     ) -> Result<bool, IntakeError> {
         let Some(header) = Header::detect(cursor.lines) else { return Ok(false) };
+
+        // A comment can describe the columns of a feed that is known by its rows.
+        if is_comment(cursor.line)
+            && !header.names_victims
+            && self.event.is_empty()
+            && Table::has_known_rows(cursor.lines)
+        {
+            return Ok(false);
+        }
 
         if !self.can_replace_current_table(&header, is_fresh) {
             return Ok(false);
@@ -231,8 +246,20 @@ impl ListReader<'_> {
         Ok(true)
     }
 
-    fn switch_to_table(&mut self, table: Table) {
+    /// Tries to start the table of a known feed that has no header.
+    pub(super) fn try_begin_known_table(&mut self, cursor: LineCursor<'_>) -> Result<bool, IntakeError> {
+        if !self.event.is_empty() || self.searches_left == 0 {
+            return Ok(false);
+        }
+        let Some(table) = Table::detect_known_row(cursor.line, self.choices)? else { return Ok(false) };
+        self.searches_left -= 1;
+        self.switch_to_table(table);
+        Ok(true)
+    }
+
+    pub(super) fn switch_to_table(&mut self, table: Table) {
         self.end_table();
+        self.event.report.known_feed = self.event.report.known_feed.or(table.known_feed);
         let choices = self.choices;
         let is_used =
             |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.matches_column(at, &it.header));

@@ -1,0 +1,339 @@
+//! Turns JSON records into tables: a record is a row, and its keys are the headers. A nested key is written `outer.inner`.
+//!
+//! Each list of an envelope becomes a sheet that is named by its keys. Every other key and string becomes metadata, so that
+//! no label is lost.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use super::document::{DecodedFile, ListFileKind, too_much_text_error};
+use super::json_shape::{self as shape, ObjectRole};
+use crate::file_intake::list::cell;
+use crate::file_intake::list::column::{ColumnMeaning, is_family_header};
+use crate::file_intake::list::limits::LIST_BYTES_MAX;
+use crate::file_intake::list::record::COLUMNS_MAX;
+use crate::formats::extract::{TextFragment, to_tsv_cell};
+use crate::formats::format::Format;
+use crate::formats::intake::{IntakeError, is_blank_or_json_or_xml};
+use crate::formats::misp::MispFormat;
+use crate::formats::registry::Formats;
+use crate::values::json::{self, Value};
+
+/// The cause for JSON that has no records, or belongs to a format whose markings a table would lose.
+pub(crate) const NO_RECORDS: &str = "it is not a list of indicators, but JSON of another kind";
+/// Keys of MISP and STIX, whose elements take their markings from elsewhere.
+const FOREIGN_KEYS: [&str; 9] = [
+    "Event",
+    "Attribute",
+    "Object",
+    "ShadowAttribute",
+    "GalaxyCluster",
+    "object_relation",
+    "object_marking_refs",
+    "granular_markings",
+    "spec_version",
+];
+/// Maximum length of a key, with the keys around it.
+const PATH_BYTES_MAX: usize = 300;
+const LISTS_MAX: usize = 1_000;
+/// Maximum distinct fields outside the records.
+const METADATA_MAX: usize = 100_000;
+
+/// Keys with their texts. A key is repeated for each member of its array.
+type Fields = Vec<(String, String)>;
+
+/// Whether a text begins like JSON that no format claims. MISP claims common keys such as `info`, so its elements decide.
+pub(crate) fn may_be_json_records(text: &[u8]) -> bool {
+    matches!(text.trim_ascii_start().first(), Some(b'[' | b'{'))
+        && is_blank_or_json_or_xml(text)
+        && Formats::default().recognise(text).is_none_or(|format| format.media_type() == MispFormat.media_type())
+}
+
+/// Converts an array, JSON Lines or an envelope. In a mail or an archive (`is_nested`), only a filled list counts.
+///
+/// # Errors
+/// Fails for invalid or cut-off JSON, an error reply, and JSON without records.
+pub(super) fn convert_records_to_tables(
+    text: &[u8],
+    is_nested: bool,
+    notes: &mut Vec<String>,
+) -> Result<DecodedFile, IntakeError> {
+    let json_error = |error| IntakeError::from_json_error(text, error);
+    let mut documents = json::parse_sequence(text).map_err(json_error)?.peekable();
+    let first = documents.next().ok_or_else(no_records_error)?.map_err(json_error)?;
+    if is_nested && !shape::has_indicator(&first) {
+        return Err(no_records_error());
+    }
+
+    let mut collector = RecordCollector::default();
+    if first.is_array() || documents.peek().is_some() {
+        for document in std::iter::once(Ok(first)).chain(documents) {
+            collector.add_entries("", &document.map_err(json_error)?)?;
+        }
+    } else if shape::is_envelope(&first) {
+        collector.add_envelope("", &first)?;
+    } else {
+        shape::refuse_error_reply(&first, ObjectRole::OnlyRecord)?;
+        if is_nested || !shape::has_indicator(&first) {
+            return Err(no_records_error());
+        }
+        collector.add_entry("", &first)?;
+    }
+    Ok(collector.finish(notes))
+}
+
+fn no_records_error() -> IntakeError {
+    IntakeError::new(NO_RECORDS, "check that it is not an error reply; publish MISP and STIX in their own formats")
+}
+
+/// The rows of one list as tab-separated lines. A row ends with its last known column.
+#[derive(Default)]
+struct RecordList {
+    headers: Vec<String>,
+    positions: HashMap<String, usize>,
+    rows: String,
+}
+
+impl RecordList {
+    /// Adds a row, and returns its length.
+    fn add_row(&mut self, fields: Fields) -> Result<usize, IntakeError> {
+        let mut cells = vec![String::new(); self.headers.len()];
+        for (key, text) in fields {
+            let position = self.find_or_add_column(key)?;
+            cells.resize(self.headers.len(), String::new());
+            let Some(cell) = cells.get_mut(position) else { continue };
+            if !cell.is_empty() && !text.is_empty() {
+                // A comma would become part of a URL.
+                cell.push_str(if text.contains("://") { " " } else { ", " });
+            }
+            cell.push_str(&text);
+        }
+
+        let line = join_cells(&cells);
+        self.rows.extend(["\n", &line]);
+        Ok(line.len() + 1)
+    }
+
+    fn find_or_add_column(&mut self, key: String) -> Result<usize, IntakeError> {
+        if let Some(position) = self.positions.get(&key) {
+            return Ok(*position);
+        }
+        let position = self.headers.len();
+        if position + 1 == COLUMNS_MAX {
+            return Err(IntakeError::limit_error(position, "different keys in its records"));
+        }
+        self.headers.push(key.clone());
+        self.positions.insert(key, position);
+        Ok(position)
+    }
+}
+
+fn join_cells(cells: &[String]) -> String {
+    cells.iter().map(|cell| to_tsv_cell(cell)).collect::<Vec<_>>().join("\t")
+}
+
+#[derive(Default)]
+struct RecordCollector {
+    lists: BTreeMap<String, RecordList>,
+    /// What the enclosing objects say about each record in them.
+    inherited: Fields,
+    metadata: BTreeSet<(String, String)>,
+    bytes: usize,
+    has_more_pages: bool,
+}
+
+impl RecordCollector {
+    /// Adds the members of an array, or else one entry.
+    fn add_entries(&mut self, path: &str, value: &Value<'_>) -> Result<(), IntakeError> {
+        if !value.is_array() {
+            return self.add_entry(path, value);
+        }
+        value.members().try_for_each(|member| self.add_entry(path, &member))
+    }
+
+    fn add_entry(&mut self, path: &str, entry: &Value<'_>) -> Result<(), IntakeError> {
+        if entry.is_array() {
+            let cause = "its records are JSON arrays, whose members have no names";
+            return Err(IntakeError::new(cause, "download it as CSV, or as JSON objects"));
+        }
+        if shape::has_own_records(entry) {
+            return self.add_envelope(path, entry);
+        }
+        shape::refuse_error_reply(entry, ObjectRole::Record)?;
+
+        // A plain string is named by the key of its list.
+        let name = match path.rsplit('.').next().unwrap_or_default() {
+            _ if entry.is_object() => "",
+            key if key.is_empty() || shape::is_list_key(key) => "value",
+            key => key,
+        };
+        let mut fields = Fields::new();
+        flatten(name, entry, &mut fields)?;
+        self.add_row(path, fields)
+    }
+
+    /// Adds the lists in an object, after its other members, which may label them.
+    fn add_envelope(&mut self, path: &str, envelope: &Value<'_>) -> Result<(), IntakeError> {
+        shape::refuse_error_reply(envelope, ObjectRole::Envelope)?;
+        let is_keyed = shape::is_keyed_by_id(envelope);
+        let has_ids = is_keyed && envelope.fields().any(|(key, member)| shape::is_keyed_entry(key, member));
+        let outer_fields = self.inherited.len();
+
+        let mut keyed = Vec::new();
+        let mut lists = Vec::new();
+        for (key, member) in envelope.fields() {
+            refuse_foreign_key(key)?;
+            if is_keyed && (!has_ids || shape::is_keyed_entry(key, member)) {
+                keyed.push((key, member));
+            } else if shape::holds_entries(key, member) {
+                lists.push((join_path(path, key)?, member));
+            } else {
+                self.add_metadata(key, member)?;
+            }
+        }
+
+        for (key, member) in keyed {
+            self.add_keyed_entry(path, key, member)?;
+        }
+        for (path, list) in lists {
+            // The key may be a label, even if its list is empty.
+            self.add_metadata_field((path.clone(), String::new()))?;
+            if list.is_array() {
+                self.add_entries(&path, list)?;
+            } else {
+                self.add_envelope(&path, list)?;
+            }
+        }
+        self.inherited.truncate(outer_fields);
+        Ok(())
+    }
+
+    /// Adds the records under an id or an indicator, which becomes their first cell.
+    fn add_keyed_entry(&mut self, path: &str, key: &str, entry: &Value<'_>) -> Result<(), IntakeError> {
+        // A key that looks like a hash may be only an id.
+        let is_indicator = key.contains(['.', ':']) && cell::has_only_values(key);
+        if is_indicator && !entry.is_object() {
+            let mut fields = vec![("value".to_owned(), key.to_owned())];
+            flatten(if matches!(entry.raw, "true" | "false") { "listed" } else { "content" }, entry, &mut fields)?;
+            return self.add_row(path, fields);
+        }
+
+        self.inherited.push((if is_indicator { "value" } else { "key" }.to_owned(), key.to_owned()));
+        self.add_entries(path, entry)?;
+        self.inherited.pop();
+        Ok(())
+    }
+
+    fn add_metadata(&mut self, key: &str, member: &Value<'_>) -> Result<(), IntakeError> {
+        let mut fields = Fields::new();
+        flatten(&join_path("", key)?, member, &mut fields)?;
+
+        for field in fields {
+            let name = field.0.rsplit('.').next().unwrap_or_default();
+            let is_set = !["", "false", "0"].contains(&field.1.as_str());
+            self.has_more_pages |= is_set && shape::is_key_in("hasmore more next nextcursor nextlink nextpage", name);
+            if !field.1.is_empty() && describes_records(&field.0) && !self.inherited.contains(&field) {
+                self.inherited.push(field.clone());
+            }
+            self.add_metadata_field(field)?;
+
+            if self.inherited.len() > COLUMNS_MAX {
+                return Err(IntakeError::limit_error(COLUMNS_MAX, "labels and categories around its records"));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_metadata_field(&mut self, field: (String, String)) -> Result<(), IntakeError> {
+        self.metadata.insert(field);
+        if self.metadata.len() > METADATA_MAX {
+            return Err(IntakeError::limit_error(METADATA_MAX, "fields outside its records"));
+        }
+        Ok(())
+    }
+
+    fn add_row(&mut self, path: &str, mut fields: Fields) -> Result<(), IntakeError> {
+        // A record cannot undo what its envelope says, so both get a column. The suffix does not change a header's meaning.
+        let own = fields.len();
+        for (key, text) in &self.inherited {
+            let is_taken = fields.iter().take(own).any(|(other, _)| other == key);
+            fields.push((if is_taken { format!("{key}_") } else { key.clone() }, text.clone()));
+        }
+
+        self.bytes += self.lists.entry(path.to_owned()).or_default().add_row(fields)?;
+        if self.lists.len() > LISTS_MAX {
+            return Err(IntakeError::limit_error(LISTS_MAX, "lists"));
+        }
+        if self.bytes > LIST_BYTES_MAX { Err(too_much_text_error()) } else { Ok(()) }
+    }
+
+    fn finish(self, notes: &mut Vec<String>) -> DecodedFile {
+        if self.has_more_pages {
+            notes.push("the JSON is one page of a longer list; the other pages are not read".to_owned());
+        }
+        let outside = self.metadata.iter().filter(|(_, text)| cell::has_only_values(text)).count();
+        if outside > 0 {
+            notes.push(format!("values outside the JSON records, which are not shared: {outside}"));
+        }
+
+        let mut document = DecodedFile::new(ListFileKind::Json);
+        for (key, text) in &self.metadata {
+            document.metadata.push(TextFragment::property(key, text));
+        }
+        for (path, list) in &self.lists {
+            document.add_visible_sheet(path, join_cells(&list.headers) + &list.rows);
+        }
+        if self.lists.is_empty() {
+            document.add_visible_sheet("", "value".to_owned());
+        }
+        document
+    }
+}
+
+/// Whether a field of an envelope counts for each of its records.
+fn describes_records(key: &str) -> bool {
+    use ColumnMeaning::{Benign, Category, Detection, Distribution, Label, Type, Victim};
+    let meaning = ColumnMeaning::from_header(key);
+    is_family_header(key)
+        || shape::is_key_in("active isactive delisted removed", key)
+        || matches!(meaning, Some(Benign | Category | Detection | Distribution | Label | Type | Victim))
+}
+
+/// Appends each string, number and flag in `value` with its path.
+fn flatten(path: &str, value: &Value<'_>, fields: &mut Fields) -> Result<(), IntakeError> {
+    if fields.len() >= METADATA_MAX {
+        return Err(IntakeError::limit_error(METADATA_MAX, "fields in a record"));
+    }
+    if (value.is_array() || value.is_object()) && !shape::is_set(value) {
+        fields.push((path.to_owned(), String::new()));
+    }
+
+    if value.is_array() {
+        return value.members().try_for_each(|member| flatten(path, &member, fields));
+    }
+    if value.is_object() {
+        for (key, member) in value.fields() {
+            refuse_foreign_key(key)?;
+            flatten(&join_path(path, key)?, member, fields)?;
+        }
+        return Ok(());
+    }
+
+    let text = match value.text() {
+        Some(text) => text.into_owned(),
+        None if value.raw == "null" => String::new(),
+        None => value.raw.to_owned(),
+    };
+    fields.push((path.to_owned(), text));
+    Ok(())
+}
+
+fn refuse_foreign_key(key: &str) -> Result<(), IntakeError> {
+    if FOREIGN_KEYS.contains(&key) { Err(no_records_error()) } else { Ok(()) }
+}
+
+fn join_path(path: &str, key: &str) -> Result<String, IntakeError> {
+    if path.len() + key.len() > PATH_BYTES_MAX {
+        return Err(IntakeError::limit_error(PATH_BYTES_MAX, "bytes in a nested key"));
+    }
+    Ok(if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") })
+}
