@@ -1,6 +1,7 @@
 //! Configuration: one TOML file, every key documented, unknown keys refused.
 
 mod error;
+mod known_feeds;
 mod paths;
 mod validation;
 
@@ -19,6 +20,7 @@ use cresset_hub::config::{
     ReviewConfig, StorageConfig, WithdrawalConfig,
 };
 use cresset_hub::review::quality::QualityChecks;
+use cresset_interop::KnownFeed;
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
 use cresset_policy::detectors::{Detectors, InternalAssets, NationalSources, NetworkTable};
 use cresset_token::pin::PromptSource;
@@ -66,6 +68,8 @@ pub(crate) struct Config {
     pub(crate) reference: Vec<reference::ReferenceConfig>,
     /// Lists of indicators that this hub downloads and publishes as feeds.
     pub(crate) list: Vec<ListSourceConfig>,
+    /// The operator's entries for the table of known feeds.
+    pub(crate) known_feed: Vec<KnownFeed>,
     /// Lets other hubs privately test whether this hub knows a value. Off if absent.
     pub(crate) matching: Option<cresset_matching::MatchingConfig>,
     /// Search engines and syslog servers that get indicators.
@@ -125,6 +129,8 @@ struct RawConfigFile {
     reference: Vec<reference::ReferenceConfig>,
     #[serde(default)]
     list: Vec<ListSourceConfig>,
+    #[serde(default)]
+    known_feed: Vec<KnownFeed>,
     matching: Option<cresset_matching::MatchingConfig>,
     #[serde(default)]
     siem: Vec<cresset_siem::SiemConfig>,
@@ -186,6 +192,7 @@ impl From<RawConfigFile> for Config {
             exploited: file.exploited,
             reference: file.reference,
             list: file.list,
+            known_feed: file.known_feed,
             matching: file.matching,
             siem: file.siem,
             lake: file.lake,
@@ -231,10 +238,7 @@ impl Default for MetricsConfig {
 impl Config {
     /// Reads and validates the configuration file, and resolves the relative paths in it.
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text =
-            std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-        let mut config = Self::parse(&text)
-            .map_err(|source| ConfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
+        let (mut config, text) = Self::read(path)?;
 
         // If the working directory is unavailable, `path` must be absolute, because it was just read.
         let working_directory = std::env::current_dir().unwrap_or_default();
@@ -243,11 +247,21 @@ impl Config {
             config.replace_credentials_with_prompts();
         }
 
+        known_feeds::apply_known_feeds(&config.known_feed, &mut config.list, &text).map_err(ConfigError::List)?;
         config.validate(path)?;
 
         // Every command loads the file before it connects, so none can miss the setting.
         cresset_pinning::key_exchange::configure_once(config.tls.require_hybrid);
         Ok(config)
+    }
+
+    /// Parses the file without validating it. Also returns its text.
+    pub(crate) fn read(path: &Path) -> Result<(Self, String), ConfigError> {
+        let text =
+            std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+        let config = Self::parse(&text)
+            .map_err(|source| ConfigError::Parse { path: path.to_owned(), source: Box::new(source) })?;
+        Ok((config, text))
     }
 
     /// A systemd credential exists only inside the service. A person who runs `enrol` or `doctor` types the PIN instead.

@@ -21,6 +21,8 @@ use crate::config::{Config, ConfigError};
 pub(crate) enum ConfigCommand {
     /// Validate the configuration and print the effective settings.
     Check,
+    /// List the known feeds, with their addresses and terms of use.
+    Feeds,
 }
 
 #[derive(Debug, Serialize)]
@@ -210,6 +212,12 @@ fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, Str
         report.add_and_check_server("csaf", &source.name, url, source.egress(), source.key_file.as_deref());
     }
     for source in &config.list {
+        if source.pap.is_none() {
+            report.warnings.push(format!(
+                "[[list]] `{}` has no `pap`: unless the list states one, hubs do not block its values by default; add `pap = \"green\"`",
+                source.name
+            ));
+        }
         report.add_and_check_server(
             "list",
             &source.name,

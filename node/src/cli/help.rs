@@ -49,6 +49,7 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset enrol finish --desk desk.example:7480",
     "cresset enrol check-recovery-key recovery.key",
     "cresset config check",
+    "cresset config feeds",
     "cresset run --config /etc/cresset/cresset.toml",
     "cresset run --gateway",
     "cresset migrate --to postgres",

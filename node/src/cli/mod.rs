@@ -12,6 +12,7 @@ mod help;
 mod hub_deadlines;
 mod init;
 mod keys;
+mod known_feeds;
 mod migrate;
 mod owner;
 mod recover;
@@ -282,7 +283,7 @@ pub(crate) enum Command {
     Migrate(migrate::MigrateArguments),
     /// Check token, clock, disk, ports and roster, and suggest fixes.
     Doctor,
-    /// Check the configuration file.
+    /// Check the configuration file, and list the feeds that it can name.
     #[command(subcommand)]
     Config(ConfigCommand),
 }
@@ -294,6 +295,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         // These work on the hub's own files and keys. They already have this crate's error type, so they return directly.
         Command::Init(arguments) => return init::run_init_command(config, arguments, output),
         Command::Config(ConfigCommand::Check) => return config::validate_and_print_config(config, output),
+        Command::Config(ConfigCommand::Feeds) => return known_feeds::list_known_feeds(config, output),
         Command::Doctor => return doctor::run_and_print_checks(config, output),
         Command::Keys(arguments) => return keys::print_inventory(&Config::load(config)?, arguments, output),
         Command::Enrol(command) => return enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),

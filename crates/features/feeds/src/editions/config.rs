@@ -9,8 +9,8 @@ use cresset_gateway::outbound_section;
 use cresset_hub::config::UnreadTextAction;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::submit::parse_intake_options;
-use cresset_interop::ListOptions;
 use cresset_interop::feed::FeedOptions;
+use cresset_interop::{KnownFeeds, ListOptions};
 use serde::Deserialize;
 use url::Url;
 
@@ -24,7 +24,8 @@ outbound_section! {
     pub struct ListSourceConfig {
         /// The name of the feed.
         pub name: String,
-        /// Where the list is.
+        /// Where the list is; the address of the known feed with this name if absent.
+        #[serde(default)]
         pub url: String,
         /// Seconds between downloads.
         #[serde(default = "default_interval_s", deserialize_with = "cresset_hub::duration::deserialize")]
@@ -65,6 +66,32 @@ const fn default_interval_s() -> u64 {
 }
 
 impl ListSourceConfig {
+    /// Completes a section without `url` from the known feed of its name. `states_interval` says whether it has `every`.
+    ///
+    /// # Errors
+    /// Says that the feed is not known, or has no address.
+    pub fn apply_known_feed(&mut self, known: &KnownFeeds, states_interval: bool) -> Result<(), String> {
+        if !self.url.is_empty() {
+            return Ok(());
+        }
+
+        let invalid = |reason: &str| format!("[[list]] `{}` cannot be used: {reason}", self.name);
+        let feed = known
+            .get(&self.name)
+            .ok_or_else(|| invalid("it needs `url`, or a name that `cresset config feeds` shows"))?;
+        self.url = feed.url.clone().ok_or_else(|| invalid("this known feed has no public address; add `url`"))?;
+        if !states_interval && let Some(every) = &feed.every {
+            self.every = cresset_hub::duration::parse_seconds(every).map_err(|reason| invalid(&reason))?;
+        }
+
+        // An attacker can notice blocking. That gives nothing away about a public list, but it may about a restricted one.
+        let label = self.label.as_deref().unwrap_or_default().to_ascii_lowercase();
+        if matches!(label.trim_start_matches("tlp:"), "clear" | "white" | "green") {
+            self.pap.get_or_insert_with(|| "green".to_owned());
+        }
+        Ok(())
+    }
+
     /// Validates all sections. The error names the invalid one and the reason.
     pub fn check_all(sources: &[Self]) -> Result<(), String> {
         let mut names = BTreeSet::new();
