@@ -86,9 +86,9 @@ networkPolicy:
   enabled: true
   # Required with PostgreSQL: its servers, as peers of a NetworkPolicy.
   postgres: []
-  # DNS, other hubs and the issuing service.
+  # DNS (OpenShift's listens on 5353), other hubs and the issuing service.
   egress:
-    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}, {port: 5353, protocol: UDP}, {port: 5353, protocol: TCP}]
     - ports: [{port: 7443, protocol: TCP}, {port: 7480, protocol: TCP}]
   # Further rules: a network HSM, MISP servers, feeds, mail, the identity provider.
   extraEgress: []
@@ -105,6 +105,7 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # The user and group of the processes, and the group of the volumes. Do not change it after the installation.
+# On OpenShift, which assigns them, set it to null.
 userId: 10001
 
 resources:

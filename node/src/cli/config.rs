@@ -160,15 +160,18 @@ fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> V
 
 /// Warns of identity providers whose users may be able to choose the claim that selects their account.
 fn list_subject_claim_warnings(config: &Config) -> Vec<String> {
+    /// The provider assigns these. `oid` is Entra ID's, whose `sub` differs for each application.
+    const ASSIGNED_CLAIMS: [&str; 2] = ["sub", "oid"];
+
     let api = config.national.oidc.iter().map(|oidc| ("national", &oidc.claim));
     let console = config.console.oidc.iter().map(|oidc| ("console", &oidc.claim));
     let warning = |(section, claim): (&str, &String)| {
         format!(
             "[{section}.oidc] selects accounts by `{claim}`. A user who can change it at the provider can take over an \
-             account, and a token without `email_verified` is accepted. Prefer claim = \"sub\""
+             account, and a token without `email_verified` is accepted. Prefer claim = \"sub\", or \"oid\" for Entra ID"
         )
     };
-    api.chain(console).filter(|(_, claim)| *claim != "sub").map(warning).collect()
+    api.chain(console).filter(|(_, claim)| !ASSIGNED_CLAIMS.contains(&claim.as_str())).map(warning).collect()
 }
 
 /// Warns if an assistant that signs in at the identity provider would get a token for the whole API.

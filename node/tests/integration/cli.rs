@@ -110,7 +110,7 @@ fn the_configuration_check_warns_of_a_claim_that_users_can_choose() {
     let base = fs::read_to_string(hub.path("cresset.toml")).unwrap();
     let section =
         "[national.oidc]\nissuer = 'https://a.example'\naudience = 'hub'\nkeys_url = 'https://a.example/keys'";
-    for (claim, warns) in [("email", true), ("sub", false)] {
+    for (claim, warns) in [("email", true), ("sub", false), ("oid", false)] {
         fs::write(hub.path("cresset.toml"), format!("{base}\n{section}\nclaim = '{claim}'\n")).unwrap();
         assert_eq!(hub.run(&["config", "check"], 0).0.contains("email_verified"), warns, "{claim}");
     }

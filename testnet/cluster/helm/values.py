@@ -46,13 +46,16 @@ def check() -> None:
         done = attempt("helm", "template", CHART, "-f", "-", stdin=json.dumps(TRIAL | values).encode())
         assert done.returncode != 0 and message in done.stderr.decode(), (values, done.stderr)
 
+    assigned = run("helm", "template", CHART, "-f", "-", stdin=json.dumps(TRIAL | {"userId": None}).encode()).decode()
+    assert "runAsNonRoot: true" in assigned and not any(key in assigned for key in ["runAsUser:", "runAsGroup:", "fsGroup:"])
+
     release = Release("values", dict(TRIAL))
     release.deploy()
     version = run("cresset", "--version").split()[1].decode()
     assert release.current_pods()[0]["spec"]["containers"][0]["image"] == f"registry.example/cresset:{version}", "update Chart.yaml"
     policy = release.get("networkpolicy", "cresset")["spec"]
     assert ports(policy["ingress"]) == [[7443]], "by default, only other hubs may connect"
-    assert ports(policy["egress"]) == [[53, 53], [7443, 7480]]
+    assert ports(policy["egress"]) == [[53, 53, 5353, 5353], [7443, 7480]]
 
     office = [{"ipBlock": {"cidr": "198.51.100.0/24"}}]
     release.deploy(

@@ -74,7 +74,7 @@ fn check_standbys(status: &DatabaseStatus, single_server: bool) -> Result<(), Po
     if !single_server && !has_standby_configured {
         let reason =
             "there is no synchronous standby (synchronous_standby_names is empty), so a failover loses commits";
-        let remedy = "add one (Patroni: synchronous_mode and synchronous_mode_strict), or accept the risk with single_server = true";
+        let remedy = "add one (Patroni: synchronous_mode and synchronous_mode_strict), or, for a trial or on synchronously replicated disks, set single_server = true";
         return Err(PostgresError::Unsafe { host: status.primary.clone(), reason: reason.into(), remedy });
     }
 

@@ -33,9 +33,11 @@ spec:
       terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
-        runAsUser: {{ int .Values.userId }}
-        runAsGroup: {{ int .Values.userId }}
-        fsGroup: {{ int .Values.userId }}
+        {{- with .Values.userId }}
+        runAsUser: {{ int . }}
+        runAsGroup: {{ int . }}
+        fsGroup: {{ int . }}
+        {{- end }}
         # By default each start would open all files to the group, and the hub refuses such key files.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}

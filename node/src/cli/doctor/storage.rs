@@ -16,7 +16,11 @@ const CHECK: &str = "database";
 /// Reports nothing for a correctly configured embedded store.
 pub(super) fn check_storage(config: &Config) -> Vec<Finding> {
     let judge = |status: String| match config.hub.storage.single_server {
-        true => Finding::warn(CHECK, status, "with single_server, acknowledged writes are lost if that server is lost"),
+        true => Finding::warn(
+            CHECK,
+            status,
+            "with single_server, acknowledged writes are lost if that server is lost, unless its disks are replicated synchronously",
+        ),
         false => Finding::ok(CHECK, status),
     };
     match storage::check_and_describe_databases(&config.hub) {
