@@ -14,6 +14,7 @@ mod idle;
 mod marker;
 mod outputs;
 mod perform;
+mod polling;
 mod reference;
 mod sequence;
 mod shrink;

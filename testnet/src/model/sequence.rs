@@ -13,6 +13,7 @@ use super::disturb;
 use super::hubs::{Hubs, Uuids, map_concurrently};
 use super::outputs::Output;
 use super::perform::Performer;
+use super::polling::PollingClient;
 use super::reference::{Model, Operation};
 use super::step::{Action, Channel, Disturbance, Member, Object, Step, to_word};
 use crate::browser::Browser;
@@ -67,7 +68,13 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
     let mut hubs = Hubs::new(network, officers, &clock)?;
     start_founders(&mut hubs)?;
 
-    let mut run = Run { hubs, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };
+    // An earlier release tells its clients of no endings.
+    let is_recipient_current = platform.recipient.directory() == platform.programs.directory();
+    let polled_recipient = if is_recipient_current { Member::Lu } else { Member::Ee };
+    let pollers = [PollingClient::create(&hubs, Member::At)?, PollingClient::create(&hubs, polled_recipient)?];
+
+    let mut run =
+        Run { hubs, pollers, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };
     run.execute_steps(steps)?;
     run.run_final_checks(steps)?;
     Ok(run.findings.into_values().collect())
@@ -130,6 +137,7 @@ fn group_actions_by_object(steps: &[Step]) -> BTreeMap<Object, Vec<Action>> {
 
 struct Run<'a> {
     hubs: Hubs<'a>,
+    pollers: [PollingClient; 2],
     model: Model,
     uuids: BTreeMap<u32, Uuids>,
     findings: BTreeMap<u32, Finding>,
@@ -252,6 +260,7 @@ impl Run<'_> {
 
         self.await_idle_and_advance_model(ACTION_TIME)?;
         self.check_outputs_and_record_faults(Output::value_variants())?;
+        self.check_polled_copies()?;
         self.record_faults_and_untrack_objects(compare::find_receipt_faults(&self.hubs, &self.model, &self.uuids)?);
 
         // A slot that ended between two exports would make the first bundle incomplete.
@@ -265,12 +274,40 @@ impl Run<'_> {
         )?;
 
         // An expiry shows only then, and nothing else may change.
-        self.execute_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])
+        self.execute_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])?;
+        self.check_polled_copies()
     }
 
     fn await_idle_and_advance_model(&mut self, idle_time: Duration) -> Result<()> {
         self.hubs.clock.wait_until_idle(idle_time)?;
+        self.poll_running_hubs()?;
         self.model.advance_to(self.hubs.clock.shifted.now()?);
+        Ok(())
+    }
+
+    /// Unlike people, polling clients also call a hub that is suspended or has a wrong clock.
+    fn poll_running_hubs(&mut self) -> Result<()> {
+        // A restore forgets what a client fetched after the backup, and such a client must read everything again.
+        let restore = self.model.situation.disturbance.filter(|disturbance| disturbance.is_restore());
+        let awaiting_restore = restore.map(Disturbance::affected_member);
+
+        let running = self.hubs.network.running_hubs();
+        for poller in &mut self.pollers {
+            if running.contains(&(poller.member as usize)) && awaiting_restore != Some(poller.member) {
+                poller.poll(&self.hubs)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_polled_copies(&mut self) -> Result<()> {
+        self.poll_running_hubs()?;
+
+        let mut faults = Vec::new();
+        for poller in &self.pollers {
+            faults.extend(poller.find_differences(&self.hubs)?);
+        }
+        self.record_faults_and_untrack_objects(faults);
         Ok(())
     }
 
