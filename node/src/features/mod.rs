@@ -157,6 +157,11 @@ impl Features {
     }
 
     pub(crate) fn build_router(&self, tokens: Option<TokenVerifier>) -> Router {
+        cresset_gateway::add_path_normalisation(self.build_routes(tokens), &self.all)
+    }
+
+    /// The router without the other spellings of its paths, for a caller that adds a layer.
+    pub(crate) fn build_routes(&self, tokens: Option<TokenVerifier>) -> Router {
         cresset_gateway::build_api_router(&self.context, tokens, &self.all)
     }
 

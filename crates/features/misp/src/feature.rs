@@ -1,6 +1,6 @@
 //! Connects the MISP API and connectors to the node.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use cresset_gateway::accounts::Account;
@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
+use crate::api::MountedPaths;
 use crate::gateway::MispGateway;
 use crate::reader::IndexExtract;
 use crate::{api, control, erasure};
@@ -24,6 +25,11 @@ impl HubFeature for MispGateway {
 
     fn routes(self: Arc<Self>) -> OpenApiRouter {
         api::routes().with_state(self.api.clone())
+    }
+
+    fn normalise_path(&self, path: &str) -> Option<String> {
+        static PATHS: LazyLock<MountedPaths> = LazyLock::new(|| MountedPaths::new(api::routes().into_openapi()));
+        PATHS.normalise(path)
     }
 
     fn may_withdraw(&self, account: &Account, object: &ObjectUuid) -> Result<bool, ServiceError> {

@@ -76,6 +76,7 @@ impl MispGateway {
 
             // Each organisation may send one request body at a time.
             transfers: KeyedSemaphore::new(1),
+            samples: KeyedSemaphore::new(1),
         });
 
         let connectors =

@@ -23,6 +23,11 @@ pub trait HubFeature: Send + Sync {
         OpenApiRouter::new()
     }
 
+    /// The path of one of its routes, if its protocol allows `path` as another spelling of that.
+    fn normalise_path(&self, _path: &str) -> Option<String> {
+        None
+    }
+
     /// Routes for anybody, described with `security(())`. They get no [`Caller`](crate::Caller) and are limited by client address.
     fn public_routes(self: Arc<Self>) -> OpenApiRouter {
         OpenApiRouter::new()

@@ -19,6 +19,7 @@ pub mod connector;
 pub mod endings;
 mod error;
 mod feature;
+mod file_name;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 pub mod fixture;
@@ -27,6 +28,7 @@ mod hub_info;
 pub mod limits;
 pub mod listener;
 mod navigation;
+mod normalisation;
 pub mod oidc;
 pub mod openapi;
 pub mod outbound;
@@ -44,8 +46,10 @@ pub use base_url::BaseUrl;
 pub use caller::Caller;
 pub use error::{ErrorFormat, HttpError, to_http_status};
 pub use feature::HubFeature;
+pub use file_name::sanitise_file_name;
 pub use hub_info::HubInfo;
 pub use navigation::{NavEntry, NavGroup};
+pub use normalisation::add_path_normalisation;
 pub use reading::read_as_caller;
 pub use router::{build_api_router, build_openapi_description};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};

@@ -187,10 +187,11 @@ impl ReplicaViewFactory {
         let open = move || {
             let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
             let features = &view.features;
-            let routes = features.build_router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
+            let routes = features.build_routes(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
             let scopes = RouteScopes::from_openapi(&Features::describe_api());
             let writer = WriterClient::new(&features.context.storage, NATIONAL);
             let routes = forwarding::add_write_forwarding_layer(routes, scopes, &features.all, view.clone(), writer);
+            let routes = cresset_gateway::add_path_normalisation(routes, &features.all);
 
             let context = &features.context;
             forwarder.attach(context.hub.activity().clone(), WriterClient::new(&context.storage, NATIONAL));

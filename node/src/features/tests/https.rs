@@ -5,6 +5,7 @@ mod annotations;
 mod authors;
 mod benign;
 mod canary;
+mod clients;
 mod clusters;
 mod described;
 mod elements;
@@ -250,7 +251,7 @@ fn questions() -> Vec<(&'static str, String, Value)> {
         questions.push(("POST", format!("/events/view/{uuid}/deleted[]:0/deleted[]:1"), Value::Null));
     }
     for scope in ["events", "attributes", "objects"] {
-        for format in ["json", "csv", "text", "suricata", "stix2", "xml"] {
+        for format in ["json", "csv", "text", "suricata", "stix2", "bro", "xml"] {
             let target = format!("/{scope}/restSearch");
             let context = json!({ "returnFormat": format, "includeContext": 1, "deleted": [0, 1] });
             questions.push(("POST", target.clone(), context));
@@ -267,7 +268,7 @@ async fn every_route_is_described() {
     let bench = Bench::open().await;
     let described: BTreeSet<&String> = DESCRIPTION.paths.paths.keys().collect();
     // axum exposes a router's paths only in its `Debug` output.
-    let router = format!("{:?}", bench.router);
+    let router = format!("{:?}", bench.features(&GatewayConfig::default()).build_routes(None));
     let mounted: BTreeSet<String> = router
         .split('"')
         // Skip the fallback's internal paths.

@@ -11,12 +11,13 @@ use axum::http::response::Builder;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use cresset_gateway::body::LazyBodyMarker;
+use cresset_gateway::sanitise_file_name;
 use cresset_hub::access::{AccessAction, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::headers::{RequestedRange, parse_range, sanitise_file_name};
+use super::headers::{RequestedRange, parse_range};
 use crate::download::OpenedAttachment;
 use crate::service::AttachmentService;
 

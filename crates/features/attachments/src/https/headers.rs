@@ -7,7 +7,6 @@ use data_encoding::BASE64_NOPAD;
 
 /// Maximum length of `Upload-Metadata`, most of which is for a geometry.
 pub(super) const METADATA_BYTES_MAX: usize = 64 << 10;
-const FILE_NAME_CHARS_MAX: usize = 120;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RequestedRange {
@@ -63,18 +62,6 @@ pub(super) fn parse_metadata(header: &str) -> Result<BTreeMap<&str, String>, Str
     Ok(pairs)
 }
 
-/// Sanitises an untrusted file name for use in a header, a shell and any file system.
-pub(super) fn sanitise_file_name(name: &str) -> String {
-    let name = name.rsplit(['/', '\\']).next().unwrap_or_default();
-    // Truncate from the front to keep the extension.
-    let tail = name.chars().skip(name.chars().count().saturating_sub(FILE_NAME_CHARS_MAX));
-    let safe: String = tail.map(|c| if c.is_ascii_alphanumeric() || ".-".contains(c) { c } else { '_' }).collect();
-    match safe.trim_matches(['.', '-']) {
-        "" => "attachment".to_owned(),
-        safe => safe.to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,19 +98,5 @@ mod tests {
         assert!(parse_metadata("a /w==").is_err());
         assert!(parse_metadata("a YQ==,a YQ==").unwrap_err().contains("repeats"));
         assert!(parse_metadata(&"a".repeat(METADATA_BYTES_MAX + 1)).is_err());
-    }
-
-    #[test]
-    fn a_file_name_cannot_leave_its_header_or_directory() {
-        for (name, safe) in [
-            ("cable 2.tif", "cable_2.tif"),
-            ("../../.bashrc", "bashrc"),
-            ("C:\\x\\a\"\r\n.exe", "a___.exe"),
-            ("-rf", "rf"),
-            ("..", "attachment"),
-        ] {
-            assert_eq!(sanitise_file_name(name), safe);
-        }
-        assert!(sanitise_file_name(&format!("{}.pcap", "a".repeat(500))).ends_with("a.pcap"));
     }
 }

@@ -79,7 +79,7 @@ fn is_creator_selected(annotation: &Annotation, wanted: &[&str], refused: &[&str
 
 /// Lists published analyst data of one type, optionally filtered by `uuid`.
 #[utoipa::path(
-    get,
+    method(get, post),
     path = "/analyst_data/index/{type}",
     operation_id = "index",
     tag = "Analyst data",

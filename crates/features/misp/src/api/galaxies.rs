@@ -44,7 +44,7 @@ pub(super) async fn list_galaxies(State(api): Api, caller: Caller, params: MispP
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
     let not_found = || ApiError::not_found("Invalid galaxy.");
-    let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name)).ok_or_else(not_found)?;
+    let name = EventName::parse(&name).ok_or_else(not_found)?;
     let mut found = collect_galaxies(api, caller, Galaxies::only(name)).await?.into_documents();
     found.next().map(Json).ok_or_else(not_found)
 }

@@ -7,6 +7,7 @@ mod appending;
 mod attribute_types;
 mod attributes;
 mod clusters;
+mod collection;
 mod edit;
 mod editing;
 mod elements;
@@ -27,6 +28,7 @@ mod push;
 mod read;
 mod release;
 mod reports;
+mod samples;
 mod saving;
 mod schemas;
 mod search;
@@ -34,6 +36,7 @@ mod session;
 mod sharing_groups;
 mod sighting_search;
 mod sightings;
+mod spelling;
 mod state;
 mod streaming;
 mod tagging;
@@ -53,6 +56,7 @@ use self::state::Api;
 
 pub(crate) use proposals::import_proposals;
 pub(crate) use release::{collect_recipient_countries, format_withholding_reasons};
+pub(crate) use spelling::MountedPaths;
 pub(crate) use state::ApiState;
 
 /// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients
@@ -71,7 +75,8 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Whole events.
     router = router
-        .routes(with_path_alias("/events", add_named_parameter_paths(routes!(events::list_events))))
+        .routes(add_named_parameter_paths(routes!(events::list_events)))
+        .routes(routes!(collection::list_or_add_events))
         .routes(add_named_parameter_paths(routes!(events::view)))
         .routes(routes!(feed::serve_manifest))
         .routes(routes!(feed::serve_event_file))
@@ -94,6 +99,8 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(add_named_parameter_paths(routes!(attributes::edit)))
         .routes(add_named_parameter_paths(routes!(attributes::delete)))
         .routes(routes!(attributes::restore))
+        .routes(routes!(samples::upload_samples))
+        .routes(routes!(samples::download_file))
         .routes(add_named_parameter_paths(routes!(attributes::import_or_preview_free_text)))
         .routes(routes!(objects::view))
         .routes(add_named_parameter_paths(routes!(objects::add)))
@@ -144,6 +151,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         ))
         .routes(with_path_alias("/objects/restSearch.json", add_named_parameter_paths(routes!(search::search_objects))))
         .routes(add_named_parameter_paths(routes!(search::download::download_block_list)))
+        .routes(add_named_parameter_paths(routes!(search::download::download_zeek_intelligence)))
         .routes(add_named_parameter_paths(routes!(search::download::download_csv)))
         .routes(add_named_parameter_paths(routes!(search::download::download_suricata_rules)))
         .routes(add_named_parameter_paths(routes!(search::download::download_stix_bundle)))

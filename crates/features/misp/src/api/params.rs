@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::error::{ApiError, Result};
 
 /// Maximum body size, enough to search for thousands of values.
-const BODY_BYTES_MAX: usize = 1 << 20;
+pub(super) const BODY_BYTES_MAX: usize = 1 << 20;
 /// Maximum JSON values per body. A parsed value can need a hundred times as much memory as its text.
 const VALUES_MAX: usize = 100_000;
 
@@ -64,7 +64,7 @@ impl MispParams {
         };
 
         let tail = if is_encoded_whole { decoded } else { raw }.trim_end_matches('/');
-        for segment in tail.strip_suffix(".json").unwrap_or(tail).split('/') {
+        for segment in tail.split('/') {
             // MISP's URLs write a colon in a value as a semicolon.
             let value = |text: &str| decode(text).replace(';', ":");
             match segment.split_once(':') {
@@ -130,7 +130,7 @@ fn count_json_values(json: &[u8]) -> usize {
     1 + marks(json).filter(|mark| matches!(mark, b',' | b'[' | b'{')).count()
 }
 
-fn parse_body_fields(body: &[u8]) -> Result<Fields> {
+pub(super) fn parse_body_fields(body: &[u8]) -> Result<Fields> {
     if body.trim_ascii().is_empty() {
         return Ok(Fields::new());
     }
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(ask("/view/7", r#"{"deleted": 1}"#).await, json!(["7", {"deleted": 1}]));
         assert_eq!(ask("/view/7", r#"{"request": {"value": "x"}}"#).await, json!(["7", {"value": "x"}]));
         let fields = json!({"tags": "a:b=\"c/d\"", "org": "tlp:x", "type": ["a", "b"]});
-        assert_eq!(ask("/view/7/tags:a:b=%22c%2Fd%22/org:tlp;x.json?type=a&type=b", "").await, json!(["7", fields]));
+        assert_eq!(ask("/view/7/tags:a:b=%22c%2Fd%22/org:tlp;x?type=a&type=b", "").await, json!(["7", fields]));
         assert_eq!(ask("/view/7/limit%3A5%2Fpage%3A2", "").await, json!(["7", {"limit": "5", "page": "2"}]));
         assert_eq!(ask("/view/7", "[]").await, json!(["7", {}]));
     }

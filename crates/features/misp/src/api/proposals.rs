@@ -56,7 +56,7 @@ fn parse_event_in_path(path: &RawPathParams) -> Result<Option<EventName>> {
     let mut segments = path.iter().flat_map(|(_, tail)| tail.split('/'));
     let Some(name) = segments.find(|segment| !segment.contains(':') && !segment.is_empty()) else { return Ok(None) };
 
-    EventName::parse(name.trim_end_matches(".json")).map(Some).ok_or_else(ApiError::event_not_found)
+    EventName::parse(name).map(Some).ok_or_else(ApiError::event_not_found)
 }
 
 /// Collects the requested page of proposals.

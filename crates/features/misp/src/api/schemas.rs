@@ -81,7 +81,7 @@ pub(super) struct RestSearchFilters {
     /// Page number, starting at 1.
     #[schema(required = false)]
     page: u32,
-    /// `json`, `csv`, `text`, `suricata` or `stix2`.
+    /// `json`, `csv`, `text`, `suricata`, `bro`, `cache` or `stix2`.
     #[schema(required = false, rename = "returnFormat")]
     return_format: String,
     /// In `restSearch`: give each attribute a `decay_score`.

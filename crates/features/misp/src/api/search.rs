@@ -15,6 +15,7 @@ mod results;
 #[cfg(test)]
 mod tests;
 mod url;
+mod zeek;
 
 use axum::extract::State;
 use axum::response::Response;
@@ -108,7 +109,7 @@ fn parse_search(params: &Fields, scope: RestSearchScope, now: u64) -> Result<(Se
     let options = SearchOutputOptions::from_params(params, scope)?;
     let criteria = if options.format.is_for_detection() { criteria.for_detection() } else { criteria };
 
-    if options.format == ReturnFormat::Suricata && !criteria.admits_indicators() {
+    if matches!(options.format, ReturnFormat::Suricata | ReturnFormat::Zeek) && !criteria.admits_indicators() {
         let message =
             "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
         return Err(ApiError::bad_request(message));

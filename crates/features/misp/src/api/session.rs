@@ -69,8 +69,7 @@ pub(super) async fn echo_connection_test(headers: HeaderMap, params: MispParams)
 )]
 pub(super) async fn view_own_user(account: Caller, Path(user): Path<String>) -> JsonResult {
     let id = derive_numeric_user_id(&account);
-    let params = user.strip_suffix(".json").unwrap_or(&user);
-    if params != "me" && params != id {
+    if user != "me" && user != id {
         return Err(ApiError::not_found("Invalid user"));
     }
     Ok(Json(user_to_json(&account)))

@@ -51,7 +51,7 @@ pub(super) async fn list_groups_alias(api: Api, caller: Caller) -> Json<Value> {
 )]
 pub(super) async fn view(State(api): Api, account: Caller, Path(name): Path<String>) -> JsonResult {
     let groups = collect_visible_groups(&api, &account);
-    let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name));
+    let name = EventName::parse(&name);
     let group = name.and_then(|name| groups.values().find(|group| name.is_of(&portable_group_uuid(group))));
     let group = group.ok_or_else(|| ApiError::not_found("Invalid sharing group."))?;
     Ok(Json(group_to_json(&api, &account, group)))

@@ -24,4 +24,6 @@ pub(crate) struct ApiState {
     pub(crate) uploads: Arc<Semaphore>,
     /// Limits concurrent uploads per organisation, so that a slow sender delays only its own organisation.
     pub(crate) transfers: KeyedSemaphore<ObjectUuid>,
+    /// Queues each organisation's samples. TheHive sends all files of a case at once, and ignores a refusal.
+    pub(crate) samples: KeyedSemaphore<ObjectUuid>,
 }

@@ -34,7 +34,6 @@ pub(super) async fn list_taxonomies(State(api): Api, caller: Caller) -> Result<J
     responses((status = 200, description = "The taxonomy.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
-    let name = name.strip_suffix(".json").unwrap_or(&name);
     let found = api.taxonomies.iter().find(|one| one.namespace() == name || one.number().to_string() == name);
     let taxonomy = found.ok_or_else(|| ApiError::not_found("Taxonomy not found."))?;
     let used = collect_visible_tag_names(&api, caller).await?;

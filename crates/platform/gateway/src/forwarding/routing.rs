@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use cresset_policy::ClientKind;
@@ -26,6 +26,8 @@ const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
 const LIVE: &str = "/health/live";
 /// Always forwarded: only the writer fetches attachment content and tracks the progress of uploads and fetches.
 const ATTACHMENTS: &str = "/attachments";
+/// A `POST` to this route of MISP either lists or adds events, depending on its body.
+const EVENTS: &str = "/events";
 
 /// A gateway process's read-only view of the database.
 pub trait ReadOnlyDatabaseView: Send + Sync {
@@ -79,6 +81,7 @@ async fn serve_locally_or_forward(
     let path = request.uri().path().to_owned();
     let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
         _ if path.starts_with(ATTACHMENTS) => routing.forward_write_and_catch_up(request).await,
+        Some(EVENTS) if request.method() == Method::POST => routing.forward_write_and_catch_up(request).await,
         None | Some(LIVE) => Ok(next.run(request).await),
         Some(route) if routing.scopes.allows(request.method(), route, ClientKind::Person, KeyScope::Read) => {
             routing.serve_read_or_forward(request, next).await

@@ -231,7 +231,7 @@ async fn parameters_are_honoured_or_refused() {
 
     for (target, asked, named) in [
         ("/attributes/restSearch", json!({ "tgas": "case:campaign" }), "`tgas`"),
-        ("/attributes/restSearch", json!({ "includeCorrelations": 1 }), "`includeCorrelations`"),
+        ("/attributes/restSearch", json!({ "attackGalaxy": 1 }), "`attackGalaxy`"),
         ("/attributes/restSearch", json!({ "to_ids": "perhaps" }), "`to_ids`"),
         ("/attributes/restSearch", json!({ "order": "colour" }), "`order`"),
         ("/attributes/restSearch", json!({ "tag": "a", "tags": "b" }), "`tag`"),

@@ -4,8 +4,8 @@ use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Fields, RestSearchScope};
 
-use super::stream_search_results;
 use super::url::collect_parameters;
+use super::{stream_search_results, zeek};
 use crate::api::Api;
 use crate::api::error::{ApiError, Result};
 use crate::api::params::MispParams;
@@ -33,6 +33,23 @@ pub(crate) async fn download_block_list(api: Api, caller: Caller, params: MispPa
         "text",
     )?;
     fields.retain(|name, value| name != "type" || *value != "all");
+    stream_search_results(api, caller, fields, RestSearchScope::Attributes).await
+}
+
+/// A file for Zeek's intelligence framework: `/attributes/bro/download/TYPE/TAGS/EVENT/FROM/TO/LAST/ENFORCE_WARNINGLIST`.
+#[utoipa::path(
+    method(get, post),
+    path = "/attributes/bro/download",
+    operation_id = "zeek",
+    tag = "Search",
+    responses((status = 200, description = "One indicator on each line.", content((String = "text/plain"))))
+)]
+pub(crate) async fn download_zeek_intelligence(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
+    let mut fields = parse_download_parameters(params, "type tags eventid from to last enforceWarninglist", "bro")?;
+    fields.retain(|name, value| name != "type" || *value != "all");
+    if let Some(types) = fields.get("type").and_then(|name| zeek::find_group(name.as_str()?)) {
+        fields.insert("type".to_owned(), types.into());
+    }
     stream_search_results(api, caller, fields, RestSearchScope::Attributes).await
 }
 

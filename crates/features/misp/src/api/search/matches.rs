@@ -5,9 +5,12 @@ use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, Ser
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::observable::{Observable, plain_value};
 use cresset_interop::stix::{ConvertedResults, convert_attributes, convert_objects};
+use data_encoding::HEXLOWER;
+use md5::{Digest, Md5};
 use serde_json::Value;
 
 use super::output_options::{ReturnFormat, SearchOutputOptions};
+use super::zeek;
 use crate::api::params::list_items;
 
 pub(super) struct PortionMatches<'e> {
@@ -76,6 +79,10 @@ fn render_attributes<'e>(
             render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
         }),
         ReturnFormat::Suricata => render_each_match(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
+        ReturnFormat::Zeek => render_each_match(matches, move |(_, attribute)| zeek::render_lines(fields, attribute)),
+        ReturnFormat::Cache => {
+            render_each_match(matches, move |(_, attribute)| render_cache_line(fields, attribute, options))
+        }
     }
 }
 
@@ -175,4 +182,12 @@ fn filter_object_attributes(object: &Fields, criteria: &SearchCriteria) -> Field
 fn render_value_line(type_name: &str, value: &str) -> Option<String> {
     let value = plain_value(type_name, value)?;
     (!value.contains(['\n', '\r'])).then(|| format!("{value}\n"))
+}
+
+fn render_cache_line(event: &Fields, attribute: &Fields, options: &SearchOutputOptions) -> Option<String> {
+    let hash = HEXLOWER.encode(&Md5::digest(attribute.get("value")?.as_str()?));
+    if !options.with_event_uuid {
+        return Some(hash + "\n");
+    }
+    Some(format!("{hash},{}\n", event.get("uuid")?.as_str()?))
 }

@@ -10,8 +10,8 @@ use cresset_policy::ExportSurface;
 use serde_json::Value;
 
 use super::decay::{self, DecayOptions};
-use super::detail;
 use super::detail::ResultDetailOptions;
+use super::{detail, zeek};
 use crate::api::error::{ApiError, Result};
 
 const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
@@ -34,6 +34,16 @@ const PARAMETERS: [&str; 6] = [
 ];
 /// MISP parameters that are accepted and ignored, because this server always behaves that way.
 const ALWAYS: [&str; 4] = ["includeAllTags", "includeAnalystData", "sgReferenceOnly", "disableSiteAdmin"];
+/// MISP parameters that ask for detail which this server does not have. They filter nothing, so they are ignored.
+const ABSENT_DETAIL: [&str; 7] = [
+    "includeCorrelations",
+    "includeFeedCorrelations",
+    "includeGranularCorrelations",
+    "includeRelatedTags",
+    "includeScoresOnEvent",
+    "includeServerCorrelations",
+    "includeSightingdb",
+];
 
 cresset_hub::states! {
     #[derive(Default)]
@@ -47,6 +57,10 @@ cresset_hub::states! {
         Suricata = "suricata",
         /// A bundle of STIX 2.1.
         Stix = "stix2",
+        /// A file for Zeek's intelligence framework. MISP uses Zeek's former name.
+        Zeek = "bro",
+        /// The MD5 of each value, with which another server finds overlaps.
+        Cache = "cache",
     }
 }
 
@@ -59,13 +73,17 @@ impl ReturnFormat {
             "text" => Ok(Self::Text),
             "suricata" => Ok(Self::Suricata),
             "stix2" => Ok(Self::Stix),
-            _ => Err(ApiError::bad_request("Unsupported `returnFormat`: expected json, csv, text, suricata or stix2.")),
+            "bro" | "zeek" => Ok(Self::Zeek),
+            "cache" => Ok(Self::Cache),
+            _ => Err(ApiError::bad_request(
+                "Unsupported `returnFormat`: expected json, csv, text, suricata, bro, cache or stix2.",
+            )),
         }
     }
 
     /// Whether the format feeds automated detection, so that PAP and `to_ids` apply.
     pub(super) fn is_for_detection(self) -> bool {
-        matches!(self, Self::Text | Self::Suricata)
+        matches!(self, Self::Text | Self::Suricata | Self::Zeek)
     }
 }
 
@@ -80,12 +98,14 @@ pub(super) struct SearchOutputOptions {
     pub(super) with_related: bool,
     /// Leave out values that are on a warning list.
     pub(super) without_listed: bool,
+    /// Name the event beside each hash of a cache.
+    pub(super) with_event_uuid: bool,
     headerless: bool,
 }
 
 impl SearchOutputOptions {
     pub(super) fn from_params(params: &Fields, scope: RestSearchScope) -> Result<Self> {
-        let known = [PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &decay::PARAMETERS].concat();
+        let known = [PARAMETERS.as_slice(), &ALWAYS, &ABSENT_DETAIL, &detail::PARAMETERS, &decay::PARAMETERS].concat();
         refuse_unknown(params, &known)?;
         let decay = DecayOptions::from_params(params)?;
         let table = CsvColumns::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;
@@ -98,6 +118,7 @@ impl SearchOutputOptions {
             without_listed: is_true(params.get("enforceWarninglist")),
             with_sightings: is_true(params.get("includeSightings")),
             with_related: is_true(params.get("includeEventCorrelations")),
+            with_event_uuid: is_true(params.get("includeEventUuid")),
             headerless: is_true(params.get("headerless")),
         })
     }
@@ -109,7 +130,11 @@ impl SearchOutputOptions {
             ReturnFormat::Json => OutputTarget::for_staff(ExportSurface::Misp, CarriedMarkings::None),
             ReturnFormat::Csv => OutputTarget::for_staff(ExportSurface::Csv, CarriedMarkings::None),
             ReturnFormat::Text => OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None),
-            ReturnFormat::Suricata => OutputTarget::for_machine(ExportSurface::IdsRules, CarriedMarkings::None),
+            ReturnFormat::Suricata | ReturnFormat::Zeek => {
+                OutputTarget::for_machine(ExportSurface::IdsRules, CarriedMarkings::None)
+            }
+            // A hash hides no value that can be guessed, and the other server shows it to all its users.
+            ReturnFormat::Cache => OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::None),
             // A STIX bundle goes to the same tools as TAXII output, so the same policy applies.
             ReturnFormat::Stix => OutputTarget::for_machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
         }
@@ -136,6 +161,7 @@ impl SearchOutputOptions {
             (ReturnFormat::Json, _) => "{\"response\":[".to_owned(),
             (ReturnFormat::Csv, _) if !self.headerless => self.table.heading(),
             (ReturnFormat::Suricata, _) if !self.headerless => RULES_HEADING.to_owned(),
+            (ReturnFormat::Zeek, _) if !self.headerless => zeek::HEADING.to_owned(),
             (ReturnFormat::Stix, _) => BUNDLE_BEGINNING.to_owned(),
             _ => String::new(),
         }
@@ -158,7 +184,8 @@ impl SearchOutputOptions {
         let (content_type, extension) = match self.format {
             ReturnFormat::Json | ReturnFormat::Stix => ("application/json; charset=UTF-8", "json"),
             ReturnFormat::Csv => ("text/csv; charset=UTF-8", "csv"),
-            ReturnFormat::Text => ("text/plain; charset=UTF-8", "txt"),
+            ReturnFormat::Zeek => ("text/plain; charset=UTF-8", "intel"),
+            ReturnFormat::Text | ReturnFormat::Cache => ("text/plain; charset=UTF-8", "txt"),
             ReturnFormat::Suricata => ("text/plain; charset=UTF-8", "rules"),
         };
         let scope = match self.scope {

@@ -61,19 +61,12 @@ const FILTERS: [&str; 50] = [
 ];
 
 /// MISP parameters that this server does not support.
-pub(super) const UNSUPPORTED: [&str; 16] = [
+pub(super) const UNSUPPORTED: [&str; 9] = [
     "attackGalaxy",
     "email",
     "extended",
     "extensionList",
     "hasproposal",
-    "includeCorrelations",
-    "includeFeedCorrelations",
-    "includeGranularCorrelations",
-    "includeRelatedTags",
-    "includeScoresOnEvent",
-    "includeServerCorrelations",
-    "includeSightingdb",
     "org.local",
     "protected",
     "sharing_group_id",
