@@ -8,11 +8,12 @@ import os
 import shutil
 import uuid
 from pathlib import Path
+from typing import Any
 
 import requests
 import stix2
 import stix2validator
-from harness import eventually, hubs
+from harness import Hub, eventually, hubs
 from taxii2client.common import TokenAuth
 from taxii2client.v21 import Collection, Server, as_pages
 from taxii_support import (
@@ -32,6 +33,7 @@ ACCOUNTS = [
     "siem@cert.example --kind organisation --publishes",
     "soc@grid.example --kind constituent --contributes",
     "soc@shop.example --kind constituent",
+    "platform@cert.example --kind organisation --stix-version 2.1",
 ]
 
 
@@ -119,6 +121,57 @@ def misp_event(hub, reader, folder):
     assert "gate.example.org" in text and "203.0.114.9" in text and "canary" not in text, text
 
 
+def build_objects_of_both_versions() -> list[Any]:
+    """One object of each type whose ending or upgrade needs more than a name."""
+    marked = {"object_marking_refs": [GREEN]}
+    time = "2026-03-01T12:00:00Z"
+    seen = {"first_observed": time, "last_observed": time, "number_observed": 1, **marked}
+    malware = stix2.v20.Malware(name="Dropper", labels=["dropper"], **marked)
+    pattern = f"[domain-name:value = 'dropper.example.org'] START t'{time}' STOP t'2026-04-01T12:00:00Z'"
+    old = stix2.v20.Indicator(pattern=pattern, labels=["malicious-activity"], **marked)
+    domain = stix2.DomainName(value="dropper.example.org", **marked)
+    about = {"object_refs": [malware.id], **marked}
+    return [
+        malware,
+        old,
+        domain,
+        stix2.v20.Identity(name="Dropper Lab", identity_class="organization", **marked),
+        stix2.v20.ObservedData(objects={"0": {"type": "file", "name": "dropper.exe", "created": time}}, **seen),
+        stix2.v20.Relationship(old, "indicates", malware, **marked),
+        stix2.v20.Report(name="Dropper", labels=["malware"], published=time, **about),
+        stix2.v20.Sighting(old, **marked),
+        stix2.v20.Tool(name="Dropper kit", labels=["exploitation"], **marked),
+        stix2.Grouping(context="unspecified", **about),
+        stix2.LanguageContent(object_ref=malware.id, contents={"de": {"name": "Dropper"}}, **marked),
+        stix2.Location(country="AT", **marked),
+        stix2.MalwareAnalysis(product="sandbox", result="malicious", **marked),
+        stix2.Note(content="A dropper", **about),
+        stix2.ObservedData(object_refs=[domain.id], **seen),
+        stix2.Opinion(opinion="agree", **about),
+    ]
+
+
+def endings_and_upgrades(hub: Hub, writer: Collection) -> None:
+    platform = connect(hub, auth=TokenAuth(hub.keys["platform@cert.example"]))
+    sent = [json.loads(item.serialize()) for item in build_objects_of_both_versions()]
+    # Some producers of STIX 2.0 write these times as plain strings.
+    sent[1]["pattern"] = sent[1]["pattern"].replace(" t'", " '")
+    status = writer.add_objects({"objects": sent})
+    poll = {"id": [item["id"] for item in sent], "added_after": "2026-01-01T00:00:00Z"}
+    assert read(writer, **poll) == sent
+    upgraded = read(platform, **poll)
+    assert [stix2.parse(item).spec_version for item in upgraded] == ["2.1"] * len(sent)
+
+    hub.run("withdraw", status.custom_properties["x_cresset_object"], "--class", "error", "--reason", "a mistake")
+    for client in (writer, platform):
+        endings = read(client, **poll)
+        assert {item["id"] for item in endings} == {item["id"] for item in sent if "modified" in item}
+        assert all(stix2.parse(item).revoked or "valid_until" in item for item in endings)
+        assert "dropper" not in json.dumps(endings).lower()
+    # The validator crashes on embedded observables, which STIX 2.1 allows and stix2 has parsed above.
+    validate([item for item in upgraded + endings if "objects" not in item])
+
+
 def poll_medallion(hub, reader, folder):
     client, key = folder / "client.pem", folder / "client.key"
     self_signed(client, key)
@@ -172,6 +225,7 @@ def main():
         versions_and_deleting(writer, reader)
         review(austria, reader)
         misp_event(austria, reader, folder)
+        endings_and_upgrades(austria, writer)
         poll_medallion(austria, reader, folder)
         print(f"TAXII: taxii2-client, stix2 and medallion pass; {validate(read(reader))}")
 

@@ -122,7 +122,7 @@ fn build_placeholders(type_name: &str, uuid: &str, noticed: u64, is_2_1: bool) -
 
     match type_name {
         "indicator" => json!({
-            "name": text, "pattern": format!("[x-ended:id = '{uuid}']"), "valid_from": start, "valid_until": end,
+            "name": text, "pattern": format!("[x-ended:uuid = '{uuid}']"), "valid_from": start, "valid_until": end,
         }),
         "observed-data" if is_2_1 => json!({
             "first_observed": end, "last_observed": end, "number_observed": 1,

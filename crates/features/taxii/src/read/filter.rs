@@ -58,8 +58,6 @@ impl VersionFilter {
 pub(crate) struct TaxiiFilter {
     /// From `added_after` and `next`.
     pub(crate) after: UnixMicros,
-    /// Whether the request has `added_after`.
-    pub(crate) is_poll: bool,
     /// The endings and returns after this time are served; `None` on the first page of a full read.
     pub(crate) notices_after: Option<UnixMicros>,
     /// Whether the account gets STIX 2.0 objects as 2.1. Filters then apply to that form.
@@ -102,7 +100,6 @@ impl TaxiiFilter {
     pub(super) fn with_versions(versions: VersionFilter) -> Self {
         Self {
             after: UnixMicros::default(),
-            is_poll: false,
             notices_after: None,
             upgrades_to_2_1: false,
             limit: LIMIT_DEFAULT,
@@ -121,7 +118,6 @@ impl TaxiiFilter {
             // Clients send empty parameters for what they do not use.
             _ if value.is_empty() => {}
             "added_after" => {
-                self.is_poll = true;
                 self.after = self.after.max(parse_timestamp("added_after", value)?.into());
                 self.notices_after.get_or_insert_default();
             }

@@ -43,9 +43,9 @@ impl StixReadSession<'_> {
         let mut page = self.build_page(collection, filter, notices)?;
         page.notices_after = notices_after;
 
-        // Reads go on without a writer or free space. A poll fails instead: it is repeated, and must not miss an ending.
+        // A gateway process then repeats the request at the writer, and sends this page only if there is none.
         let returned = match self.record_page(&copy, &page) {
-            Err(error) if is_write_refused(&error) && !filter.is_poll => HashMap::new(),
+            Err(error) if is_write_refused(&error) => HashMap::new(),
             returned => returned?,
         };
         replace_endings_by_returns(&mut page, &copy, &returned)?;

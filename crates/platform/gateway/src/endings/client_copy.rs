@@ -18,6 +18,8 @@ use super::types::{CurrentView, Notice, ServedElement};
 const NOTICE_DAYS: u64 = 30;
 /// A response that needs more rows may not use the disk space that is reserved for withdrawals.
 const RESERVE_ROWS_MAX: usize = 500;
+/// How many elements of one copy wait in memory while the disk is full.
+const DEFERRED_MAX: usize = 200_000;
 const MICROS_PER_DAY: u64 = SECONDS_PER_DAY * 1_000_000;
 
 /// How far this process has compared a copy. Without a checkpoint, it checks the state of every served document.
@@ -26,6 +28,27 @@ pub(super) struct CopyProgress {
     checkpoint: Option<ReadCheckpoint>,
     /// Documents recorded since the checkpoint. A slow request may have read them before it.
     recorded: BTreeSet<ObjectUuid>,
+    /// What was served while the disk was full.
+    deferred: Vec<ServedDocument>,
+}
+
+impl CopyProgress {
+    fn defer(&mut self, served: Vec<ServedDocument>) {
+        let count: usize = self.deferred.iter().chain(&served).map(|document| document.elements.len()).sum();
+        if count > DEFERRED_MAX {
+            tracing::warn!(
+                "the disk is full, so a client may miss endings; free some space, and have it read everything again"
+            );
+            return;
+        }
+        self.deferred.extend(served);
+    }
+}
+
+struct ServedDocument {
+    uuid: ObjectUuid,
+    state: DocumentState,
+    elements: Vec<ServedElement>,
 }
 
 /// What one account was served on one channel. Every call blocks.
@@ -43,6 +66,8 @@ impl ClientCopy<'_> {
     /// a response must not move the client's cursor beyond it.
     pub fn reconcile(&self, view: &mut dyn CurrentView) -> Result<u64, StoreError> {
         let mut progress = self.progress.lock();
+        self.record_deferred(&mut progress)?;
+
         let (checkpoint, changed) = self.reader.find_changes_since(progress.checkpoint.as_ref())?;
         let Some(mut head) = self.rows.load_head()? else {
             progress.checkpoint = Some(checkpoint);
@@ -61,7 +86,8 @@ impl ClientCopy<'_> {
         }
 
         if !self.reader.is_cancelled() {
-            *progress = CopyProgress { checkpoint: Some(checkpoint), recorded: BTreeSet::new() };
+            progress.checkpoint = Some(checkpoint);
+            progress.recorded.clear();
         }
         Ok(comparison.view.reserve_times(0)?.max(comparison.head.last_notice))
     }
@@ -109,7 +135,7 @@ impl ClientCopy<'_> {
     }
 
     /// Records the elements of a response before it is sent, and writes only what is new. For each id that has a notice, returns
-    /// the least version that replaces the client's copy.
+    /// the least version that replaces the client's copy. If the disk is full, a later request writes the record.
     pub fn record_served(
         &self,
         served: &[(ObjectHandle, Vec<ServedElement>)],
@@ -119,23 +145,54 @@ impl ClientCopy<'_> {
             return Ok(versions);
         }
 
+        let mut documents = Vec::new();
+        for (handle, elements) in served {
+            let state = DocumentState::load(self.reader, Some(handle))?;
+            documents.push(ServedDocument { uuid: handle.object.uuid, state, elements: elements.clone() });
+        }
+
         let mut progress = self.progress.lock();
+        match self.write_served(&documents, &mut progress.recorded, &mut versions) {
+            Err(StoreError::DiskFull { .. }) => progress.defer(documents),
+            written => written?,
+        }
+        Ok(versions)
+    }
+
+    fn record_deferred(&self, progress: &mut CopyProgress) -> Result<(), StoreError> {
+        if progress.deferred.is_empty() || self.disk.check_room_for_content().is_err() {
+            return Ok(());
+        }
+
+        // One at a time, because several may be versions of one document.
+        for document in progress.deferred.chunks(1) {
+            self.write_served(document, &mut progress.recorded, &mut HashMap::new())?;
+        }
+        progress.deferred = Vec::new();
+        Ok(())
+    }
+
+    fn write_served(
+        &self,
+        served: &[ServedDocument],
+        recorded: &mut BTreeSet<ObjectUuid>,
+        versions: &mut HashMap<String, u64>,
+    ) -> Result<(), StoreError> {
         let mut writes = Writes::new();
         let head = self.load_or_create_head(&mut writes)?;
-        for (handle, elements) in served {
+        for document in served {
             let count = writes.len();
-            self.record_elements(&head, &handle.object.uuid, elements, &mut writes, &mut versions)?;
+            self.record_elements(&head, &document.uuid, &document.elements, &mut writes, versions)?;
             if writes.len() > count {
-                self.record_document(handle, &mut writes)?;
-                progress.recorded.insert(handle.object.uuid);
+                self.record_document(document, &mut writes)?;
+                recorded.insert(document.uuid);
             }
         }
 
         if writes.len() > RESERVE_ROWS_MAX {
             self.disk.check_room_for_content()?;
         }
-        self.rows.commit(writes)?;
-        Ok(versions)
+        self.rows.commit(writes)
     }
 
     fn load_or_create_head(&self, writes: &mut Writes) -> Result<CopyHead, StoreError> {
@@ -149,9 +206,9 @@ impl ClientCopy<'_> {
         Ok(head)
     }
 
-    fn record_document(&self, handle: &ObjectHandle, writes: &mut Writes) -> Result<(), StoreError> {
-        let key = self.rows.document_key(&handle.object.uuid);
-        let state = DocumentState::load(self.reader, Some(handle))?;
+    fn record_document(&self, document: &ServedDocument, writes: &mut Writes) -> Result<(), StoreError> {
+        let key = self.rows.document_key(&document.uuid);
+        let state = document.state;
         match self.rows.load::<DocumentState>(&key)? {
             None => put(writes, key, &state),
             // The rows now come from two states, so the next request must compare them whatever it finds.
