@@ -67,6 +67,7 @@ impl HostRole {
             }
             "malurl" | "malware-action" | "malware-download" | "malwareurl" | "phish" => Self::Infrastructure,
             "malware-url" | "payload-delivery" | "sandbox-url" | "scam" | "spam-url" => Self::Infrastructure,
+            "distribution-site" | "payment-site" => Self::Infrastructure,
             "amplifier" | "bot" | "bots" | "ddos-target" | "deface" | "dos-victim" | "drone" | "hacked" => Self::Victim,
             "compromised-account" | "compromised-host" | "infected" | "infected-host" | "infection" => Self::Victim,
             "malware-infection" | "open-resolver" | "openrelay" | "openresolver" | "openresolvers" => Self::Victim,

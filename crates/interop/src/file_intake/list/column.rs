@@ -96,7 +96,7 @@ const MEANINGS: [(ColumnMeaning, &str, &str); 20] = [
         ColumnMeaning::ValidUntil,
         "valid-until",
         "validuntil validto validtill validthrough expires expireson expiresat expiry expirydate expiration expirationdate \
-         expirationtime expirationdatetime gültigbis ablaufdatum",
+         expirationtime expirationdatetime indicatorexpirationdatetime gültigbis ablaufdatum",
     ),
     (ColumnMeaning::RangeEnd, "range-end", "endip ipend lastip toip ipto rangeend endaddress netmask mask subnetmask"),
     (ColumnMeaning::State, "state", ""),
@@ -109,7 +109,7 @@ const MEANINGS: [(ColumnMeaning, &str, &str); 20] = [
 ];
 /// Headers of reports about vulnerable, exposed or infected hosts, such as Shadowserver's and those of scanners.
 const SCAN_HEADERS: &str = "geo naics banner cvss plugin qid vulnerable vulnerability vulnerabilities vuln vulns infection \
-                            patched exposed exposure schwachstelle botname defaced defacement defacer";
+                            patched exposed exposure schwachstelle botname defaced defacement defacer breach breached";
 const AS_HEADERS: &str = "as asname asnum asnumber asnummer autonomoussystem originas sourceas srcas";
 /// The value of `decided_by` for a meaning from the table of known feeds.
 const BY_KNOWN_FEED: &str = "known feed";
@@ -309,6 +309,11 @@ impl Column {
         !self.is_hostile && has_any_word(&self.words, DESTINATIONS)
     }
 
+    /// Whether it has mailboxes without saying whose. An API lists breached accounts in the same way as senders.
+    pub(super) fn has_unattributed_mailboxes(&self) -> bool {
+        self.meaning == ColumnMeaning::Values(TypeHint::Mailbox) && !self.is_source() && !self.is_declared_indicator()
+    }
+
     fn is_source(&self) -> bool {
         has_any_word(&self.words, SOURCES)
     }
@@ -331,7 +336,8 @@ impl Column {
     }
 
     fn has_asn_header(&self) -> bool {
-        has_any_word(&self.words, "asn") || !self.words.is_empty() && has_word(AS_HEADERS, &self.words.concat())
+        self.words.iter().any(|word| word.ends_with("asn"))
+            || !self.words.is_empty() && has_word(AS_HEADERS, &self.words.concat())
     }
 
     pub(super) fn to_column_use(&self, at: usize) -> ColumnUse {

@@ -1,7 +1,7 @@
 //! Dates in cells, remarks and headings.
 
 use jiff::Timestamp;
-use jiff::civil::{Date, DateTime};
+use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
 
 use super::hint::{has_word, split_words};
@@ -22,6 +22,7 @@ const EPOCH_SERIAL: f64 = 25_569.0;
 
 /// Parses a time, in UTC unless it has an offset. Returns `None` for ambiguous dates such as `01/02/2026`.
 pub(super) fn parse_time(cell: &str) -> Option<Timestamp> {
+    let cell = cell.replace(char::is_whitespace, " ");
     let cell = cell.trim_end_matches("UTC").trim();
     // JSON also has fractions of seconds, and milliseconds.
     let whole = cell.split('.').next().unwrap_or_default();
@@ -33,10 +34,17 @@ pub(super) fn parse_time(cell: &str) -> Option<Timestamp> {
         return Timestamp::from_second(((days - EPOCH_SERIAL) * 86_400.0).round() as i64).ok();
     }
     let time = cell.parse().ok().or_else(|| {
-        let civil = cell.parse::<DateTime>().ok().or_else(|| parse_date(cell).map(DateTime::from))?;
+        let civil =
+            cell.parse::<DateTime>().ok().or_else(|| Some(parse_date(cell)?.to_datetime(parse_time_of_day(cell))))?;
         Offset::UTC.to_timestamp(civil).ok()
     });
     time.filter(|time: &Timestamp| *time >= Timestamp::UNIX_EPOCH)
+}
+
+/// The time at the end of a cell, or else midnight.
+fn parse_time_of_day(cell: &str) -> Time {
+    let last = cell.rsplit(' ').next().filter(|word| word.contains(':') && !word.contains(['+', '-']));
+    last.and_then(|word| word.parse().ok()).unwrap_or_default()
 }
 
 /// Like [`parse_time`], but rejects bare numbers. Used when the text is not known to be a date.

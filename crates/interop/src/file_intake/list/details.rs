@@ -1,6 +1,7 @@
 //! What a row says about its values beyond dates and labels: their state, malware family and confidence.
 
 use jiff::Timestamp;
+use unicode_normalization::UnicodeNormalization;
 
 use super::cell;
 use super::hint::{TypeHint, has_any_word, has_word, split_words};
@@ -81,7 +82,8 @@ impl ValueDetails {
 
     /// Reads the families in a cell. Returns `false` if it has other text, which is not shared.
     pub(super) fn read_families(&mut self, cell: &str) -> bool {
-        let names: Vec<&str> = cell.splitn(FAMILIES_MAX, [',', ';']).map(strip_family_suffix).collect();
+        let cell: String = cell.nfkc().collect();
+        let names: Vec<&str> = cell.splitn(FAMILIES_MAX, ',').map(strip_family_suffix).collect();
         if !names.iter().all(|name| is_family_name(name)) {
             return false;
         }

@@ -6,6 +6,7 @@ mod amend;
 mod attribute;
 mod category;
 mod cell;
+mod coded_cell;
 mod column;
 mod date;
 mod decode;

@@ -36,7 +36,12 @@ pub(super) fn infer_host_role(columns: &[Column], cells: &[String], is_abuse_rep
 
 /// Returns a row's cells in the selected columns.
 fn select_cells<'c>(columns: &[Column], cells: &'c [String], is_selected: fn(&Column) -> bool) -> Vec<&'c str> {
-    columns.iter().zip(cells).filter(|(column, _)| is_selected(column)).map(|(_, cell)| cell.as_str()).collect()
+    // As a family, "Malware" does not say whether the host spreads it or suffers from it.
+    let is_placeholder =
+        |column: &Column, cell: &str| column.meaning == ColumnMeaning::Malware && cell.eq_ignore_ascii_case("malware");
+    let selected =
+        columns.iter().zip(cells).filter(|(column, cell)| is_selected(column) && !is_placeholder(column, cell));
+    selected.map(|(_, cell)| cell.as_str()).collect()
 }
 
 fn is_remark_column(column: &Column) -> bool {

@@ -3,10 +3,13 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::cell::{self, is_blank_or_placeholder};
+use super::coded_cell::{
+    UNLIMITED_DISTRIBUTIONS, is_sharing_group_id_header, parse_distribution, parse_flag, parse_state,
+};
 use super::column::{Column, ColumnMeaning};
 use super::details::RowState;
 use super::entry::ListValue;
-use super::hint::{self, TypeHint, has_word, split_words};
+use super::hint::{self, TypeHint, split_words};
 use super::labels::find_restrictions_in_remark;
 use super::line::{self, ROLE_WORDS_MAX};
 use super::parsed_row::ParsedRow;
@@ -18,9 +21,6 @@ use crate::values::classification::HostRole;
 
 /// Plausible lengths of a victim's name. Shorter cells are codes, and longer ones are prose.
 const VICTIM_BYTES: std::ops::RangeInclusive<usize> = 4..=200;
-const UNLIMITED_DISTRIBUTIONS: [&str; 4] = ["3", "5", "all communities", "inherit event"];
-const YES: &str = "1 1.0 true yes y x ja j oui sí si wahr vrai tak";
-const NO: &str = "0 0.0 false no n nein non nee nie falsch faux";
 
 /// A row of a table, and a cell of it that was left out.
 pub(super) struct TableRow {
@@ -153,6 +153,7 @@ impl<'r> RowReader<'r> {
             // "Confidential" in a lure is the attacker's word. A classification mark still needs review.
             signs.suspected = signs.suspected.filter(|tlp| *tlp == Tlp::Red);
         } else if (meaning == ColumnMeaning::Ignore || meaning.is_detail())
+            && !column.is_some_and(Column::is_known_to_be_irrelevant)
             && signs.is_empty()
             && prose::remark_needs_review(cell)
         {
@@ -463,39 +464,4 @@ pub(super) fn parse_victims(cell: &str) -> Vec<ListValue> {
         entries.push(ListValue::new("text", cell.to_owned()));
     }
     entries.into_iter().map(ListValue::into_victim).collect()
-}
-
-fn parse_state(column: &Column, cell: &str) -> Option<RowState> {
-    let flag = parse_flag(cell);
-    if column.meaning == ColumnMeaning::State {
-        return flag.map_or_else(|| RowState::from_text(cell), |is_set| column.state_of_flag(is_set));
-    }
-
-    // Databases write a missing date in these ways.
-    let is_unset = ["0000-", "0001-", "1970-01-01", "9999-", "never", "NaN", "NaT", "\\N"]
-        .iter()
-        .any(|start| cell.starts_with(start));
-    Some(if is_unset || flag == Some(false) { RowState::Listed } else { RowState::Removed })
-}
-
-fn parse_flag(cell: &str) -> Option<bool> {
-    let word = Some(split_words(cell).join(".")).filter(|word| !word.is_empty())?;
-    if has_word(YES, &word) { Some(true) } else { has_word(NO, &word).then_some(false) }
-}
-
-fn is_sharing_group_id_header(header: &str) -> bool {
-    header.eq_ignore_ascii_case("sharing_group_id")
-}
-
-/// The MISP distribution level, if it restricts. A sharing group id is meaningless outside its server, so it maps to 0.
-fn parse_distribution(cell: &str, is_group_id: bool) -> Option<u8> {
-    match cell.to_lowercase().trim_end_matches(".0") {
-        "0" | "none" if is_group_id => None,
-        _ if is_group_id => Some(0),
-        level if UNLIMITED_DISTRIBUTIONS.contains(&level) => None,
-        "2" | "connected communities" => Some(2),
-        "1" | "this community only" => Some(1),
-        "your organisation only" | "your organization only" | "sharing group" => Some(0),
-        other => other.parse::<i64>().is_ok().then_some(0),
-    }
 }

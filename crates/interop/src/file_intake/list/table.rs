@@ -252,7 +252,9 @@ impl Table {
             }
         }
         let columns = infer_columns(headers, &sample, choices, source)?;
-        Ok(Self::from_columns(separator, columns, headers.len(), &sample))
+        let mut table = Self::from_columns(separator, columns, headers.len(), &sample);
+        table.is_abuse_report |= table.columns.iter().any(Column::has_unattributed_mailboxes);
+        Ok(table)
     }
 
     /// Whether the first line below the comments is a row of a known feed without a header.

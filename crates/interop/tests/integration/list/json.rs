@@ -91,6 +91,23 @@ fn victims_and_allowed_values_are_no_indicators() {
 }
 
 #[test]
+fn a_label_in_a_record_restricts_only_that_record() {
+    let json = r#"[{"domain":"a.example","tlp":"red"},{"domain":"b.example","tlp":"green"}]"#;
+    assert_eq!(event(json), "tlp:green; domain a.example tlp:red; domain b.example");
+}
+
+#[test]
+fn possible_victims_wait_for_review() {
+    for json in [
+        r#"{"site":"school.example","emails":["ann@school.example","bob@school.example"]}"#,
+        r#"[{"Malware":"Malware","SourceIp":"192.0.2.8","DestinationIp":"192.0.2.9"}]"#,
+        r#"[{"host":"192.0.2.8","networksourceasn":64500}]"#,
+    ] {
+        assert!(import_edition(json).unwrap().attributes[0].contains("identifier=\"unknown\""), "{json}");
+    }
+}
+
+#[test]
 fn error_replies_cut_off_downloads_and_other_formats_are_refused() {
     for json in [
         r#"{"error":"denied","ip":"192.0.2.8"}"#,

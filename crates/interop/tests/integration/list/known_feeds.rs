@@ -47,6 +47,7 @@ fn removed_rows_are_not_for_detection() {
         ("deleted", "", "2026-01-02"),
         ("status", "active", "Removed"),
         ("state", "listed", "delisted"),
+        ("action", "add", "remove"),
         ("is_active", "1", "0"),
     ] {
         check(&[(&format!("domain,{header}\na.example,{listed}\nb.example,{removed}\n"), &expected.join("; "))]);
@@ -74,6 +75,10 @@ fn an_offline_row_ages_from_its_own_date() {
         format!("{value} source:state=\"offline\" first_seen=2019-03-01T00:00:00Z last_seen=2019-03-01T00:00:00Z")
     });
     check_feed("urlhaus", list, &expected.each_ref().map(String::as_str));
+    check(&[
+        ("url,host,status\nhttp://a.example/x,a.example,online\n", "url http://a.example/x; ~domain a.example"),
+        ("domain,date\na.example,01.03.2019\u{a0}10:00:00\n", "domain a.example last_seen=2019-03-01T10:00:00Z"),
+    ]);
     check(&[("domain,status\na.example,offline\n", "~domain a.example source:state=\"offline\"")]);
 }
 

@@ -19,7 +19,7 @@ const HEADERS: [(ColumnMeaning, &str); 3] = [
         ColumnMeaning::Malware,
         "malware malwarefamily malwarefamilies malwarename family families threatfamily malwarefamilie",
     ),
-    (ColumnMeaning::Confidence, "confidence confidencelevel confidencescore"),
+    (ColumnMeaning::Confidence, "confidence confidencelevel confidencescore abuseconfidencescore threatconfidence"),
 ];
 /// The rows that show a column of URLs to lead to one site.
 const LINK_ROWS_MIN: usize = 3;
@@ -75,7 +75,10 @@ pub(super) fn mark_detail_columns(columns: &mut [Column], sample: &[Vec<String>]
         }
 
         // `State` can also be a part of a country, and `Action` what the reader should do.
-        let may_be_state = column.header.is_empty() || has_any_word(&column.words, "state status zustand");
+        let is_change_log = has_any_word(&column.words, "action change operation")
+            && non_blank_cells(sample, at).any(|text| has_word("add added unblock", &text.to_lowercase()));
+        let may_be_state =
+            is_change_log || column.header.is_empty() || has_any_word(&column.words, "state status zustand");
         let is_state = |text: &str| text.chars().all(char::is_alphabetic) && RowState::from_text(text).is_some();
         let nested = ColumnMeaning::from_header(name).filter(|meaning| !meaning.is_indicator_value_column());
         if let Some(meaning) = find_meaning(name).or(nested) {
@@ -108,7 +111,13 @@ pub(super) fn may_name_brands(column: &Column, sample: &[Vec<String>], at: usize
     column.words == ["target"] && !most_cells_match(sample, at, &cell::has_only_values)
 }
 
-/// Finds what a JSON record is about. APIs add the address of a site, the reverse name of an address, and a link to themselves.
+/// Whether a table tracks URLs and their state. Such sites are often hacked, or share their server.
+pub(super) fn is_url_tracker(columns: &[Column]) -> bool {
+    columns.iter().any(|column| column.meaning == ColumnMeaning::Values(TypeHint::Url))
+        && columns.iter().any(|column| find_meaning(&column.header) == Some(ColumnMeaning::State))
+}
+
+/// Finds what a record is about. APIs add the address of a site, the reverse name of an address, and a link to themselves.
 pub(super) fn mark_hosting_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     ignore_links_to_source(columns, sample);
 

@@ -64,7 +64,7 @@ pub(in crate::file_intake::list) fn infer_columns(
     mark_type_and_valueless_columns(&mut columns, sample);
     details::mark_family_columns(&mut columns, sample);
     reclassify_non_indicator_host_columns(&mut columns, sample);
-    if source != TableSource::Text {
+    if source != TableSource::Text || details::is_url_tracker(&columns) {
         details::mark_hosting_columns(&mut columns, sample);
     }
     apply_operator_column_choices(&mut columns, sample, choices)?;

@@ -209,6 +209,10 @@ impl RecordCollector {
 
     /// Adds the records under an id or an indicator, which becomes their first cell.
     fn add_keyed_entry(&mut self, path: &str, key: &str, entry: &Value<'_>) -> Result<(), IntakeError> {
+        if key.parse::<u64>().is_ok() {
+            return self.add_entries(path, entry);
+        }
+
         // A key that looks like a hash may be only an id.
         let is_indicator = key.contains(['.', ':']) && cell::has_only_values(key);
         if is_indicator && !entry.is_object() {
