@@ -2,6 +2,7 @@
 
 use cresset_interop::benign::is_checked;
 use cresset_interop::observable::Observable;
+use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ServiceError;
@@ -15,7 +16,7 @@ const REASON_BYTES_MAX: usize = 500;
 pub enum BenignEntryKind {
     /// Keeps a value out of block lists.
     Benign,
-    /// Allows a value in block lists although it is known as benign.
+    /// Allows a value in block lists although it is known as benign, or the networks of the object with this UUID.
     Allowed,
     /// Keeps the values of an imported MISP warning list out of block lists.
     WarningList,
@@ -88,6 +89,11 @@ impl BenignEntryOptions {
         let reason = reason.to_owned();
         Ok(BenignEntry { kind, value, reason, by: self.by.clone(), added: now, expires, sha256: None })
     }
+}
+
+/// The object that an entry names. Without hyphens, the text is an MD5 hash.
+pub(super) fn parse_object(text: &str) -> Option<ObjectUuid> {
+    if text.contains('-') { ObjectUuid::parse_hyphenated(text).ok() } else { None }
 }
 
 /// Parses an entry's value. Drops a port, because block lists have none, and the `*.` of a wildcard.

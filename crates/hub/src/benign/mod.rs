@@ -13,6 +13,7 @@ use std::sync::Arc;
 use cresset_interop::benign::{Guard, IndexedLists, LocalValues};
 use cresset_interop::observable::Observable;
 use cresset_interop::warninglist::{WarningList, WarningLists};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
@@ -154,6 +155,7 @@ impl BenignValueService {
         values.constituents.extend(constituents.iter().filter_map(|name| extract_domain(name)));
         values.benign.extend(stored.values_in_force(BenignEntryKind::Benign, now));
         values.allowed.extend(stored.values_in_force(BenignEntryKind::Allowed, now));
+        values.trusted_objects = stored.trusted_objects_in_force(now);
         for hub in self.compute_declared_site_statuses(membership, declarations, &stored.entries) {
             values.declared.push((hub.hub, hub.guarded.iter().map(|site| Observable::read(site)).collect()));
         }
@@ -199,10 +201,27 @@ impl BenignValueService {
     ) -> Result<Vec<BenignEntry>, ServiceError> {
         let kind = if is_allowed { BenignEntryKind::Allowed } else { BenignEntryKind::Benign };
         let now = self.log.now().0;
-        let entry = |text: &String| options.build_entry(kind, parse_value(text)?.to_string(), now);
+        let entry = |text: &String| match entry::parse_object(text) {
+            Some(object) if is_allowed => {
+                self.require_stored_object(&object)?;
+                options.build_entry(kind, object.hyphenated(), now)
+            }
+            _ => options.build_entry(kind, parse_value(text)?.to_string(), now),
+        };
         let entries = values.iter().map(entry).collect::<Result<Vec<BenignEntry>, ServiceError>>()?;
         self.update_and_save_entries(None, |stored| stored.upsert_entries(&entries))?;
         Ok(entries)
+    }
+
+    fn require_stored_object(&self, object: &ObjectUuid) -> Result<(), ServiceError> {
+        if self.catalog.load_version_history(object)?.is_empty() {
+            return Err(ServiceError::not_found_with_message(format!(
+                "this hub has no object `{}`",
+                object.hyphenated()
+            ))
+            .with_hint("`cresset list --tag cresset-feed` shows the UUIDs of feeds"));
+        }
+        Ok(())
     }
 
     /// Imports a MISP warning list, in place of an imported one with its name. It blocks.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_interop::observable::Observable;
 use cresset_interop::warninglist::WarningList;
 use cresset_protocol::domain::NATIVE;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 
 use super::entry::{BenignEntry, BenignEntryKind};
@@ -79,6 +80,12 @@ impl StoredBenignEntries {
     pub(super) fn values_in_force(&self, kind: BenignEntryKind, now: u64) -> Vec<Observable> {
         let entries = self.entries.iter().filter(|entry| entry.is_in_force(now) && entry.kind == kind);
         entries.map(|entry| Observable::read(&entry.value)).collect()
+    }
+
+    pub(super) fn trusted_objects_in_force(&self, now: u64) -> Vec<ObjectUuid> {
+        let entries =
+            self.entries.iter().filter(|entry| entry.is_in_force(now) && entry.kind == BenignEntryKind::Allowed);
+        entries.filter_map(|entry| super::entry::parse_object(&entry.value)).collect()
     }
 
     /// Adds entries, each in place of an earlier one with its key.

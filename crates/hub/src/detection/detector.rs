@@ -157,7 +157,7 @@ impl<'a> IndicatorAssessor<'a> {
                 let sighted = sightings.get(&indicator.uuid).copied();
                 let report =
                     IndicatorReport::from_indicator(indicator, stored).with_sightings(sighted.unwrap_or_default());
-                decisions.push(self.decide_detection_fitness(indicator, report, values));
+                decisions.push(self.decide_detection_fitness(handle, indicator, report, values));
             }
         }
         Ok(decisions)
@@ -219,6 +219,7 @@ impl<'a> IndicatorAssessor<'a> {
     /// is taken from the cache, which the caller has filled.
     fn decide_detection_fitness(
         &self,
+        handle: Option<&ObjectHandle>,
         indicator: &Indicator,
         report: IndicatorReport,
         values: &[Box<str>],
@@ -239,7 +240,9 @@ impl<'a> IndicatorAssessor<'a> {
         }
 
         // Exclude it if it is on the allowlist of harmless values, or else if it is invalid or scores too low.
-        let benign = self.guard.check_indicator(indicator);
+        let is_trusted =
+            handle.is_some_and(|handle| self.guard.is_trusted_network(&handle.object.uuid, &indicator.value));
+        let benign = if is_trusted { None } else { self.guard.check_indicator(indicator) };
         let exclusion =
             if benign.is_some() { Some(ExclusionReason::Benign) } else { assessment.exclusion_reason(self.min_score) };
 

@@ -29,7 +29,8 @@ pub enum BenignCommand {
     },
     /// Allow values in block lists even though they are known to be benign.
     Allow {
-        /// The values. Resolvers block an allowed domain with all its subdomains.
+        /// The values. Resolvers block an allowed domain with all its subdomains. The UUID of a feed allows its networks that are
+        /// wide or contain a public resolver.
         #[arg(value_name = "VALUE", required = true)]
         values: Vec<String>,
         #[command(flatten)]

@@ -97,6 +97,11 @@ impl BlockListExplainer {
         let mut explanations: Vec<_> =
             found.iter().map(|sought| Self::create_explanation_without_reports(sought, &guard)).collect();
         self.add_verdicts_for_all_objects(&reader, &assessor, &found, &mut explanations)?;
+
+        // A trusted feed lists networks that are guarded otherwise.
+        for explanation in explanations.iter_mut().filter(|explanation| explanation.listed) {
+            explanation.guard = None;
+        }
         Ok(BlockListExplainResponse { explanations })
     }
 

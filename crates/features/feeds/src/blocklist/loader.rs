@@ -215,7 +215,7 @@ impl ViewRefreshInputs<'_> {
             return 0;
         }
         let dropped = accepted.rows.iter().filter(|value| current.find_row_index(&value.text).is_none());
-        let counted = dropped.filter(|value| !value.form().is_benign(&value.text, &self.guard));
+        let counted = dropped.filter(|value| !current.is_guarded(value.form(), &value.text, &self.guard));
         counted.map(|value| value.text.as_str()).collect::<HashSet<_>>().len()
     }
 }

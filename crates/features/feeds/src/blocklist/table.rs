@@ -94,8 +94,13 @@ impl BlockValueTable {
             return known.clone();
         }
 
-        let benign = self.rows.iter().enumerate().filter(|(_, row)| row.form.is_benign(self.text(row), guard));
+        let benign = self.rows.iter().enumerate().filter(|(_, row)| self.is_guarded(row.form, self.text(row), guard));
         cached.insert(Arc::new(BenignRows { generation, rows: benign.map(|(at, _)| at).collect() })).clone()
+    }
+
+    /// Whether the guard keeps a value of this table's object out of the lists.
+    pub(super) fn is_guarded(&self, form: BlockListForm, text: &str, guard: &Guard) -> bool {
+        form.is_benign(text, guard) && !guard.is_trusted_network(&self.object.uuid, text)
     }
 
     pub(super) fn text(&self, row: &BlockValueRow) -> &str {

@@ -178,6 +178,16 @@ impl GuardIndex {
         })
     }
 
+    /// Whether every entry that overlaps a network is narrower than it, and of an accepted category.
+    pub(super) fn has_only_inner_entries(&self, network: IpNet, is_accepted: fn(&BenignCategory) -> bool) -> bool {
+        let start = self.networks.partition_point(|entry| entry.last < network.network());
+        let mut overlapping = self.networks.iter().skip(start).take_while(|entry| entry.first <= network.broadcast());
+        overlapping.all(|entry| {
+            entry.prefix_len > network.prefix_len()
+                && self.categories.get(entry.category as usize).is_some_and(is_accepted)
+        })
+    }
+
     /// Adds the entries for a name and its parents to `matches`. Among equals, an earlier index wins.
     pub(super) fn collect_name_matches<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
         // Walk down from the top-level domain. The index holds all parents of its names, so the first miss is

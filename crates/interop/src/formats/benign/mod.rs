@@ -12,6 +12,7 @@ mod reason;
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{MispSchema, Schema, ValueKind, ValueType};
@@ -39,6 +40,9 @@ pub use self::{BenignCategory as Category, BenignReason as Reason, BenignRelatio
 pub const IPV4_PREFIX_MIN: u8 = 16;
 /// The shortest IPv6 prefix allowed on a block list: the size of one provider's allocation.
 pub const IPV6_PREFIX_MIN: u8 = 29;
+/// The shortest prefixes in an object whose networks the operator trusts.
+const TRUSTED_IPV4_PREFIX_MIN: u8 = 10;
+const TRUSTED_IPV6_PREFIX_MIN: u8 = 20;
 
 static BUILT_IN_DIGEST: LazyLock<[u8; 32]> =
     LazyLock::new(|| builtin::SOURCES.iter().fold(Sha256::new(), |sum, data| sum.chain_update(data)).finalize().into());
@@ -57,6 +61,8 @@ pub struct LocalValues {
     pub allowed: Vec<Observable>,
     /// Declared sites, with the domain of each declaring hub. A name covers its subdomains, except those of tenants.
     pub declared: Vec<(String, Vec<Observable>)>,
+    /// Objects, such as a feed of hijacked networks, to which [`Guard::is_trusted_network`] applies.
+    pub trusted_objects: Vec<ObjectUuid>,
 }
 
 /// Decides which values detection systems must not act on. The default has only the built-in data.
@@ -67,6 +73,7 @@ pub struct Guard {
     lists: Arc<IndexedLists>,
     allowed: HashSet<Observable>,
     allowed_networks: Vec<IpNet>,
+    trusted_objects: HashSet<ObjectUuid>,
     generation: u64,
 }
 
@@ -90,6 +97,7 @@ impl Guard {
             lists,
             allowed: values.allowed.iter().cloned().collect(),
             allowed_networks: IpNet::aggregate(&allowed_networks),
+            trusted_objects: values.trusted_objects.iter().copied().collect(),
             generation,
         }
     }
@@ -141,6 +149,22 @@ impl Guard {
 
         // An operator's exception overrides every source.
         if self.allowed.contains(value) { None } else { Some(reason) }
+    }
+
+    /// Whether a value of this object may be blocked whatever [`Self::check`] says: the operator trusts the object, and
+    /// the value is a network that is only wide, or contains public resolvers or entries of warning lists.
+    pub fn is_trusted_network(&self, object: &ObjectUuid, value: &str) -> bool {
+        if !self.trusted_objects.contains(object) {
+            return false;
+        }
+        let Observable::Network(network) = Observable::read(value) else { return false };
+
+        let shortest = if matches!(network, IpNet::V4(_)) { TRUSTED_IPV4_PREFIX_MIN } else { TRUSTED_IPV6_PREFIX_MIN };
+        let is_accepted = |category: &BenignCategory| {
+            matches!(category, BenignCategory::PublicResolver | BenignCategory::WarningList(_))
+        };
+        network.prefix_len() >= shortest
+            && self.indexes().into_iter().all(|index| index.has_only_inner_entries(network, is_accepted))
     }
 
     /// Looks a value up in the indexes for its kind.
@@ -300,7 +324,7 @@ impl Guard {
 
 /// Hashes everything that a guard is built from, so that caches notice any change.
 fn hash_allowlist_inputs(lists: &IndexedLists, values: &LocalValues) -> u64 {
-    let LocalValues { own, constituents, benign, allowed, declared } = values;
+    let LocalValues { own, constituents, benign, allowed, declared, trusted_objects } = values;
     let mut hasher = Sha256::new().chain_update(*BUILT_IN_DIGEST).chain_update(lists.digest);
 
     for group in [own, constituents, benign, allowed] {
@@ -313,6 +337,9 @@ fn hash_allowlist_inputs(lists: &IndexedLists, values: &LocalValues) -> u64 {
         for site in sites {
             hasher.update(format!("{hub} {site}\n"));
         }
+    }
+    for object in trusted_objects {
+        hasher.update(object.0);
     }
 
     let digest: [u8; 32] = hasher.finalize().into();
