@@ -57,7 +57,7 @@ pub struct PublishQuery {
     /// With `feed`: the PAP of a list that states none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pap: Option<String>,
-    /// The share of its values, in per cent, that an edition may drop without confirmation.
+    /// By how many per cent an edition may be shorter without confirmation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_drop: Option<u8>,
     /// Publish an edition although it looks cut off.

@@ -114,7 +114,7 @@ impl PublishedObject {
     }
 }
 
-/// How an edition of a feed differs from the one that the hub serves.
+/// How an edition of a feed differs from the one that the hub serves, in the values that other hubs can block.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FeedChange {
     /// The feed's name.
@@ -127,6 +127,30 @@ pub struct FeedChange {
     pub kept: usize,
     /// The same edition is released or on hold already, so nothing was planned or published.
     pub unchanged: bool,
+    /// What became of its rows.
+    #[serde(flatten)]
+    pub counts: FeedCounts,
+    /// Why it would need confirmation, if it was published without one because it restricts the last edition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<String>,
+}
+
+/// What became of the rows of an edition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FeedCounts {
+    /// Values that another hub gets and may block.
+    pub blockable: usize,
+    /// Values that no other hub gets: they wait for review, are victims', or have a stricter label.
+    pub held: usize,
+    /// Lines without a value, and values that are not for detection, expired, benign, or under PAP:AMBER or PAP:RED.
+    pub ignored: usize,
+}
+
+impl std::fmt::Display for FeedCounts {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} blockable, {} held, {} ignored", self.blockable, self.held, self.ignored)
+    }
 }
 
 /// A stored object that gets a new version.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_interop::feed::is_held_for_unclear_text;
 use cresset_interop::intake::Amendment;
 use cresset_interop::signs::{Fingerprint, fingerprint};
 use cresset_interop::{CorrectedDocument, Correction, CorrectionError, Format, ParsedObject, Warning};
@@ -12,6 +13,7 @@ use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use thiserror::Error;
 
+use super::feed_answers::EditionAnswers;
 use super::remembered::{RememberedAnswer, RememberedAnswers};
 use super::{LocalReviewCase, ReviewQueue};
 use crate::catalog::VERSION_STEP;
@@ -71,7 +73,22 @@ pub fn apply_answer(
     assign_corrected_version(queue, format, object, &mut corrected, &mut entry)?;
     let version = ObjectVersion(entry.version);
 
-    let remembered = plan_remembered_answers_update(queue, &object.uuid, entry)?;
+    // Remember what the document cannot carry, and what the next edition of a feed will lack.
+    let before = RememberedAnswers::load(&queue.store, &object.uuid)?;
+    let mut after = before.clone();
+    if !entry.signs.is_empty() || !entry.roles.is_empty() || entry.stated_version.is_some() {
+        after.0.push(entry);
+    }
+    if let Some(answers) = &mut after.1 {
+        if keep_for_next_editions(answers, case, (native, object), answer) {
+            corrected.at_the_source.clear();
+        } else if !corrected.at_the_source.is_empty() {
+            corrected.at_the_source = "correct the list's text or title, or give the feed a `--label`".to_owned();
+        }
+    }
+
+    let is_changed = after.0.len() > before.0.len() || after.1 != before.1;
+    let remembered = is_changed.then_some((before, after));
     Ok(AppliedAnswer { corrected, version, remembered })
 }
 
@@ -114,20 +131,24 @@ fn correct_document(
     }
 }
 
-/// An object's remembered answers without and with `entry`. `None` if the document carries the whole answer.
-fn plan_remembered_answers_update(
-    queue: &ReviewQueue,
-    uuid: &ObjectUuid,
-    entry: RememberedAnswer,
-) -> Result<Option<(RememberedAnswers, RememberedAnswers)>, ServiceError> {
-    if entry.signs.is_empty() && entry.roles.is_empty() && entry.stated_version.is_none() {
-        return Ok(None);
+/// Keeps an answer for the next editions of a feed. Returns whether it will hold for them.
+fn keep_for_next_editions(
+    answers: &mut EditionAnswers,
+    case: &LocalReviewCase,
+    (native, object): (&[u8], &CtiObject),
+    answer: &ReviewerAnswer,
+) -> bool {
+    match answer {
+        ReviewerAnswer::FalseAlarm => true,
+        ReviewerAnswer::Label(label) => is_held_for_unclear_text(native) && answers.record_label(case.version, *label),
+        ReviewerAnswer::Role { units, role } => {
+            let units = if units.is_empty() { &case.units_of_unknown_role(object) } else { units };
+            let values = object.units.numbered(units).filter_map(|(_, unit)| find_element_to_tag(object, &unit));
+            let values: BTreeSet<ObjectUuid> = values.collect();
+            answers.record_role(native, &values, *role);
+            !values.contains(&object.uuid)
+        }
     }
-
-    let before = RememberedAnswers::load(&queue.store, uuid)?;
-    let mut after = before.clone();
-    after.0.push(entry);
-    Ok(Some((before, after)))
 }
 
 /// Chooses the version under which an object is published after a reviewer has corrected it, and sets it in

@@ -1,6 +1,7 @@
 //! The review queue: held objects from other hubs, and local units that need a label or identifier role. Each case has a deadline.
 
 mod answer;
+mod feed_answers;
 mod local_case;
 pub mod not_accepted;
 mod own;

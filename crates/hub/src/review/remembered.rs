@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use cresset_interop::feed::Edition;
 use cresset_interop::signs::{self, Fingerprint, SignVerdict};
 use cresset_interop::{Format, ParseError, ParsedObject};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -11,11 +12,18 @@ use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, 
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
+use super::feed_answers::EditionAnswers;
+
 const PREFETCHED: usize = 1_024;
 
 /// The answers about one object, oldest first.
 #[derive(Clone, Debug, Default, Encode, Decode)]
-pub struct RememberedAnswers(#[n(0)] pub(super) Vec<RememberedAnswer>);
+pub struct RememberedAnswers(
+    #[n(0)] pub(super) Vec<RememberedAnswer>,
+    /// Present if the object is a feed.
+    #[n(1)]
+    pub(super) Option<EditionAnswers>,
+);
 
 #[derive(Clone, Debug, Default, Encode, Decode)]
 #[cbor(map)]
@@ -46,6 +54,19 @@ impl RememberedAnswers {
     /// Replaces the object's stored answers.
     pub fn save(&self, store: &Store, uuid: &ObjectUuid) -> Result<(), StoreError> {
         store.cursors.set_cursor(&review_answers_row_name(uuid), &cresset_protocol::codec::encode(self))
+    }
+
+    /// The answers that hold for the next edition of a feed.
+    pub(crate) fn load_for_feed(store: &Store, feed: &ObjectUuid) -> Result<EditionAnswers, StoreError> {
+        Ok(Self::load(store, feed)?.1.unwrap_or_default())
+    }
+
+    /// Records that a feed has a new edition.
+    pub(crate) fn advance_feed(store: &Store, edition: &Edition, version: ObjectVersion) -> Result<(), StoreError> {
+        let mut answers = Self::load(store, &edition.uuid)?;
+        let before = answers.1.clone();
+        answers.1.get_or_insert_default().advance_to(edition, version);
+        if answers.1 == before { Ok(()) } else { answers.save(store, &edition.uuid) }
     }
 
     /// Pairs each object with the answers that apply to it, and sets the version that they assigned.

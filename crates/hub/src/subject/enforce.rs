@@ -95,7 +95,7 @@ impl DataSubjectService {
         }
     }
 
-    /// Withdraws the served versions of objects whose next version is stricter, but was rejected for suppressed content.
+    /// Withdraws the served versions of objects whose next version is stricter, but was rejected.
     fn withdraw_versions_with_rejected_successor(&self) -> Result<(), ServiceError> {
         let store = self.publisher.store();
         for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {

@@ -138,7 +138,8 @@ impl Formats {
         let columns = list.columns.as_slice();
         let feed = list.feed.as_ref();
         let title = choose_title(about, feed)?;
-        if file.is_empty() {
+        let is_blank_edition = feed.is_some_and(|feed| feed.may_be_empty) && file.trim_ascii().is_empty();
+        if file.is_empty() && !is_blank_edition {
             return Err(IntakeError::new("the file is empty", "check that it was saved or copied whole"));
         }
 
@@ -146,6 +147,7 @@ impl Formats {
         let file_name = about.file_name.unwrap_or_default();
         let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding, feed };
         let detected = match about.format {
+            _ if is_blank_edition => DetectedFile::Imported(list_to_document(list::import_list_file(b"\n", options)?)?),
             Some(name) => self.read_as_named_format(name, file, options, bytes_max)?,
             None => self.read_as_detected_format(file, options, bytes_max)?,
         };
@@ -435,7 +437,7 @@ fn refuse_prose(list: &ImportedList, feed: Option<&FeedOptions>, may_be_report: 
 }
 
 fn list_to_document(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeError> {
-    if list.understood == 0 {
+    if list.understood == 0 && !list.is_empty_edition {
         let hint =
             "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
         let cause = match list.kind {

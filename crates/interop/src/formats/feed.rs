@@ -4,21 +4,28 @@
 //! so it replaces that header with the feed's UUID in a second step, [`ListDocument::into_edition`].
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Pap;
+use cresset_protocol::object::cti::Unit;
+use cresset_protocol::object::marking::{IdentifierRole, Pap, Tlp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use crate::formats::intake::IntakeError;
+use crate::values::warning::Fingerprint;
 
 /// The tag of every edition. It is outside the namespace `cresset:`, where earlier releases hold objects with unknown tags.
 pub const FEED_TAG: &str = "cresset-feed";
 /// The format in which editions are published.
 pub const EDITION_MEDIA_TYPE: &str = crate::formats::misp::MISP_MEDIA_TYPE;
 
+/// How many columns a feed keeps from one edition to the next.
+pub const FEED_COLUMNS_MAX: usize = 256;
+
+/// How the importer writes the tag that holds a list or a row until a reviewer gives it a label.
+const HELD_TAG: &str = r#"{"name":"tlp:unreadable"}"#;
 const NAME_BYTES_MAX: usize = 64;
 /// `#` sorts before letters, so the header stays in front when an edit sorts the event's keys.
 const EDITION_START: &[u8] = br##"{"Event":{"#feed":"##;
@@ -28,6 +35,8 @@ const EDITION_START: &[u8] = br##"{"Event":{"#feed":"##;
 pub struct FeedOptions {
     pub(crate) name: String,
     pub(crate) pap: Option<Pap>,
+    pub(crate) earlier_columns: Vec<FeedColumn>,
+    pub(crate) may_be_empty: bool,
 }
 
 impl FeedOptions {
@@ -47,18 +56,128 @@ impl FeedOptions {
                 IntakeError::new("invalid PAP: expected clear, green, amber or red", "`green` allows blocking")
             })
         };
-        Ok(Self { name: name.to_ascii_lowercase(), pap: pap.map(parse_pap).transpose()? })
+        Ok(Self {
+            name: name.to_ascii_lowercase(),
+            pap: pap.map(parse_pap).transpose()?,
+            earlier_columns: Vec::new(),
+            may_be_empty: false,
+        })
+    }
+
+    /// Reads the list with the columns of earlier editions. A list without values is then imported too, so the caller
+    /// must compare it with the last edition.
+    #[must_use]
+    pub fn with_earlier_columns(self, earlier_columns: Vec<FeedColumn>) -> Self {
+        Self { earlier_columns, may_be_empty: true, ..self }
+    }
+
+    /// The UUID that [`ListDocument::into_edition`] gives this feed.
+    pub fn derive_uuid(&self, secret: &[u8; 32], owner: Option<ObjectUuid>) -> ObjectUuid {
+        derive_feed_uuid(secret, owner, &self.name)
     }
 }
 
+/// What a column meant in an edition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FeedColumn {
+    /// Its header in lower case, or its number if it has none.
+    pub name: String,
+    /// The meaning, by its `--column` name.
+    pub meaning: String,
+    /// What it does to a row.
+    pub effect: ColumnEffect,
+    /// Whether the publisher has set the meaning.
+    pub is_chosen: bool,
+    /// Whether the meaning comes from a configuration, and so applies only while that states it.
+    pub is_configured: bool,
+}
+
+/// What a column does to a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ColumnEffect {
+    /// It has the indicators.
+    Indicators,
+    /// It has the values of an abuse report, which may be victims'.
+    ReportedHosts,
+    /// It can keep the row from being shared or blocked.
+    Restricts,
+    /// It describes the row, or is not used.
+    Describes,
+}
+
+impl FeedColumn {
+    /// Whether values are read from it.
+    pub fn has_values(&self) -> bool {
+        matches!(self.effect, ColumnEffect::Indicators | ColumnEffect::ReportedHosts)
+    }
+}
+
+/// What reviewers have said about earlier editions. A list cannot carry it, so it is written into each edition.
+pub trait FeedAnswers {
+    /// Whom the value with this UUID and comment identifies.
+    fn find_role(&self, value: &ObjectUuid, comment: &str) -> Option<IdentifierRole>;
+
+    /// The label for a list with these [`FeedHeader::unclear_lines`].
+    fn find_label(&self, unclear_lines: &BTreeSet<Fingerprint>) -> Option<Tlp>;
+}
+
+/// Whether all or part of an edition waits for a label, because of text that is not shared.
+pub fn is_held_for_unclear_text(edition: &[u8]) -> bool {
+    std::str::from_utf8(edition).is_ok_and(|edition| edition.contains(HELD_TAG))
+}
+
+/// The UUID and comment of each value of an edition.
+pub fn list_comments(edition: &[u8]) -> Vec<(ObjectUuid, String)> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Document {
+        event: Event,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Event {
+        attribute: Vec<Row>,
+    }
+    #[derive(Deserialize)]
+    struct Row {
+        uuid: String,
+        #[serde(default)]
+        comment: String,
+    }
+
+    let Ok(Document { event }) = serde_json::from_slice(edition) else { return Vec::new() };
+    let rows = event.attribute.into_iter();
+    rows.filter_map(|row| Some((ObjectUuid::parse_hyphenated(&row.uuid).ok()?, row.comment))).collect()
+}
+
+/// Whether a value of an edition has stopped being valid at `now`, in POSIX seconds.
+pub fn has_expired(unit: &Unit, now: u64) -> bool {
+    crate::formats::indicator::find_time_by_keys(unit, &["valid_until"]).is_some_and(|end| end <= now)
+}
+
 /// What the importer tells the hub about an edition. It is not published.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FeedHeader {
     /// The feed's name.
     pub name: String,
     /// Whether the file is text without a line break at its end, as a cut-off download is.
     pub ends_mid_line: bool,
+    /// The columns that have a header and a meaning, and those that the publisher has set.
+    #[serde(default)]
+    pub columns: Vec<FeedColumn>,
+    /// Whether the file is JSON, whose keys come and go with its records.
+    #[serde(default)]
+    pub has_optional_columns: bool,
+    /// The number of lines that are neither values, nor headings, nor comments.
+    #[serde(default)]
+    pub ignored_lines: usize,
+    /// Digests of the lines that may restrict sharing. `None` if they are too many, or something else in the file may.
+    #[serde(default)]
+    pub unclear_lines: Option<BTreeSet<Fingerprint>>,
 }
 
 /// Whether a document is an imported edition that has no UUID yet.
@@ -126,6 +245,8 @@ pub struct Edition {
     pub excluded: usize,
     /// Whether the list as a whole has a TLP tag.
     pub has_label: bool,
+    /// The strictest valid one of those tags.
+    pub label: Option<Tlp>,
 }
 
 impl<'a> ListDocument<'a> {
@@ -157,20 +278,36 @@ impl<'a> ListDocument<'a> {
         owner: Option<ObjectUuid>,
         is_excluded: impl Fn(&str) -> bool,
     ) -> Option<Edition> {
+        self.into_answered_edition(secret, owner, &is_excluded, None)
+    }
+
+    /// The UUID that [`Self::into_edition`] gives this feed.
+    pub fn derive_uuid(&self, secret: &[u8; 32], owner: Option<ObjectUuid>) -> Option<ObjectUuid> {
+        Some(derive_feed_uuid(secret, owner, &self.event.header.as_ref()?.name))
+    }
+
+    /// Like [`Self::into_edition`], and writes reviewers' answers as tags.
+    pub fn into_answered_edition(
+        self,
+        secret: &[u8; 32],
+        owner: Option<ObjectUuid>,
+        is_excluded: &dyn Fn(&str) -> bool,
+        answers: Option<&dyn FeedAnswers>,
+    ) -> Option<Edition> {
         let ListEvent { header, info, published, mut tags, attributes } = self.event;
         let header = header?;
 
         // The same owner and name always give the same UUID, so each edition replaces the one before.
-        let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
-        let uuid = derive_keyed_uuid(secret, &[owner.as_bytes(), header.name.as_bytes()]);
+        let uuid = derive_feed_uuid(secret, owner, &header.name);
 
         // Likewise, a value keeps its UUID in all editions. `values` has those UUIDs, and `members` adds the JSON.
         let EditionAttributes { values, members } =
-            assign_stable_attribute_uuids(&attributes, secret, uuid, &is_excluded)?;
+            assign_stable_attribute_uuids(&attributes, secret, uuid, is_excluded, answers)?;
         let excluded = attributes.len() - members.len();
 
         // A tag tells recipients that the event is a feed.
         let has_label = has_tlp_tag(&tags);
+        let label = tags.iter().filter_map(|tag| Tlp::from_user_input(tag.get("name")?.as_str()?)).max();
         tags.push(serde_json::json!({ "name": FEED_TAG }));
         let tags = serde_json::Value::from(tags);
 
@@ -182,7 +319,13 @@ impl<'a> ListDocument<'a> {
         append_attributes(&mut document, &members);
         document.push_str("]}}");
 
-        Some(Edition { header, uuid, document: document.into_bytes(), values, excluded, has_label })
+        // No value or comment can look like the tag, because its quotation marks would be escaped.
+        if let Some(label) = answers.and_then(|answers| answers.find_label(header.unclear_lines.as_ref()?)) {
+            document =
+                document.replace(HELD_TAG, &serde_json::json!({ "name": label.label().to_lowercase() }).to_string());
+        }
+
+        Some(Edition { header, uuid, document: document.into_bytes(), values, excluded, has_label, label })
     }
 }
 
@@ -190,7 +333,7 @@ impl<'a> ListDocument<'a> {
 struct EditionAttributes<'a> {
     values: HashSet<ObjectUuid>,
     /// The UUID of each, and its JSON without the opening brace.
-    members: Vec<(ObjectUuid, &'a str)>,
+    members: Vec<(ObjectUuid, Cow<'a, str>)>,
 }
 
 /// Gives each MISP attribute that is not excluded a UUID, derived from `secret`, the feed's `uuid`, and its type
@@ -201,6 +344,7 @@ fn assign_stable_attribute_uuids<'a>(
     secret: &[u8; 32],
     uuid: ObjectUuid,
     is_excluded: &dyn Fn(&str) -> bool,
+    answers: Option<&dyn FeedAnswers>,
 ) -> Option<EditionAttributes<'a>> {
     let mut values = HashSet::with_capacity(attributes.len());
     let mut members = Vec::with_capacity(attributes.len());
@@ -219,7 +363,11 @@ fn assign_stable_attribute_uuids<'a>(
         }
         values.insert(id);
         // Drop the opening brace, so that the UUID can be written in front of the other fields.
-        members.push((id, raw.get().strip_prefix('{')?));
+        let fields = match answers.and_then(|answers| answers.find_role(&id, &comment)) {
+            Some(role) => Cow::Owned(add_role_tag(raw, role)?.strip_prefix('{')?.to_owned()),
+            None => Cow::Borrowed(raw.get().strip_prefix('{')?),
+        };
+        members.push((id, fields));
     }
 
     // Sort by UUID: in alphabetical order, the neighbours of a withheld value would give it away.
@@ -227,17 +375,29 @@ fn assign_stable_attribute_uuids<'a>(
     Some(EditionAttributes { values, members })
 }
 
+fn add_role_tag(attribute: &RawValue, role: IdentifierRole) -> Option<String> {
+    let mut fields: serde_json::Map<String, serde_json::Value> = serde_json::from_str(attribute.get()).ok()?;
+    let tags = fields.entry("Tag").or_insert_with(|| serde_json::json!([]));
+    tags.as_array_mut()?.insert(0, serde_json::json!({ "name": role.tag()? }));
+    serde_json::to_string(&fields).ok()
+}
+
 /// Writes comma-separated attributes, each with its UUID in front of its other fields.
-fn append_attributes(document: &mut String, members: &[(ObjectUuid, &str)]) {
+fn append_attributes(document: &mut String, members: &[(ObjectUuid, Cow<'_, str>)]) {
     for (position, (id, fields)) in members.iter().enumerate() {
         let separator = if position == 0 { "" } else { "," };
-        document.extend([separator, "{\"uuid\":\"", id.hyphenated().as_str(), "\",", *fields]);
+        document.extend([separator, "{\"uuid\":\"", id.hyphenated().as_str(), "\",", fields.as_ref()]);
     }
 }
 
 fn has_tlp_tag(tags: &[serde_json::Value]) -> bool {
     let mut names = tags.iter().filter_map(|tag| tag.get("name")?.as_str());
     names.any(|name| name.strip_prefix("tlp:").is_some_and(|rest| !rest.starts_with("ex:")))
+}
+
+fn derive_feed_uuid(secret: &[u8; 32], owner: Option<ObjectUuid>, name: &str) -> ObjectUuid {
+    let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
+    derive_keyed_uuid(secret, &[owner.as_bytes(), name.as_bytes()])
 }
 
 /// A version 4 UUID with which nobody who lacks the secret can confirm a guess of `parts`.

@@ -142,7 +142,7 @@ impl IndicatorTimes {
 }
 
 /// The time under the first of these keys that has one.
-fn find_time_by_keys(unit: &Unit, names: &[&str]) -> Option<u64> {
+pub(crate) fn find_time_by_keys(unit: &Unit, names: &[&str]) -> Option<u64> {
     names.iter().find_map(|name| parse_posix_seconds(&text(find_field_by_key(unit, name)?)?))
 }
 

@@ -1,5 +1,6 @@
 //! The state of the outside systems that connectors pull from or deliver to.
 
+use cresset_hub::publish::response::FeedCounts;
 use cresset_protocol::diagnostic::Problem;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,9 @@ pub struct TargetStatus {
     pub error: Option<Problem>,
     /// Since when every attempt has failed, in POSIX seconds.
     pub failing_since: Option<u64>,
+    /// For a list: what became of the rows of the last edition that the hub accepted from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed: Option<FeedCounts>,
 }
 
 /// Which way a connector's data goes.

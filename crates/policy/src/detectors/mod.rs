@@ -56,6 +56,11 @@ pub use self::{
 /// The detector version recorded with each release. Findings can be reproduced only by someone who has the values.
 pub const DETECTORS_VERSION: &str = "cresset-detectors/3";
 
+/// Whether a text has a mailbox, a phone number, an address or payment data.
+pub fn has_identifier(text: &str) -> bool {
+    text::decode_variants(text).any(|reading| text::scan_identifiers(&reading, &mut |_| true))
+}
+
 /// The detectors of one hub.
 #[derive(Clone, Debug, Default)]
 pub struct Detectors {

@@ -8,18 +8,20 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::Args;
+use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::files::{self, file_intake_error};
 use cresset_api::{CommandError, inputs};
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, fill_missing_dates, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::extract::CodePage;
-use cresset_interop::feed::{FeedOptions, refuse_feed_header};
+use cresset_interop::feed::{FeedColumn, FeedOptions, refuse_feed_header};
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{IntakeContext, IntakeError};
 use cresset_interop::{
     ColumnChoice, DocumentWithLayout, FileImportOptions, Formats, ListDate, ListLayout, ListOptions, hold_list, misp,
 };
+use serde::{Deserialize, Serialize};
 
 /// Maximum bytes per request, and kept in memory between checking and sending. A larger file is sent alone.
 const BATCH_BYTES: usize = 16 << 20;
@@ -54,6 +56,27 @@ pub struct FileOptions {
     /// With --feed: PAP for a list that states none: clear, green, amber, red. Green and clear allow blocking.
     #[arg(long, value_name = "PAP", requires = "feed")]
     pub(crate) pap: Option<String>,
+    #[arg(skip)]
+    earlier_columns: Vec<FeedColumn>,
+}
+
+/// The response to `GET /v1/publish/columns`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FeedColumns {
+    pub(crate) columns: Vec<FeedColumn>,
+}
+
+impl FileOptions {
+    /// With `--feed`, asks the hub what the columns meant in earlier editions.
+    pub(crate) fn fetch_earlier_columns(&self, client: &ControlClient) -> Result<Self, CommandError> {
+        // An invalid name is reported when the file is read.
+        let Some(name) = self.feed.as_ref().filter(|name| FeedOptions::parse(name, None).is_ok()) else {
+            return Ok(self.clone());
+        };
+        let query = QueryStringBuilder::from_parameter("feed", Some(name));
+        let FeedColumns { columns } = client.get_with_query("/v1/publish/columns", query)?;
+        Ok(Self { earlier_columns: columns, ..self.clone() })
+    }
 }
 
 /// Validates an option as a `T`, but keeps the original text for use in suggested commands.
@@ -190,7 +213,8 @@ impl ValidatedFiles {
         let mut list =
             ListOptions::parse(self.options.columns.iter().map(String::as_str), self.options.encoding.as_deref())?;
         if let Some(name) = &self.options.feed {
-            list.feed = Some(FeedOptions::parse(name, self.options.pap.as_deref())?);
+            let feed = FeedOptions::parse(name, self.options.pap.as_deref())?;
+            list.feed = Some(feed.with_earlier_columns(self.options.earlier_columns.clone()));
         }
         let (mut imported, mut layout) =
             import_with_options(&self.formats, file, build_import_options(&self.options, path), &list)?;

@@ -47,7 +47,7 @@ pub fn show_or_approve_plan(client: &ControlClient, command: &PlanCommand, outpu
     let mut body = files::read_file_or_stdin(plan, PLAN_FILE_BYTES_MAX)?;
     let query = QueryStringBuilder::from_parameter("plan_bytes", (!documents.is_empty()).then_some(body.len()));
     if !documents.is_empty() {
-        let mut documents = ValidatedFiles::read_and_validate(documents, options)?;
+        let mut documents = ValidatedFiles::read_and_validate(documents, &options.fetch_earlier_columns(client)?)?;
         let all = documents.require_single_batch()?;
         body = documents.append_batch(body, all)?;
     }

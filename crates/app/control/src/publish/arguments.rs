@@ -64,10 +64,10 @@ pub struct PublishArguments {
     /// publish confirm`.
     #[arg(long)]
     pub(crate) confirm_withdrawals: bool,
-    /// With --feed: the share of its values that an edition may drop without --confirm-edition [default: 50].
+    /// With --feed: how much shorter than the last an edition may be without --confirm-edition [default: 50].
     #[arg(long, value_name = "PERCENT", requires = "feed", value_parser = clap::value_parser!(u8).range(0..=100))]
     pub(crate) max_drop: Option<u8>,
-    /// With --feed: publish the edition although it looks cut off, or has lost its label.
+    /// With --feed: publish the edition although it is empty, looks cut off, has another layout, or has lost its label.
     #[arg(long, requires = "feed")]
     pub(crate) confirm_edition: bool,
     /// Send only if the result still matches this plan file.

@@ -69,7 +69,8 @@ fn publish_files(
     configured: Option<UnreadTextAction>,
     output: Output,
 ) -> CommandResult {
-    let mut documents = ValidatedFiles::read_and_validate(&arguments.file, &arguments.options)?;
+    let options = arguments.options.fetch_earlier_columns(client)?;
+    let mut documents = ValidatedFiles::read_and_validate(&arguments.file, &options)?;
     let plan = arguments.plan.as_ref().map(|plan| files::read_file_or_stdin(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
     let policies = arguments.policy.as_deref().map(PolicySourceText::read).transpose()?;
 

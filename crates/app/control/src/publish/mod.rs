@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::post;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, UploadLimiter, read_body_within_limit, read_json};
@@ -24,12 +24,14 @@ use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishResponse, Reassessment};
 use cresset_hub::withdrawal::Withdrawals;
+use cresset_interop::feed::FeedOptions;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_tasks::block_in_place;
 
-use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
+use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, FeedColumnsQuery, ReassessRequest};
+use crate::documents::FeedColumns;
 use crate::withdrawals::parse_uuid;
 
 /// Publishes documents for callers of the control API.
@@ -46,6 +48,7 @@ type RouteState = State<PublishService>;
 pub(crate) fn build_router(publishing: PublishService) -> Router {
     Router::new()
         .route("/v1/publish", post(handle_publish))
+        .route("/v1/publish/columns", get(handle_feed_columns))
         .route("/v1/publish/confirm", post(handle_confirm_withdrawals))
         .route("/v1/publish/reassess", post(handle_reassess))
         .with_state(publishing)
@@ -64,6 +67,15 @@ async fn handle_publish(
     let body =
         read_body_within_limit(body, DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
     Ok(Json(control.publish(caller, body, query).await?))
+}
+
+/// The command line reads a list itself, and needs the columns of its earlier editions for that.
+async fn handle_feed_columns(
+    State(control): RouteState,
+    Params(query): Params<FeedColumnsQuery>,
+) -> ApiResult<FeedColumns> {
+    let feed = FeedOptions::parse(&query.feed, None).map_err(|error| ServiceError::usage_error(error.cause))?;
+    Ok(Json(FeedColumns { columns: block_in_place(|| control.publisher.load_feed_columns(&feed, None))? }))
 }
 
 /// Confirms the withdrawals that are pending because a single publish caused many of them.

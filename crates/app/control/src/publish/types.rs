@@ -36,6 +36,13 @@ pub struct ReassessRequest {
     pub dry_run: bool,
 }
 
+/// `GET /v1/publish/columns?feed=`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct FeedColumnsQuery {
+    pub(super) feed: String,
+}
+
 /// `GET /v1/holds`: delayed publishes that can still be cancelled.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldPublishList {

@@ -511,3 +511,52 @@ async fn one_answer_settles_a_stix_marking_for_every_document() {
     assert_eq!((reached(&answered.objects[0]).len(), hub.reviews.list_cases().unwrap().cases.len()), (2, 0));
     assert_eq!(reached(&publish(3).await).len(), 2);
 }
+
+/// Sends an edition of a feed, and returns how many of its values other hubs can block.
+async fn send_edition(node: &TestNode, list: &str, label: &str) -> usize {
+    node.pass(5);
+    let query = PublishQuery { feed: Some("phishing".into()), label: Some(label.into()), ..PublishQuery::default() };
+    let mut response = node.control.publishing.publish(BOB, list.into(), query).await.unwrap();
+    response.objects.remove(0).feed.unwrap().counts.blockable
+}
+
+async fn answer_about_edition(hub: &ControlServices, question: &str, answer: &str) {
+    let id = hub.reviews.list_cases().unwrap().cases[0].id;
+    let request = serde_json::from_value(serde_json::json!({ "id": id, "reason": "checked", question: answer }));
+    assert_eq!(hub.reviews.answer_case(BOB, request.unwrap()).await.unwrap().at_the_source, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_role_holds_while_the_feed_lists_the_value() {
+    let node = TestNode::start(|_| ()).await;
+    let others = "url,comment\nhttps://a.example/1,\nhttps://b.example/2,\n";
+    let list = |comment: &str| format!("{others}https://c.example/login?u=jane.doe@mail.example,{comment}\n");
+    assert_eq!(send_edition(&node, &list("kit"), "green").await, 2);
+    answer_about_edition(&node.control, "role", "attacker").await;
+
+    for (edition, blockable, cases) in [
+        (list("kit"), 3, 0),
+        (list("new kit"), 3, 0),
+        (list("sent to john.roe@mail.example"), 2, 1),
+        (others.to_owned(), 2, 0),
+        (list("kit"), 2, 1),
+    ] {
+        assert_eq!(send_edition(&node, &edition, "green").await, blockable, "{edition}");
+        assert_eq!(node.control.reviews.list_cases().unwrap().cases.len(), cases, "{edition}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_label_holds_while_the_feed_has_the_same_unclear_text() {
+    let node = TestNode::start(|_| ()).await;
+    let list =
+        |day: u8, more: &str| format!("# Do not share\n# Made 2026-03-0{day}\n{more}a.example\nday-{day}.example\n");
+    assert_eq!(send_edition(&node, &list(1, ""), "green").await, 0);
+    answer_about_edition(&node.control, "label", "green").await;
+
+    for (more, label, blockable) in
+        [("", "green", 2), ("", "red", 0), ("# Confidential\n", "green", 0), ("# TLP:RED\n", "green", 0)]
+    {
+        assert_eq!(send_edition(&node, &list(2, more), label).await, blockable, "{more}{label}");
+    }
+}

@@ -5,11 +5,10 @@ use std::io;
 use std::path::Path;
 use std::time::SystemTime;
 
-use axum::http::{Method, StatusCode};
+use axum::http::HeaderMap;
 use cresset_gateway::connector::{
-    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger, parse_retry_after,
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, StepProgress, StepTrigger,
 };
-use cresset_gateway::outbound::OutboundClient;
 use cresset_gateway::{ConnectorDirection, HubInfo};
 use cresset_protocol::diagnostic::Problem;
 use cresset_tasks::block_in_place;
@@ -69,15 +68,8 @@ impl ReferenceConnector {
     }
 
     async fn download_and_import(&self, url: &Url) -> Result<(), ConnectorFailure> {
-        // A new client for each run picks up renewed certificates.
-        let remote = OutboundClient::new(&url.origin().ascii_serialization(), &self.config.egress())?;
-        let request = remote.build_request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
-        let response = remote.send(request, FILE_BYTES_MAX).await?;
-        if response.status != StatusCode::OK {
-            let hint = "check `url`; if the server blocks this machine, use a mirror or `file`";
-            let problem = Problem::hinted(format!("the server returned {}", response.status), hint);
-            return Err(ConnectorFailure::new(&problem).with_retry_after(parse_retry_after(&response.headers)));
-        }
+        let downloader = Downloader::new(&self.handle, url, self.config.egress(), None)?;
+        let response = downloader.download_list(url, &HeaderMap::new(), FILE_BYTES_MAX).await?;
         block_in_place(|| self.catalogues.import(io::Cursor::new(response.body), false))?;
         Ok(())
     }

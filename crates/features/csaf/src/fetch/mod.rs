@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_gateway::connector::{
-    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, KeyFile, StepProgress, StepTrigger,
 };
 use cresset_gateway::{ConnectorDirection, GatewayContext};
 use cresset_hub::datasets::Dataset;
@@ -66,9 +66,20 @@ impl CsafFetcher {
     /// summary of what became of the files. One bad file does not fail the run, but a provider that is down or
     /// throttles requests does. The advisories fetched until then are kept, so the next run need not start over.
     pub(crate) async fn fetch_and_publish_advisories(&self) -> Result<FetchSummary, FetchError> {
+        let key_file = self.config.key_file.as_deref().map(|path| KeyFile { path, header: None });
+        let downloader = Downloader::new(&self.handle, &self.config.url, self.config.egress(), key_file)
+            .map_err(|problem| FetchError::Invalid(problem.message))?;
+
+        match self.fetch_with(&downloader).await {
+            Err(FetchError::Invalid(reason)) => Err(FetchError::Invalid(downloader.redactor().redact(&reason))),
+            outcome => outcome,
+        }
+    }
+
+    async fn fetch_with(&self, downloader: &Downloader) -> Result<FetchSummary, FetchError> {
         // Ask the provider what it offers, and leave out what earlier runs have dealt with.
-        let source = RemoteProvider::fetch_metadata_and_keys(&self.config).await?;
-        let mut report = FetchSummary::new(&self.config.name);
+        let source = RemoteProvider::fetch_metadata_and_keys(&self.config, downloader).await?;
+        let mut report = FetchSummary::new(&self.config.name, downloader.redactor().clone());
         let listed_files = listing::list_advisories(&source, self.config.since, &mut report).await?;
         let new_files = self.select_unprocessed_advisories(listed_files, &mut report)?;
 

@@ -1,5 +1,6 @@
 //! Counts and errors of a fetch run.
 
+use cresset_gateway::connector::Redactor;
 use cresset_protocol::diagnostic::Problem;
 use url::Url;
 
@@ -12,6 +13,8 @@ const FAULT_CHARS_MAX: usize = 400;
 #[derive(Debug, Default)]
 pub(crate) struct FetchSummary {
     provider: String,
+    /// The provider's links may hold the key or a signature.
+    redactor: Redactor,
     pub(crate) published: usize,
     /// Already processed, or published by another owner.
     pub(crate) skipped: usize,
@@ -23,12 +26,14 @@ pub(crate) struct FetchSummary {
 }
 
 impl FetchSummary {
-    pub(super) fn new(provider: &str) -> Self {
-        Self { provider: provider.to_owned(), ..Self::default() }
+    pub(super) fn new(provider: &str, redactor: Redactor) -> Self {
+        Self { provider: provider.to_owned(), redactor, ..Self::default() }
     }
 
     /// Records an advisory that could not be imported.
     pub(super) fn record_failure(&mut self, url: &Url, reason: &str) {
+        let url = self.redactor.redact(url.as_str());
+        let reason = self.redactor.redact(reason);
         self.failed += 1;
         if self.record_fault_and_decide_logging(&format!("{url}: {reason}")) {
             tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
@@ -38,6 +43,8 @@ impl FetchSummary {
     /// Records an advisory that the hub refused. The reason stays out of the status because it may quote the
     /// advisory.
     pub(super) fn record_refusal(&mut self, url: &Url, reason: &str) {
+        let url = self.redactor.redact(url.as_str());
+        let reason = self.redactor.redact(reason);
         self.failed += 1;
         if self.record_fault_and_decide_logging(&format!("{url}: the hub does not accept it")) {
             tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
@@ -46,7 +53,8 @@ impl FetchSummary {
 
     /// Records a skipped list or list entry.
     pub(super) fn record_skipped_list(&mut self, reason: &str) {
-        if self.record_fault_and_decide_logging(reason) {
+        let reason = self.redactor.redact(reason);
+        if self.record_fault_and_decide_logging(&reason) {
             tracing::warn!(provider = self.provider, reason, "a list of advisories was not read in full");
         }
     }

@@ -1,19 +1,13 @@
 //! Another provider: its metadata, its keys, and verified downloads.
 
-use std::collections::HashMap;
-use std::path::Path;
-
 use aws_lc_rs::digest::{SHA256, SHA512, digest};
-use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderValue, Method, StatusCode};
-use cresset_gateway::connector::parse_retry_after;
-use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError, OutboundResponse};
+use axum::http::HeaderMap;
+use cresset_gateway::connector::{DownloadError, Downloader};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
 use data_encoding::HEXLOWER_PERMISSIVE;
-use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use url::{Origin, Url};
+use url::Url;
 
 use super::error::FetchError::{self, Invalid};
 use super::error::Result;
@@ -24,12 +18,8 @@ use crate::openpgp::{self, Certificate};
 /// Largest metadata or key file, and largest hash or signature file.
 pub(super) const METADATA_BYTES_MAX: usize = 1 << 20;
 const SIGNATURE_BYTES_MAX: usize = 64 << 10;
-/// Maximum servers and OpenPGP keys per provider.
-const SERVERS_MAX: usize = 16;
+/// Maximum OpenPGP keys per provider.
 const KEYS_MAX: usize = 16;
-const REDIRECTS_MAX: usize = 5;
-/// After this many consecutive unanswered requests to a third-party server, its other files fail without waiting for a timeout.
-const MISSES_MAX: usize = 8;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -47,9 +37,7 @@ struct ListedKey {
 /// A client for another CSAF provider, used for one fetch run.
 pub(super) struct RemoteProvider<'a> {
     config: &'a SourceConfig,
-    authorization: Option<HeaderValue>,
-    servers: Mutex<HashMap<(Origin, bool), OutboundClient>>,
-    misses: Mutex<HashMap<Origin, usize>>,
+    downloader: &'a Downloader,
     certificates: Vec<Certificate>,
     pub(super) url: Url,
     pub(super) distributions: Vec<Distribution>,
@@ -59,27 +47,13 @@ impl<'a> RemoteProvider<'a> {
     /// Prepares to fetch security advisories from a provider, such as a vendor: downloads its metadata file and the
     /// OpenPGP keys with which its advisories will be verified. Fails without a usable key, unless `allow_unsigned`
     /// is set.
-    pub(super) async fn fetch_metadata_and_keys(config: &'a SourceConfig) -> Result<Self> {
+    pub(super) async fn fetch_metadata_and_keys(config: &'a SourceConfig, downloader: &'a Downloader) -> Result<Self> {
         // A URL without a path names a server, which keeps its metadata at the well-known location.
         let is_server = config.url.path() == "/";
         let url = resolve_link(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
 
-        // For a provider that requires a login, the key file holds the `Authorization` header.
-        let authorization = match &config.key_file {
-            Some(path) => Some(read_authorization(path)?),
-            None => None,
-        };
-
         // Downloading needs a provider value, so start with one that has no keys or locations yet.
-        let mut source = Self {
-            config,
-            authorization,
-            servers: Mutex::default(),
-            misses: Mutex::default(),
-            certificates: Vec::new(),
-            url,
-            distributions: Vec::new(),
-        };
+        let mut source = Self { config, downloader, certificates: Vec::new(), url, distributions: Vec::new() };
 
         // The metadata says where the advisories are, and which keys sign them.
         let metadata: ProviderMetadata = source.download_json(&source.url, METADATA_BYTES_MAX).await?;
@@ -96,8 +70,12 @@ impl<'a> RemoteProvider<'a> {
                 Ok(certificates) => self.certificates.extend(certificates.into_iter().take(KEYS_MAX)),
                 Err(error) if error.is_throttled() => return Err(error),
                 Err(error) => {
-                    tracing::warn!(provider = self.config.name, %error, "ignoring an unusable OpenPGP key of a provider");
-                    cause = error.to_string();
+                    cause = self.downloader.redactor().redact(&error.to_string());
+                    tracing::warn!(
+                        provider = self.config.name,
+                        error = cause,
+                        "ignoring an unusable OpenPGP key of a provider"
+                    );
                 }
             }
         }
@@ -168,96 +146,18 @@ impl<'a> RemoteProvider<'a> {
         })
     }
 
-    /// Downloads a file, following redirects. The API key and client certificate are sent only to the configured server.
+    /// Downloads a file. An error names it.
     pub(super) async fn download(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>> {
-        let configured_origin = self.url.origin();
-        let mut target = url.clone();
-        let mut is_from_home = false;
-        for _ in 0..=REDIRECTS_MAX {
-            if target.scheme() != "https" {
-                return Err(Invalid(format!("{url} leads to an address without HTTPS")));
+        match self.downloader.download(url, &HeaderMap::new(), bytes_max).await {
+            Ok(response) => Ok(response.body),
+            Err(DownloadError::Outbound(error)) => Err(error.into()),
+            Err(DownloadError::Refused(reason)) => Err(Invalid(format!("{url} {reason}"))),
+            Err(DownloadError::Status { status, retry_after }) => {
+                let url = self.downloader.redactor().redact(url.as_str());
+                Err(FetchError::Status { url, status: status.as_u16(), retry_after })
             }
-
-            let response = self.send_request(&target, is_from_home, bytes_max).await?;
-            if response.status == StatusCode::OK {
-                return Ok(response.body);
-            }
-
-            // Only redirects by the configured server extend its `networks` and `ca` settings to another origin.
-            let next = resolve_link(&target, extract_redirect_location_or_fail(url, &response)?)?;
-            is_from_home = target.origin() == configured_origin || (is_from_home && next.origin() == target.origin());
-            target = next;
-        }
-
-        Err(Invalid(format!("{url} redirects more than {REDIRECTS_MAX} times")))
-    }
-
-    /// Sends one GET request, and counts how often in a row the server has not answered.
-    async fn send_request(&self, target: &Url, is_from_home: bool, bytes_max: usize) -> Result<OutboundResponse> {
-        let is_configured_server = target.origin() == self.url.origin();
-
-        // Do not wait for yet another timeout of a third-party server.
-        let misses = self.misses.lock().get(&target.origin()).copied().unwrap_or_default();
-        if misses >= MISSES_MAX && !is_configured_server {
-            return Err(Invalid(format!("{} does not answer", target.origin().ascii_serialization())));
-        }
-
-        let server = self.get_or_create_client(target.origin(), is_from_home)?;
-        let path = target.path().trim_start_matches('/');
-        let mut request = server.build_request_with_query(Method::GET, path, target.query());
-        if is_configured_server && let Some(key) = &self.authorization {
-            request = request.header(AUTHORIZATION, key);
-        }
-
-        let response = server.send_allowing_redirect(request, bytes_max).await;
-        let is_unanswered = matches!(response, Err(OutboundError::Connection(_) | OutboundError::Timeout));
-        self.misses.lock().insert(target.origin(), if is_unanswered { misses + 1 } else { 0 });
-        Ok(response?)
-    }
-
-    /// Returns a client for `origin`. Third-party servers must be public, unless the configured server redirected to them
-    /// (`is_from_home`), in which case the operator's `networks` and `ca` also apply.
-    fn get_or_create_client(&self, origin: Origin, is_from_home: bool) -> Result<OutboundClient> {
-        let mut servers = self.servers.lock();
-        if let Some(server) = servers.get(&(origin.clone(), is_from_home)) {
-            return Ok(server.clone());
-        }
-        if servers.len() >= SERVERS_MAX {
-            return Err(Invalid(format!("the provider refers to more than {SERVERS_MAX} servers")));
-        }
-
-        let configured = self.config.egress();
-        let egress = if origin == self.url.origin() {
-            configured
-        } else if is_from_home {
-            EgressSettings { certificate: None, key: None, adds_system_authorities: true, ..configured }
-        } else {
-            EgressSettings { proxy: configured.proxy, ..EgressSettings::default() }
-        };
-
-        let server = OutboundClient::new(&origin.ascii_serialization(), &egress)?;
-        Ok(servers.entry((origin, is_from_home)).or_insert(server).clone())
-    }
-}
-
-/// Returns the location to which `response` redirects. Any other response fails the download of `url`.
-fn extract_redirect_location_or_fail<'a>(url: &Url, response: &'a OutboundResponse) -> Result<&'a str> {
-    match response.redirect_target() {
-        Some(location) if !location.is_empty() => Ok(location),
-        _ => {
-            let retry_after = parse_retry_after(&response.headers);
-            Err(FetchError::Status { url: url.to_string(), status: response.status.as_u16(), retry_after })
         }
     }
-}
-
-/// Reads the value of the `Authorization` header from a file.
-fn read_authorization(path: &Path) -> Result<HeaderValue> {
-    let unusable = |cause: &dyn std::fmt::Display| Invalid(format!("cannot use `{}`: {cause}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| unusable(&error))?;
-    let mut value = HeaderValue::from_str(text.trim()).map_err(|error| unusable(&error))?;
-    value.set_sensitive(true);
-    Ok(value)
 }
 
 /// A checksum file starts with the hash, whose length identifies the algorithm.

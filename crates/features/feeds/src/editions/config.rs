@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use axum::http::HeaderName;
-use axum::http::header::AUTHORIZATION;
+use cresset_gateway::connector::check_key_placeholder;
 use cresset_gateway::outbound_section;
 use cresset_hub::config::UnreadTextAction;
 use cresset_hub::publish::request::PublishQuery;
@@ -30,7 +30,7 @@ outbound_section! {
         /// Seconds between downloads.
         #[serde(default = "default_interval_s", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
-        /// A file with the value of the header `key_header`.
+        /// A file with the value of the header `key_header`, or of `{key}` in `url`.
         pub key_file: Option<PathBuf>,
         /// The header that carries the key; `Authorization` if absent.
         pub key_header: Option<String>,
@@ -53,7 +53,7 @@ outbound_section! {
         pub encoding: Option<String>,
         /// What happens to a list with text that the hub does not understand; as in `[publish]` if absent.
         pub unread_text: Option<UnreadTextAction>,
-        /// The share of its values, in per cent, that an edition may drop.
+        /// By how many per cent an edition may be shorter than the last.
         pub max_drop: Option<u8>,
         /// The retention class or period of each edition.
         pub retention: Option<String>,
@@ -104,7 +104,7 @@ impl ListSourceConfig {
     }
 
     fn validate(&self) -> Result<(), String> {
-        self.parse_url()?;
+        check_key_placeholder(&self.parse_url()?, self.key_file.is_some())?;
         self.parse_key_header()?;
         FeedOptions::parse(&self.name, self.pap.as_deref()).map_err(|error| error.cause)?;
         ListOptions::parse(self.columns.iter().map(String::as_str), self.encoding.as_deref())
@@ -127,9 +127,9 @@ impl ListSourceConfig {
         url.ok_or("invalid `url`: expected https://HOST/PATH, without a user name")
     }
 
-    pub(super) fn parse_key_header(&self) -> Result<HeaderName, &'static str> {
-        let Some(name) = &self.key_header else { return Ok(AUTHORIZATION) };
-        name.parse().map_err(|_| "invalid `key_header`: expected the name of an HTTP header")
+    pub(super) fn parse_key_header(&self) -> Result<Option<HeaderName>, &'static str> {
+        let Some(name) = &self.key_header else { return Ok(None) };
+        name.parse().map(Some).map_err(|_| "invalid `key_header`: expected the name of an HTTP header")
     }
 
     pub(super) fn to_publish_query(&self) -> PublishQuery {

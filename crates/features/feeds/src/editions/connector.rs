@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use axum::http::header::{ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use cresset_gateway::connector::{
-    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger, parse_retry_after,
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, KeyFile, StepProgress, StepTrigger,
 };
-use cresset_gateway::outbound::{OutboundClient, OutboundResponse, read_secret};
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::feed::FeedPublisher;
 use cresset_hub::publish::intake::EDITION_RENEWAL_S;
-use cresset_hub::publish::response::PublishResponse;
-use cresset_protocol::diagnostic::Problem;
+use cresset_hub::publish::response::{FeedCounts, PublishResponse};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use url::Url;
 
 use super::config::{LIST_BYTES_MAX, ListSourceConfig};
 
@@ -49,14 +49,26 @@ impl Connector for ListConnector {
         if now >= self.conditions_expire {
             self.conditions.clear();
         }
-        let Some(download) = self.download_if_changed().await? else { return Ok(StepProgress::Idle) };
+        let url = self.config.parse_url().map_err(Problem::new)?;
+        let downloader = self.create_downloader(&url)?;
+        let download = downloader.download_list(&url, &self.conditions, LIST_BYTES_MAX).await?;
+        if download.status == StatusCode::NOT_MODIFIED {
+            return Ok(StepProgress::Idle);
+        }
 
         // Forget the old validators first, so that the list is downloaded again if publishing fails.
         self.conditions.clear();
-        let response = self.publisher.publish_list(FeedPublisher::Connector, download.body, query).await?;
+        let response = self.publisher.publish_list(FeedPublisher::Connector, download.body, query).await;
+        let response = response.map_err(|error| {
+            // A refusal may quote an error page.
+            let problem = error.problem();
+            Problem { message: downloader.redactor().redact(&problem.message), ..problem }
+        })?;
 
-        // Tell the operator if policy has kept the list from all other hubs.
-        if let Some(problem) = find_release_problem(&response) {
+        // Tell the operator what other hubs can do with the list.
+        let counts = response.objects.iter().find_map(|object| Some(object.feed.as_ref()?.counts)).unwrap_or_default();
+        self.handle.set_feed_counts(counts);
+        if let Some(problem) = self.find_problem(&response, counts) {
             self.handle.set_item_problem(Some(problem));
             return Ok(StepProgress::Idle);
         }
@@ -82,29 +94,38 @@ impl ListConnector {
         }
     }
 
-    /// Returns `None` if the list has not changed. The key and the certificates are read each time, to pick up renewed ones.
-    async fn download_if_changed(&self) -> Result<Option<OutboundResponse>, ConnectorFailure> {
-        let url = self.config.parse_url().map_err(Problem::new)?;
-        let remote = OutboundClient::new(&url.origin().ascii_serialization(), &self.config.egress())?;
-        let mut headers = self.conditions.clone();
+    fn create_downloader(&self, url: &Url) -> Result<Downloader, Problem> {
+        let header = self.config.parse_key_header().map_err(Problem::new)?;
+        let key_file = self.config.key_file.as_deref().map(|path| KeyFile { path, header });
+        Downloader::new(&self.handle, url, self.config.egress(), key_file)
+    }
 
-        if let Some(file) = &self.config.key_file {
-            let secret = read_secret(file).map_err(Problem::new)?;
-            let mut key = HeaderValue::from_str(&secret).map_err(Problem::new)?;
-            key.set_sensitive(true);
-            headers.insert(self.config.parse_key_header().map_err(Problem::new)?, key);
+    /// Explains why an edition that the hub has accepted does not serve other hubs, if that is so.
+    fn find_problem(&self, response: &PublishResponse, counts: FeedCounts) -> Option<Problem> {
+        let object = response.objects.first()?;
+        if let Some(unreleased) = &object.not_released {
+            let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
+            return Some(Problem::hinted(
+                format!("no other hub gets the list: {} ({counts})", unreleased.reason),
+                hint,
+            ));
         }
 
-        let request = remote.build_request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
-        let response = remote.send(request.headers(headers), LIST_BYTES_MAX).await?;
-        match response.status {
-            StatusCode::OK => Ok(Some(response)),
-            StatusCode::NOT_MODIFIED if !self.conditions.is_empty() => Ok(None),
-            status => {
-                let problem = Problem::hinted(format!("the server returned {status}"), "check `url` and `key_file`");
-                Err(ConnectorFailure::new(&problem).with_retry_after(parse_retry_after(&response.headers)))
-            }
+        let hint = "see `cresset review list`; `cresset publish --feed NAME FILE --dry-run` shows how each row is read";
+        if let Some(doubt) = &object.feed.as_ref()?.doubt {
+            return Some(Problem::hinted(
+                format!("the edition was published for its stricter label, but {doubt}"),
+                hint,
+            ));
         }
+
+        // The operator may share a list that is not meant for blocking.
+        let pap = self.config.pap.as_deref().unwrap_or_default().to_lowercase();
+        let is_for_blocking = !pap.ends_with("amber") && !pap.ends_with("red");
+        if counts.blockable == 0 && is_for_blocking {
+            return Some(Problem::hinted(format!("the feed lists nothing that other hubs can block ({counts})"), hint));
+        }
+        None
     }
 
     /// Turns the `ETag` and `Last-Modified` of a response into conditions for the next request.
@@ -115,13 +136,6 @@ impl ListConnector {
             }
         }
     }
-}
-
-/// Explains why no other hub gets a published list, if that is so.
-fn find_release_problem(response: &PublishResponse) -> Option<Problem> {
-    let unreleased = response.objects.iter().find_map(|object| object.not_released.as_ref())?;
-    let hint = "set `label`, `groups` or `to` in its [[list]] section, or see `cresset review list`";
-    Some(Problem::hinted(format!("no other hub gets the list: {}", unreleased.reason), hint))
 }
 
 /// Returns for how many seconds downloads may be conditional: they stop well before the edition needs renewal or

@@ -1,3 +1,6 @@
+mod downloads;
+mod judging;
+
 use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 use std::sync::Arc;

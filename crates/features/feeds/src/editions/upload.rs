@@ -40,7 +40,7 @@ pub(crate) struct EditionParams {
     encoding: Option<String>,
     /// How long all hubs keep this edition at most, such as `7d`.
     retention: Option<String>,
-    /// The share of its values, in per cent, that an edition may drop without confirmation; by default 50.
+    /// By how many per cent an edition may be shorter without confirmation; by default 50.
     max_drop: Option<u8>,
     /// Publish the edition although it looks cut off.
     confirm_edition: Option<bool>,
@@ -76,12 +76,16 @@ pub(crate) struct EditionReceipt {
     version: u64,
     /// `published`, `unchanged`, `on-hold`, `not-released`, or `planned` in a dry run.
     state: &'static str,
-    /// Values that the last edition lacks.
+    /// Blockable values that the last edition lacks.
     added: usize,
-    /// Values that only the last edition has.
+    /// Blockable values that only the last edition has.
     dropped: usize,
-    /// Values that both have.
+    /// Blockable values that both have.
     kept: usize,
+    /// Values that no other hub gets, or that wait for review.
+    held: usize,
+    /// Rows and values that give nothing to block.
+    ignored: usize,
     /// Why no other hub gets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
@@ -145,7 +149,7 @@ async fn publish_uploaded_list(
     let publisher = FeedPublisher::Organisation(caller.organisation.uuid);
     let mut response = context.publisher.publish_list(publisher, list, query).await?;
     let object = response.objects.pop().unwrap_or_default();
-    let FeedChange { added, dropped, kept, unchanged, .. } = object.feed.unwrap_or_default();
+    let FeedChange { added, dropped, kept, unchanged, counts, .. } = object.feed.unwrap_or_default();
 
     // Only a new edition goes into the access log.
     if !is_dry_run && !unchanged {
@@ -172,6 +176,8 @@ async fn publish_uploaded_list(
         added,
         dropped,
         kept,
+        held: counts.held,
+        ignored: counts.ignored,
         reason,
         warnings: object.warnings,
     })

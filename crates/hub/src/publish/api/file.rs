@@ -9,6 +9,7 @@ use cresset_interop::{
     DocumentWithLayout, FileImportOptions, Formats, ImportedDocument, ListLayout, ListOptions, date_list, hold_list,
 };
 use cresset_policy::detectors::refuse_classified;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 
@@ -116,7 +117,7 @@ impl Publisher {
         list: Vec<u8>,
         mut query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let (document, notes) = self.convert_to_document(list, &mut query).await?;
+        let (document, notes, _) = self.import_for_owner(list, &mut query, sender.organisation()).await?;
         Ok(add_warnings(self.publish_edition(sender, Vec::new(), document, query).await?, notes))
     }
 
@@ -137,8 +138,18 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
+        self.import_for_owner(file, query, None).await
+    }
+
+    /// [`Self::import_with_layout`], where a feed that the query names is that of `owner`, or else the operators'.
+    async fn import_for_owner(
+        self: &Arc<Self>,
+        file: Vec<u8>,
+        query: &mut PublishQuery,
+        owner: Option<ObjectUuid>,
+    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
         let accepts_uninspected = std::mem::take(&mut query.not_inspected);
-        let (mut document, mut notes, mut layout) = self.convert_file(file, query).await?;
+        let (mut document, mut notes, mut layout) = self.convert_file(file, query, owner).await?;
 
         // Give the publisher's date to values that have none.
         if let Some(seen) = query.seen.take() {
@@ -176,8 +187,9 @@ impl Publisher {
         self: &Arc<Self>,
         file: Vec<u8>,
         query: &mut PublishQuery,
+        owner: Option<ObjectUuid>,
     ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
-        let options = ConversionOptions::take_from_query(query)?;
+        let mut options = ConversionOptions::take_from_query(query)?;
 
         // A file with a stated media type is a document already, so no import option applies to it.
         if query.media_type.is_some() {
@@ -188,6 +200,10 @@ impl Publisher {
         }
 
         let imported = self.run_blocking_with_service(move |service| {
+            if let Some(feed) = options.feed.take() {
+                let columns = service.load_feed_columns(&feed, owner)?;
+                options.feed = Some(feed.with_earlier_columns(columns));
+            }
             let (imported, layout) = options.convert(&service.catalog.formats, file).map_err(PublishError::Intake)?;
             Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
         });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_policy::Addressing;
+use cresset_policy::{Addressing, Engine};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{StorageProblem, StoreError};
 use data_encoding::BASE64;
@@ -29,6 +29,46 @@ use crate::publish::{PublishDocument, Publisher, derived};
 #[cfg(test)]
 mod tests;
 
+/// A request whose document has been through intake.
+pub(in crate::publish) enum PreparedPublish {
+    DryRun(DryRun),
+    Release(ReleaseRequest),
+}
+
+/// A request that only shows what policy would decide.
+pub(in crate::publish) struct DryRun {
+    native: Vec<u8>,
+    parameters: PublishParameters,
+    /// Policies to try in place of those in force.
+    trial: Option<Arc<Engine>>,
+}
+
+impl DryRun {
+    pub(in crate::publish) fn plan(&self, service: &Publisher) -> Result<Vec<PlannedPublish>, ServiceError> {
+        let Self { native, parameters, trial } = self;
+        Ok(match trial {
+            Some(engine) => {
+                planner::plan_document(service, &service.membership.snapshot(), engine, native, parameters)?
+            }
+            None => publish::parse_and_plan(service, native, parameters)?,
+        })
+    }
+
+    pub(in crate::publish) fn describe(
+        &self,
+        service: &Publisher,
+        plans: Vec<PlannedPublish>,
+        user: Option<u32>,
+        query: &PublishQuery,
+    ) -> Result<PublishResponse, ServiceError> {
+        let Some(engine) = &self.trial else {
+            return dry_run(service, &self.native, plans, &self.parameters, user, query);
+        };
+        let objects = plans.iter().map(|planned| describe_plan_with_engine(engine, planned)).collect();
+        Ok(PublishResponse { objects, plan: None, hold: None })
+    }
+}
+
 impl Publisher {
     /// Handles an operator's request to publish a document or, in a dry run, to see which hub would get what. In
     /// `body`, the document may be preceded by policies to try out, or by a plan saved from an earlier dry run;
@@ -37,47 +77,56 @@ impl Publisher {
     pub async fn publish(
         self: &Arc<Self>,
         user: Option<u32>,
-        mut body: Vec<u8>,
+        body: Vec<u8>,
         query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
-
-        // With trial policies, only show what they would decide. Nothing is published.
-        if let Some(length) = query.policy_bytes {
-            let policies = split_off_trial_policies(&mut body, length, &query)?;
-            let (native, parameters) =
-                self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(&query)?).await?;
-            return self.dry_run_with_policy(policies, native, parameters).await;
+        match self.prepare_publish(user, body, &query).await? {
+            PreparedPublish::DryRun(dry_run) => {
+                self.run_blocking_with_service(move |service| {
+                    dry_run.describe(service, dry_run.plan(service)?, user, &query)
+                })
+                .await
+            }
+            // Publish it, now or after a waiting time, and update the stored documents that inherit markings from it.
+            PreparedPublish::Release(request) => {
+                let caller = PublishCaller::Operator { confirms: query.confirm_withdrawals };
+                self.publish_and_update_dependent_markings(request, caller).await
+            }
         }
+    }
 
-        // Normalise the document. A saved plan brings its own options; otherwise the query has them.
+    /// Splits the body of a request, and runs its document through intake.
+    pub(in crate::publish) async fn prepare_publish(
+        self: &Arc<Self>,
+        user: Option<u32>,
+        mut body: Vec<u8>,
+        query: &PublishQuery,
+    ) -> Result<PreparedPublish, ServiceError> {
+        let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
+        let policies =
+            query.policy_bytes.map(|length| split_off_trial_policies(&mut body, length, query)).transpose()?;
+
+        // A saved plan brings its own options; otherwise the query has them.
         let (native, mode) = if let Some(length) = query.plan_bytes {
-            check_options_for_saved_plan(&query, options)?;
+            check_options_for_saved_plan(query, options)?;
             self.load_plan_and_normalise_document(user, body, length).await?
         } else {
             let (native, parameters) =
-                self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(&query)?).await?;
+                self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(query)?).await?;
             if query.dry_run {
-                return self
-                    .run_blocking_with_service(move |service| dry_run(service, &native, &parameters, user, &query))
-                    .await;
+                let trial = self.build_trial_engine(policies).await?;
+                return Ok(PreparedPublish::DryRun(DryRun { native, parameters, trial }));
             }
             (native, PublishMode::Order(parameters))
         };
 
-        // Publish it, now or after a waiting time, and update the stored documents that inherit markings from it.
-        let request = ReleaseRequest {
+        Ok(PreparedPublish::Release(ReleaseRequest {
             native: native.into(),
             mode,
             publisher: user,
             hold_s: query.hold_s,
             store_unreleased: false,
-        };
-        self.publish_and_update_dependent_markings(
-            request,
-            PublishCaller::Operator { confirms: query.confirm_withdrawals },
-        )
-        .await
+        }))
     }
 
     /// Splits a body into an approved plan and its document, and normalises the document with the plan's options.
@@ -129,18 +178,14 @@ impl Publisher {
         .await
     }
 
-    /// A dry run under other national policies.
-    async fn dry_run_with_policy(
+    /// Compiles other national policies for a dry run.
+    async fn build_trial_engine(
         self: &Arc<Self>,
-        policies: String,
-        native: Vec<u8>,
-        parameters: PublishParameters,
-    ) -> Result<PublishResponse, ServiceError> {
+        policies: Option<String>,
+    ) -> Result<Option<Arc<Engine>>, ServiceError> {
+        let Some(policies) = policies else { return Ok(None) };
         self.run_blocking_with_service(move |service| {
-            let engine = national::build_dry_run_engine(&service.policy, &policies)?;
-            let plans = planner::plan_document(service, &service.membership.snapshot(), &engine, &native, &parameters)?;
-            let objects = plans.iter().map(|planned| describe_plan_with_engine(&engine, planned)).collect();
-            Ok(PublishResponse { objects, plan: None, hold: None })
+            Ok(Some(national::build_dry_run_engine(&service.policy, &policies)?.into()))
         })
         .await
     }
@@ -264,12 +309,11 @@ fn check_options_for_saved_plan(query: &PublishQuery, options: IntakeOptions) ->
 fn dry_run(
     service: &Publisher,
     native: &[u8],
+    mut plans: Vec<PlannedPublish>,
     parameters: &PublishParameters,
     user: Option<u32>,
     query: &PublishQuery,
 ) -> Result<PublishResponse, ServiceError> {
-    let mut plans = publish::parse_and_plan(service, native, parameters)?;
-
     // Flag the objects that would bring back erased or withdrawn content.
     suppressed::flag_suppressed_plans(service, &mut plans, user)?;
 

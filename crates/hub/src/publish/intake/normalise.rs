@@ -25,6 +25,7 @@ use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{VERSION_STEP, has_purpose};
 use crate::order::{EventAmendment, EventAmendments, allows_private_matching};
 use crate::publish::{PublishError, Publisher};
+use crate::review::RememberedAnswers;
 
 /// Maximum document size after decompression.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
@@ -70,7 +71,7 @@ pub fn prepare_document(
 ) -> Result<(Vec<u8>, EventAmendments), PublishError> {
     // An operator may also approve or explain an edition, which must then be the document that a publish would plan.
     let bytes = if is_imported_edition(&bytes) {
-        screen_and_identify_edition(service, &bytes, None)?.edition.document
+        screen_and_identify_edition(service, &bytes, None, options.label)?.edition.document
     } else {
         bytes
     };
@@ -90,11 +91,13 @@ pub(in crate::publish) struct ScreenedEdition {
 
 /// Turns an imported list into an edition (one issue) of its feed, and gives it its UUIDs. Values that were erased
 /// here, or are known from another hub's withdrawal, are left out: refusing the whole list would stop the feed for
-/// good. Also returns the withdrawn objects because of which values were left out.
+/// good. Also returns the withdrawn objects because of which values were left out. Reviewers' earlier answers
+/// become tags, though no label wider than the publisher's `label`.
 pub(in crate::publish) fn screen_and_identify_edition(
     service: &Publisher,
     document: &[u8],
     owner: Option<ObjectUuid>,
+    label: Option<Tlp>,
 ) -> Result<ScreenedEdition, PublishError> {
     let secret = load_or_create_uuid_secret(service)?;
     let erased_values = service.suppressions.suppressed_values();
@@ -111,12 +114,15 @@ pub(in crate::publish) fn screen_and_identify_edition(
         findings.record_lookup_and_decide_omission(screener.borrow_mut().find_withdrawn_object_containing_text(text))
     };
 
-    let edition = ListDocument::parse(document).and_then(|list| list.into_edition(&secret, owner, is_erased));
-    let withdrawn = findings.into_result()?;
+    let no_list_error = || PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself"));
+    let list = ListDocument::parse(document).ok_or_else(no_list_error)?;
+    let feed = list.derive_uuid(&secret, owner).ok_or_else(no_list_error)?;
+    let mut answers = RememberedAnswers::load_for_feed(&service.store, &feed)?;
+    answers.raise_labels_to(label.unwrap_or(Tlp::Clear));
 
-    let edition = edition
-        .ok_or_else(|| PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself")))?;
-    Ok(ScreenedEdition { edition, withdrawn })
+    let edition = list.into_answered_edition(&secret, owner, &is_erased, Some(&answers));
+    let withdrawn = findings.into_result()?;
+    Ok(ScreenedEdition { edition: edition.ok_or_else(no_list_error)?, withdrawn })
 }
 
 /// The withdrawals that the values of a list match. It uses cells, because the parser's callback can neither fail
@@ -353,7 +359,7 @@ pub(in crate::publish) fn feed_metadata_row_key(feed: &ObjectUuid) -> String {
 }
 
 /// The secret that UUIDs are derived with. Releases up to 0.4.0 stored a random one, which stays in use.
-fn load_or_create_uuid_secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
+pub(in crate::publish) fn load_or_create_uuid_secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
     if let Some(secret) = service.store.cursors.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
         return Ok(secret);
     }

@@ -85,11 +85,21 @@ pub(in crate::publish) fn schedule_outdated_withdrawals(
 ) -> Result<(), PublishError> {
     for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
         if let Some(served) = find_less_restricted_version(service, object)? {
-            let name = format!("{OUTDATED}{}", object.uuid.hyphenated());
-            service.store.cursors.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
-            service.suppressions.outdated.notify_one();
+            schedule_outdated_withdrawal(service, &object.uuid, served)?;
         }
     }
+    Ok(())
+}
+
+/// Schedules the withdrawal of the version `served` of an object.
+pub(in crate::publish) fn schedule_outdated_withdrawal(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    served: u64,
+) -> Result<(), StoreError> {
+    let name = format!("{OUTDATED}{}", uuid.hyphenated());
+    service.store.cursors.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
+    service.suppressions.outdated.notify_one();
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use crate::review::quality::report::{GuardedValue, ListedValue, QualityFindings}
 
 pub use lists::{LoadWarningListsError, find_warning_list_files};
 
-const LISTED_MAX: usize = 1_000;
+pub(crate) const LISTED_MAX: usize = 1_000;
 
 /// The checks, as `[publish]` sets them.
 #[derive(Debug)]

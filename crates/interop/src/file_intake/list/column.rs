@@ -118,7 +118,7 @@ const SOURCES: &str = "src source srcip ipsrc sender from";
 const DESTINATIONS: &str = "dst dest destination dstip ipdst";
 
 impl ColumnMeaning {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Values(hint) => hint.type_name(),
             _ => MEANINGS.iter().find(|(meaning, ..)| *meaning == self).map_or("", |(_, name, _)| name),
@@ -224,6 +224,19 @@ impl ColumnMeaning {
 pub struct ColumnChoice {
     pub(super) name: String,
     pub(super) meaning: ColumnMeaning,
+    pub(super) origin: ChoiceOrigin,
+}
+
+/// Where a [`ColumnChoice`] comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ChoiceOrigin {
+    Option,
+    /// An option for an earlier edition of the feed.
+    EarlierOption,
+    /// What was inferred for an earlier edition.
+    EarlierGuess,
+    /// The same, for values that needed no review.
+    EarlierIndicators,
 }
 
 impl FromStr for ColumnChoice {
@@ -240,13 +253,20 @@ impl FromStr for ColumnChoice {
         let meaning = known
             .map(|(meaning, ..)| *meaning)
             .or_else(|| TypeHint::from_type_name(meaning).map(ColumnMeaning::Values));
-        Ok(Self { name: name.trim().to_owned(), meaning: meaning.ok_or_else(|| invalid("unknown meaning"))? })
+        Ok(Self {
+            name: name.trim().to_owned(),
+            meaning: meaning.ok_or_else(|| invalid("unknown meaning"))?,
+            origin: ChoiceOrigin::Option,
+        })
     }
 }
 
 impl ColumnChoice {
     pub(super) fn matches_column(&self, number: usize, header: &str) -> bool {
-        self.name.parse() == Ok(number) || !header.is_empty() && self.name.to_lowercase() == header.to_lowercase()
+        // A number from an edition without a header says nothing about a table that has one.
+        let may_count = self.origin == ChoiceOrigin::Option || header.is_empty();
+        may_count && self.name.parse() == Ok(number)
+            || !header.is_empty() && self.name.to_lowercase() == header.to_lowercase()
     }
 
     /// Whether a header is the choice's name, apart from case, spaces and punctuation.
@@ -270,6 +290,8 @@ pub(super) struct Column {
     /// Whether the cells quote an attacker's lure.
     pub(super) is_quotation: bool,
     pub(super) decided_by: &'static str,
+    /// Whether earlier editions of the feed had their indicators in it.
+    had_indicators: bool,
     words: Vec<String>,
 }
 
@@ -287,6 +309,7 @@ impl Column {
             is_category: meaning == Some(ColumnMeaning::Category),
             is_quotation: signs::is_lure_text_column_header(header),
             decided_by: if meaning.is_some() { "header" } else { "unknown" },
+            had_indicators: false,
             words,
         }
     }

@@ -114,6 +114,12 @@ impl ListEventBuilder {
 
     /// Applies labels to the whole list, such as those of a page footer.
     pub(super) fn apply_list_wide_labels(&mut self, labels: ListLabels) {
+        // These come from metadata and attachments, which an answer about the lines of a feed does not cover.
+        if let Some(header) = &mut self.feed
+            && labels.is_amber_or_stricter()
+        {
+            header.unclear_lines = None;
+        }
         self.list_labels.merge(labels);
     }
 

@@ -122,6 +122,7 @@ impl ListLayout {
                 "content" => " (guessed from its content)",
                 "other columns" => " (guessed from the other columns)",
                 "known feed" => &by_known_feed,
+                "earlier edition" => " (as in earlier editions)",
                 "option" => " (set by you)",
                 _ => "",
             };

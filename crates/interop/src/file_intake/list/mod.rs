@@ -11,6 +11,7 @@ mod column;
 mod date;
 mod decode;
 mod details;
+mod edition;
 mod entry;
 mod event;
 mod file_walker;
@@ -83,6 +84,8 @@ pub(crate) struct ImportedList {
     pub(crate) notes: Vec<String>,
     pub(crate) layout: ListLayout,
     pub(crate) text: String,
+    /// Whether it is an edition of a feed that has no entries left.
+    pub(crate) is_empty_edition: bool,
 }
 
 /// Decodes a file and reads it as a list.
@@ -94,7 +97,8 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
         return Err(IntakeError::limit_error(LIST_BYTES_MAX >> 20, "MiB"));
     }
 
-    let mut reader = create_reader(file, options);
+    let choices = edition::merge_choices(options.feed, options.columns);
+    let mut reader = create_reader(file, ListReadOptions { columns: &choices, ..options });
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.decode_file(file, None)?;
     if document.kind == ListFileKind::Json
@@ -105,10 +109,30 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     }
     let text = file_walker::read_document_tree(&document, options.file_name, &mut reader)?;
     hold_or_reject_undecodable(&mut decoder, document.kind, &mut reader)?;
-    reader.reject_unmatched_column_choices()?;
-    refuse_unknown_columns(&reader)?;
 
-    build_imported_list(reader, decoder, document.kind, options.title, text)
+    let may_be_empty = options.feed.is_some_and(|feed| feed.may_be_empty);
+    let is_empty_edition = may_be_empty && reader.event.is_empty() && edition::is_empty_file(&document, &choices);
+    if is_empty_edition {
+        reader.other_lines = 0;
+    } else {
+        reader.reject_unmatched_column_choices()?;
+        refuse_unknown_columns(&reader)?;
+    }
+
+    complete_feed_header(&mut reader, &choices);
+    Ok(ImportedList { is_empty_edition, ..build_imported_list(reader, decoder, document.kind, options.title, text)? })
+}
+
+/// Adds what is known only once the whole file is read.
+fn complete_feed_header(reader: &mut ListReader<'_>, choices: &[ColumnChoice]) {
+    let Some(header) = &mut reader.event.feed else { return };
+    header.ignored_lines = reader.other_lines;
+    edition::record_line_type(header, choices);
+
+    match reader.event.report.list_all_unread() {
+        Some(lines) => lines.iter().for_each(|line| edition::record_unread_text(header, line)),
+        None => header.unclear_lines = None,
+    }
 }
 
 /// Creates a reader with the user's choices of columns and feed.
@@ -116,7 +140,7 @@ fn create_reader<'a>(file: &[u8], options: ListReadOptions<'a>) -> ListReader<'a
     let mut reader = ListReader::new(options.columns);
     if let Some(feed) = options.feed {
         let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_archive_document_or_mail(file);
-        reader.event.feed = Some(FeedHeader { name: feed.name.clone(), ends_mid_line });
+        reader.event.feed = Some(FeedHeader { ends_mid_line, ..edition::begin_header(feed, file) });
         reader.event.default_pap = feed.pap;
     }
     reader
@@ -155,7 +179,17 @@ fn build_imported_list(
 
     let understood = report.count_lines(|outcome| outcome <= LineOutcome::Victim);
     let (layout, notes) = report.finish();
-    Ok(ImportedList { kind, event, understood, other_lines, has_evident_value, notes, layout, text })
+    Ok(ImportedList {
+        kind,
+        event,
+        understood,
+        other_lines,
+        has_evident_value,
+        notes,
+        layout,
+        text,
+        is_empty_edition: false,
+    })
 }
 
 /// Decides what becomes of an imported list if some of its file, such as an encrypted attachment, could not be

@@ -6,7 +6,8 @@ mod tables;
 use std::collections::BTreeSet;
 
 use super::cell;
-use super::column::{ColumnChoice, ColumnMeaning};
+use super::column::{ChoiceOrigin, ColumnChoice, ColumnMeaning};
+use super::edition;
 use super::entry::TypeAmbiguity;
 use super::event::{LabelScope, ListEventBuilder};
 use super::hint::{self, TypeHint, split_words};
@@ -74,7 +75,8 @@ struct LineCursor<'t> {
 
 impl<'c> ListReader<'c> {
     pub(super) fn new(choices: &'c [ColumnChoice]) -> Self {
-        let unused_choices = (0..choices.len()).collect();
+        let options = choices.iter().enumerate().filter(|(_, choice)| choice.origin == ChoiceOrigin::Option);
+        let unused_choices = options.map(|(at, _)| at).collect();
         Self { choices, unused_choices, lines_left: LINES_MAX, searches_left: TABLES_MAX, ..Self::default() }
     }
 
@@ -191,8 +193,17 @@ impl<'c> ListReader<'c> {
                 entry.ambiguity = Some(TypeAmbiguity::InSignature);
             }
         }
+        self.record_row_if_unclear(cursor.line, &row);
         self.section.mark_content_seen();
         self.event.add_row(self.event.report.line_location(cursor.number), row)
+    }
+
+    fn record_row_if_unclear(&mut self, text: &str, row: &ParsedRow) {
+        if let Some(header) = &mut self.event.feed
+            && row.signs.suspected.or(row.comment_signs.suspected).is_some()
+        {
+            edition::record_unclear_text(header, text);
+        }
     }
 
     fn choose_hint_and_mark_used(&mut self) -> TypeHint {
@@ -389,6 +400,12 @@ impl<'c> ListReader<'c> {
     }
 
     fn record_outcome(&mut self, cursor: LineCursor<'_>, outcome: LineOutcome, labels: ListLabels) {
+        if let Some(header) = &mut self.event.feed
+            && !labels.is_empty()
+        {
+            edition::record_unclear_text(header, cursor.line);
+        }
+
         let report = &mut self.event.report;
         let line = report.line_location(cursor.number);
         report.record_line(line, outcome, labels);

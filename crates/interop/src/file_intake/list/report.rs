@@ -120,6 +120,11 @@ impl ListReport {
         }
     }
 
+    /// The texts that are not understood, unless there are too many to list.
+    pub(super) fn list_all_unread(&self) -> Option<&HashSet<String>> {
+        (self.unread_omitted == 0).then_some(&self.known_unread)
+    }
+
     /// Returns whether the text is new.
     fn record_unrecognised_text_once(&mut self, place: String, text: &str) -> bool {
         if self.known_unread.contains(text) {

@@ -41,7 +41,7 @@ pub(super) struct Table {
     /// Which columns have had a filled cell.
     pub(super) filled: Vec<bool>,
     /// Whether its hosts may be victims unless a row says otherwise.
-    is_abuse_report: bool,
+    pub(super) is_abuse_report: bool,
     /// The known feed whose layout it has.
     pub(super) known_feed: Option<&'static str>,
 }

@@ -105,7 +105,8 @@ fn format_totals(objects: &[PublishedObject], noun: &str) -> String {
 pub fn format_published_object(object: &PublishedObject) -> String {
     if let Some(feed) = object.feed.as_ref().filter(|feed| feed.unchanged) {
         let title = format!("{}  version {}  unchanged", escape_untrusted(&object.uuid), object.version);
-        return format!("{title}\n  Feed {}: the hub has this edition already.\n", escape_untrusted(&feed.name));
+        let name = escape_untrusted(&feed.name);
+        return format!("{title}\n  Feed {name}: the hub has this edition already.\n  Rows: {}.\n", feed.counts);
     }
 
     let title = format!(
@@ -191,6 +192,9 @@ fn format_release_remarks(object: &PublishedObject) -> String {
         Vec::from_iter(queued::describe_recipients(&object.queued).iter().map(|text| format!("It {verb} {text}.")));
     if let Some(feed) = &object.feed {
         lines.push(format!("Feed {}: {} added, {} dropped, {} kept.", feed.name, feed.added, feed.dropped, feed.kept));
+        if feed.counts.held > 0 || feed.counts.ignored > 0 {
+            lines.push(format!("Rows: {}.", feed.counts));
+        }
     }
 
     if let Some(unreleased) = &object.not_released {

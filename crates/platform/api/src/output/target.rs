@@ -14,7 +14,10 @@ pub fn format_connector_health(target: &TargetStatus) -> String {
     let never = if target.direction == ConnectorDirection::Push { "nothing delivered yet" } else { "no success yet" };
     let last =
         target.last_success.map_or_else(|| never.to_owned(), |at| format!("last success {}", format_utc_time(at)));
-    format!("{state}{} waiting, {last}", target.backlog)
+    match target.feed {
+        Some(counts) => format!("{state}{counts}, {last}"),
+        None => format!("{state}{} waiting, {last}", target.backlog),
+    }
 }
 
 /// Renders the status of each connector, or names the configuration `section` to add if there is none.

@@ -1,7 +1,9 @@
 //! State shared by a connector, its runner, operator commands and status reports.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use cresset_hub::publish::response::FeedCounts;
 use cresset_network::transport::Clock;
 use cresset_protocol::diagnostic::Problem;
 use parking_lot::Mutex;
@@ -75,6 +77,11 @@ impl ConnectorHandle {
         self.0.state.lock().status.backlog = backlog;
     }
 
+    /// Sets what became of the rows of a list.
+    pub fn set_feed_counts(&self, counts: FeedCounts) {
+        self.0.state.lock().status.feed = Some(counts);
+    }
+
     /// Sets or clears an error that affects only individual items. It is reported like a failure, but causes no back-off, and a
     /// successful step does not clear it.
     pub fn set_item_problem(&self, problem: Option<Problem>) {
@@ -109,6 +116,16 @@ impl ConnectorHandle {
         state.record_outcome(outcome.as_ref().err(), (self.0.clock)().0);
         self.0.rescheduled.notify_one();
         outcome
+    }
+
+    /// How long it is until the next step.
+    #[cfg(any(test, feature = "test-util"))]
+    pub fn time_until_next_step(&self) -> Duration {
+        self.0.state.lock().timer.next_step_time().saturating_duration_since(Instant::now())
+    }
+
+    pub(super) fn pause_within_interval(&self, pause: Duration) {
+        self.0.state.lock().timer.pause_within_interval(pause, Instant::now());
     }
 
     pub(super) fn is_manual(&self) -> bool {

@@ -5,9 +5,11 @@
 //! [`HubFeature::connector_statuses`](crate::HubFeature::connector_statuses), and calls [`run_connectors_until_stopped`].
 
 mod account;
+mod download;
 mod failure;
 mod handle;
 mod schedule;
+mod source_key;
 #[cfg(test)]
 mod tests;
 
@@ -20,9 +22,11 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub use account::{AccountPin, AccountPinError};
+pub use download::{DownloadError, Downloader, KeyFile};
 pub use failure::{ConnectorFailure, RETRY_AFTER_MAX, parse_retry_after};
 pub use handle::ConnectorHandle;
 pub use schedule::{ConnectorSchedule, StepProgress, StepTrigger};
+pub use source_key::{Redactor, check_key_placeholder};
 
 /// How often the backlog of a failing connector is counted.
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);

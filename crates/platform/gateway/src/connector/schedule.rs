@@ -132,6 +132,11 @@ impl ConnectorTimer {
         self.delay_next_step(retry_after, now);
     }
 
+    /// Lets no step begin within `pause`, or within the interval if that is shorter.
+    pub(super) fn pause_within_interval(&mut self, pause: Duration, now: Instant) {
+        self.not_before = self.not_before.max(now + pause.min(self.schedule.every));
+    }
+
     fn delay_next_step(&mut self, retry_after: Option<Duration>, now: Instant) {
         let pause = retry_after.unwrap_or_default().clamp(RETRY_MIN, RETRY_AFTER_MAX);
         self.not_before = self.not_before.max(now + pause);

@@ -101,6 +101,8 @@ impl Diagnostic for OutboundError {
 
 impl OutboundError {
     pub(super) fn from_reqwest(error: reqwest::Error) -> Self {
+        // The URL may hold a key.
+        let error = error.without_url();
         let mut cause: Option<&(dyn StdError + 'static)> = Some(&error);
         let mut deepest = String::new();
         while let Some(fault) = cause {

@@ -170,20 +170,19 @@ impl OutboundClient {
 
     /// Sends a request and reads a response of at most `bytes_max` after decompression.
     pub async fn send(&self, request: RequestBuilder, bytes_max: usize) -> Result<OutboundResponse, OutboundError> {
-        let response = self.send_allowing_redirect(request, bytes_max).await?;
+        let response = self.read_response(self.check_host_and_send(request).await?, bytes_max).await?;
         match response.redirect_target() {
             Some(target) => Err(OutboundError::Redirect(redact_url(target).chars().take(QUOTE_CHARS_MAX).collect())),
             None => Ok(response),
         }
     }
 
-    /// Like `send`, but returns a redirect without its body instead of failing. To follow it, create a client for its target.
-    pub async fn send_allowing_redirect(
+    /// Reads the rest of a response. A redirect is returned without its body.
+    pub(crate) async fn read_response(
         &self,
-        request: RequestBuilder,
+        response: reqwest::Response,
         bytes_max: usize,
     ) -> Result<OutboundResponse, OutboundError> {
-        let response = self.check_host_and_send(request).await?;
         let status = response.status();
         let headers = response.headers().clone();
         if is_redirect(status) {
@@ -220,7 +219,11 @@ impl OutboundClient {
         Ok(OutboundResponse { status: response.status(), headers: response.headers().clone(), body: Vec::new() })
     }
 
-    async fn check_host_and_send(&self, request: RequestBuilder) -> Result<reqwest::Response, OutboundError> {
+    /// Sends a request, and returns as soon as the headers have arrived.
+    pub(crate) async fn check_host_and_send(
+        &self,
+        request: RequestBuilder,
+    ) -> Result<reqwest::Response, OutboundError> {
         if self.is_proxied {
             // The proxy resolves names itself, so check beforehand what can be checked here.
             self.allow_list.check_resolved_host(&self.base).await?;

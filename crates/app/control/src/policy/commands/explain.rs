@@ -41,7 +41,8 @@ fn fetch_explanation(
     if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
         return Ok(client.get_with_query(route, query.with_parameter("object", Some(&arguments.object)))?);
     }
-    let mut documents = ValidatedFiles::read_and_validate(&[PathBuf::from(&arguments.object)], &arguments.options)?;
+    let options = arguments.options.fetch_earlier_columns(client)?;
+    let mut documents = ValidatedFiles::read_and_validate(&[PathBuf::from(&arguments.object)], &options)?;
     let all = documents.require_single_batch()?;
     Ok(client.upload(
         route,

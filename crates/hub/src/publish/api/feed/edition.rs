@@ -1,63 +1,38 @@
 //! Publishes one edition. The command line, the HTTPS API and the connector all come through here.
+//!
+//! The edition is planned once. That plan says what other hubs could block, and is compared with the last edition
+//! before it is executed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
-use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::objects::ObjectRecord;
 
-use super::comparison::{LastEdition, save_edition_file_flags};
+use super::columns;
+use super::comparison::{Comparison, Doubt, LastEdition, save_edition_file_flags};
+use super::repeat::answer_or_redeliver_repeated_edition;
 use super::replacement::force_new_version_if_stricter;
-use crate::catalog::ownership::load_release_tables;
+use super::sender::FeedPublisher;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
-use crate::policy::to_hub_principal;
-use crate::publish::api::submit::{PublishMode, ReleaseRequest, parse_intake_options};
-use crate::publish::commit::redelivery;
+use crate::parallel;
+use crate::publish::api::submit::{PreparedPublish, PublishMode, ReleaseRequest, parse_intake_options};
 use crate::publish::hold::queue;
-use crate::publish::intake::normalise;
-use crate::publish::intake::normalise::ScreenedEdition;
-use crate::publish::release::report::describe_held_publish;
-use crate::publish::request::PublishQuery;
-use crate::publish::response::{FeedChange, HoldResponse, PublishResponse, PublishedObject};
-use crate::publish::supersede::outdated_hubs::{collect_classes_given_to_hub, find_permitted_classes};
-use crate::publish::{OwnershipClaim, Publisher};
+use crate::publish::intake::normalise::{self, ScreenedEdition};
+use crate::publish::intake::numbering::assigned_version_key;
+use crate::publish::plan::suppressed::schedule_outdated_withdrawal;
+use crate::publish::release::dispatch::{DocumentPlans, hold_or_commit};
+use crate::publish::request::{Lane, PublishQuery};
+use crate::publish::response::{FeedChange, PublishResponse};
+use crate::publish::{OwnershipClaim, PlannedPublish, Publisher};
+use crate::review::RememberedAnswers;
 
-/// The share of its values, in per cent, that an edition may drop without confirmation.
+/// By how many per cent an edition may be shorter without confirmation.
 const MAX_DROP_DEFAULT: u8 = 50;
 /// How many withdrawn objects the warnings about one edition name.
 const WITHDRAWN_NAMED_MAX: usize = 10;
-
-/// Who publishes an edition. Each organisation has its own feed names, and so have the operators.
-#[derive(Clone, Copy, Debug)]
-pub enum FeedPublisher {
-    /// An operator with this Unix user.
-    Operator(Option<u32>),
-    /// A connector, which shares the operators' feed names.
-    Connector,
-    /// An account of this organisation.
-    Organisation(ObjectUuid),
-}
-
-impl FeedPublisher {
-    /// The Unix user, if an operator publishes.
-    fn user(self) -> Option<u32> {
-        match self {
-            Self::Operator(user) => user,
-            Self::Connector | Self::Organisation(_) => None,
-        }
-    }
-
-    /// The organisation, if one of its accounts publishes.
-    fn organisation(self) -> Option<ObjectUuid> {
-        match self {
-            Self::Organisation(organisation) => Some(organisation),
-            Self::Operator(_) | Self::Connector => None,
-        }
-    }
-}
 
 impl Publisher {
     /// Publishes a list, such as today's malicious addresses, as the next edition of its feed, replacing the last
@@ -70,143 +45,195 @@ impl Publisher {
         document: Vec<u8>,
         query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let owner = sender.organisation();
-
-        // Compare it with the last edition, to catch a broken download. No other edition may be released in
-        // between.
-        let _editions_lock = self.editions.lock().await;
-        let (ScreenedEdition { mut edition, withdrawn }, last) = self
-            .run_blocking_with_service(move |service| screen_edition_and_load_last(service, &document, owner))
-            .await?;
-        let change = last.count_changes(&edition);
-        let mut warnings = check_edition_plausibility(&edition, &last, change.dropped, &query)?;
-
-        // Warn of rows that were left out because they repeat withdrawn content.
-        if !withdrawn.is_empty() {
-            warnings.extend(
-                self.run_blocking_with_service(move |service| warn_of_withdrawn_rows(service, sender, &withdrawn))
-                    .await?,
-            );
+        if query.max_drop > Some(100) {
+            return Err(ServiceError::usage_error("invalid `max_drop`: expected 0 to 100 per cent"));
         }
 
-        // Claim the feed for the sending organisation, and start a new version if the options have become stricter.
-        let document = std::mem::take(&mut edition.document);
-        let is_dry_run = query.dry_run;
-        self.claim_feed_and_reconcile_version(edition.uuid, owner, &query).await?;
+        // No other edition may be released between the comparison with the last one and the release.
+        let _editions_lock = self.editions.lock().await;
+        let mut submission =
+            self.run_blocking_with_service(move |service| Submission::begin(service, sender, &document, query)).await?;
 
-        // Dry runs and requests with a prefix take the general path. Only a plain release is checked for being a
-        // repeat.
-        let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
-        let (mut response, unchanged) = if is_dry_run || has_prefix {
-            (self.publish(sender.user(), [prefix, document].concat(), query).await?, false)
-        } else {
-            self.release_edition_unless_repeated(sender, document, last.record, &query).await?
+        let mut body = std::mem::take(&mut submission.edition.document);
+        body.splice(..0, prefix);
+        let prepared = self.prepare_publish(sender.user(), body, &submission.query).await?;
+
+        let is_urgent = submission.query.lane == Lane::Urgent;
+        self.run_blocking_with_service(move |service| {
+            parallel::run_with_urgency_flag(is_urgent, || submission.finish(service, prepared))
+        })
+        .await
+    }
+}
+
+/// An edition on its way to a release.
+struct Submission {
+    sender: FeedPublisher,
+    query: PublishQuery,
+    edition: Edition,
+    last: LastEdition,
+    /// Whether the request leaves out recipients of the last edition, or ends before it.
+    has_stricter_options: bool,
+    /// The row with the feed's assigned version before this request, which a refusal puts back.
+    numbering: Option<Vec<u8>>,
+    warnings: Vec<String>,
+}
+
+impl Submission {
+    /// Identifies an edition, and finds the one that it replaces.
+    fn begin(
+        service: &Publisher,
+        sender: FeedPublisher,
+        document: &[u8],
+        query: PublishQuery,
+    ) -> Result<Self, ServiceError> {
+        let label = parse_intake_options(query.label.as_deref(), None)?.label;
+        let ScreenedEdition { edition, withdrawn } =
+            normalise::screen_and_identify_edition(service, document, sender.organisation(), label)?;
+        let last = LastEdition::load(service, &edition)?;
+
+        let mut warnings = Vec::new();
+        if edition.excluded > 0 {
+            warnings
+                .push(format!("values that were erased for a data subject, and are left out: {}", edition.excluded));
+        }
+        warnings.extend(warn_of_withdrawn_rows(service, sender, &withdrawn)?);
+
+        // Stricter options need a new version. A saved plan got its version when it was made.
+        let numbering = service.store.cursors.cursor(&assigned_version_key(&edition.uuid))?;
+        let has_stricter_options = query.plan_bytes.is_none()
+            && force_new_version_if_stricter(service, edition.uuid, &service.resolve_parameters(&query)?)?;
+        Ok(Self { sender, query, edition, last, has_stricter_options, numbering, warnings })
+    }
+
+    /// Answers the request, and tells the publisher what has changed.
+    fn finish(mut self, service: &Publisher, prepared: PreparedPublish) -> Result<PublishResponse, ServiceError> {
+        let (mut response, change) = match prepared {
+            PreparedPublish::DryRun(dry_run) => {
+                let plans = dry_run.plan(service)?;
+                let change = self.judge(service, &plans)?;
+                (dry_run.describe(service, plans, self.sender.user(), &self.query)?, change)
+            }
+            PreparedPublish::Release(request) => {
+                let (response, change) = self.release_unless_repeated(service, request)?;
+                self.remember(service, &response)?;
+                (response, change)
+            }
         };
 
-        // Remember what the file looked like, for the comparison with the next edition.
-        if !is_dry_run {
-            self.run_blocking_with_service(move |service| Ok(save_edition_file_flags(service, &edition)?)).await?;
+        if change.counts.blockable == 0 {
+            self.warnings.push("the feed lists nothing that other hubs can block".to_owned());
         }
-
-        // Tell the publisher what has changed.
         if let Some(object) = response.objects.first_mut() {
-            object.feed = Some(FeedChange { unchanged, ..change });
-            object.warnings.extend(warnings);
+            object.feed = Some(change);
+            object.warnings.append(&mut self.warnings);
         }
         Ok(response)
     }
 
-    /// Claims a feed for the organisation that sends it, and starts a new version if the options are stricter.
-    async fn claim_feed_and_reconcile_version(
-        self: &Arc<Self>,
-        uuid: ObjectUuid,
-        owner: Option<ObjectUuid>,
-        query: &PublishQuery,
-    ) -> Result<(), ServiceError> {
-        if !query.dry_run
-            && let Some(organisation) = owner
-        {
-            self.run_blocking_with_service(move |service| claim_feed(service, uuid, organisation)).await?;
+    /// Publishes the edition, unless the same one is already published or waiting to be.
+    fn release_unless_repeated(
+        &mut self,
+        service: &Publisher,
+        mut request: ReleaseRequest,
+    ) -> Result<(PublishResponse, FeedChange), ServiceError> {
+        if let Some(organisation) = self.sender.organisation() {
+            claim_feed(service, self.edition.uuid, organisation)?;
         }
 
-        // A saved plan got its version when it was made.
-        if query.plan_bytes.is_none() {
-            let parameters = self.resolve_parameters(query)?;
-            self.run_blocking_with_service(move |service| force_new_version_if_stricter(service, uuid, &parameters))
-                .await?;
-        }
-        Ok(())
-    }
+        if let PublishMode::Order(parameters) = &mut request.mode {
+            // Reuse the last edition's expiry time while it is close enough.
+            if let Some(inherited) = find_reusable_destroy_by(service, self.last.record.as_ref(), parameters) {
+                parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
+            }
 
-    /// Publishes a feed's list (an edition), unless the same one is already published or waiting to be. Feeds are
-    /// polled, so such repeats are common. `last` is the stored edition. Returns the response, and `true` for a
-    /// repeat.
-    async fn release_edition_unless_repeated(
-        self: &Arc<Self>,
-        sender: FeedPublisher,
-        document: Vec<u8>,
-        last: Option<ObjectRecord>,
-        query: &PublishQuery,
-    ) -> Result<(PublishResponse, bool), ServiceError> {
-        // Normalise the document. This assigns its UUID and version, which become the key in `amendments`.
-        let user = sender.user();
-        let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
-        let (native, mut parameters) =
-            self.normalise_document_and_pin_inputs(document, options, user, self.resolve_parameters(query)?).await?;
-        let numbered = parameters.amendments.keys().next().copied();
-        let (uuid, version) = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
-
-        // Reuse the last edition's expiry time while it is close enough. Every row carries it, so a new time would
-        // change them all.
-        if let Some(inherited) = find_reusable_destroy_by(self, last.as_ref(), &parameters) {
-            parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
+            let numbered = parameters.amendments.keys().next().copied();
+            let numbered = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
+            let last = self.last.record.as_ref();
+            if let Some(response) =
+                answer_or_redeliver_repeated_edition(service, self.sender, numbered, last, parameters, request.hold_s)?
+            {
+                let change = match response.hold {
+                    Some(_) => {
+                        self.compare(service, &DocumentPlans::plan_request(service, &request)?.plans)?.count_changes()
+                    }
+                    None => self.last.count_unchanged(service, &self.edition)?,
+                };
+                return Ok((response, FeedChange { unchanged: true, ..change }));
+            }
         }
 
-        // A repeat gets its answer without a second release.
-        let hold_s = query.hold_s;
-        let requested = parameters.clone();
-        let find = move |service: &Self| {
-            answer_or_redeliver_repeated_edition(service, sender, (uuid, version), last, &requested, hold_s)
-        };
-        if let Some(response) = self.run_blocking_with_service(find).await? {
-            return Ok((response, true));
-        }
-
-        // Publish it now, or after the waiting time in which it can be cancelled (the hold).
-        let mode = PublishMode::Order(parameters);
-        let request = ReleaseRequest { native: native.into(), mode, publisher: user, hold_s, store_unreleased: false };
-        let response = self.release_or_hold(request).await?;
+        service.check_may_publish()?;
+        let draft = DocumentPlans::plan_request(service, &request)?;
+        let change = self.judge(service, &draft.plans)?;
+        let response = hold_or_commit(service, &request, draft)?;
 
         // Once it is out, older editions that still wait must not follow it.
-        if response.objects.iter().any(|object| object.release.is_some()) {
-            self.cancel_outdated_held_editions(uuid, version).await?;
+        if let Some(released) = response.objects.iter().find(|object| object.release.is_some()) {
+            queue::cancel_or_refuse_matching_holds(service, |held| {
+                held.0 == self.edition.uuid && held.1.0 <= released.version
+            })?;
         }
-        Ok((response, false))
+        Ok((response, change))
     }
 
-    /// Cancels the editions of a feed that are still on hold although `version` has been released.
-    async fn cancel_outdated_held_editions(
-        self: &Arc<Self>,
-        uuid: ObjectUuid,
-        version: ObjectVersion,
-    ) -> Result<(), ServiceError> {
-        self.run_blocking_with_service(move |service| {
-            Ok(queue::cancel_or_refuse_matching_holds(service, |held| held.0 == uuid && held.1 <= version)?)
-        })
-        .await?;
+    fn compare(&self, service: &Publisher, plans: &[PlannedPublish]) -> Result<Comparison<'_>, ServiceError> {
+        let planned = plans.first().ok_or_else(|| ServiceError::internal("the edition has no plan"))?;
+        Comparison::new(service, &self.last, &self.edition, planned)
+    }
+
+    /// Counts what the plan changes. Fails if the edition looks broken, and nobody has confirmed it.
+    fn judge(&mut self, service: &Publisher, plans: &[PlannedPublish]) -> Result<FeedChange, ServiceError> {
+        let comparison = self.compare(service, plans)?;
+        let change = comparison.count_changes();
+
+        // A saved plan passed this check when it was saved.
+        if self.query.confirm_edition || self.query.plan_bytes.is_some() {
+            return Ok(change);
+        }
+        let label = parse_intake_options(self.query.label.as_deref(), None)?.label;
+        let max_drop = self.query.max_drop.unwrap_or(MAX_DROP_DEFAULT);
+        let Some(doubt) = comparison.find_doubt(&change, label, max_drop) else { return Ok(change) };
+
+        // Lost values return with the next edition, but what was shared too widely does not.
+        let is_stricter = comparison.is_stricter(self.has_stricter_options);
+        let reason = match doubt {
+            Doubt::LosesValues(reason) if is_stricter => {
+                self.warnings.push(format!("this edition restricts the last one, so it replaces it although {reason}"));
+                return Ok(FeedChange { doubt: Some(reason), ..change });
+            }
+            Doubt::LosesValues(reason) | Doubt::MayReleaseMore(reason) => reason,
+        };
+
+        // A dry run only warns, unless it saves a plan.
+        let name = &change.name;
+        let mut message = format!("this edition of `{name}` needs confirmation: {reason} ({})", change.counts);
+        if self.query.dry_run && !self.query.plan_out {
+            self.warnings.push(message);
+            return Ok(change);
+        }
+
+        service.store.cursors.change_cursors([(assigned_version_key(&self.edition.uuid), self.numbering.take())])?;
+        if is_stricter
+            && !self.query.dry_run
+            && let Some(last) = &self.last.record
+        {
+            schedule_outdated_withdrawal(service, &self.edition.uuid, last.object.version.0)?;
+            message.push_str("; it also restricts the last edition, which is therefore withdrawn");
+        }
+        let hint = format!("if the list is right, publish it with `--feed {name} --confirm-edition`");
+        Err(ServiceError::usage_error(message).with_hint(hint))
+    }
+
+    /// Stores what the next edition is read and compared with.
+    fn remember(&self, service: &Publisher, response: &PublishResponse) -> Result<(), ServiceError> {
+        save_edition_file_flags(service, &self.edition)?;
+        columns::save(service, self.sender, &self.last.columns, &self.edition)?;
+        for object in &response.objects {
+            RememberedAnswers::advance_feed(&service.store, &self.edition, ObjectVersion(object.version))?;
+        }
         Ok(())
     }
-}
-
-/// Identifies a new edition, and loads the one that it replaces.
-fn screen_edition_and_load_last(
-    service: &Publisher,
-    document: &[u8],
-    owner: Option<ObjectUuid>,
-) -> Result<(ScreenedEdition, LastEdition), ServiceError> {
-    let screened = normalise::screen_and_identify_edition(service, document, owner)?;
-    let last = LastEdition::load(service, &screened.edition)?;
-    Ok((screened, last))
 }
 
 fn claim_feed(service: &Publisher, feed: ObjectUuid, organisation: ObjectUuid) -> Result<(), ServiceError> {
@@ -254,150 +281,4 @@ fn warn_of_withdrawn_rows(
         }
     }
     Ok(warnings)
-}
-
-/// Guards against publishing a broken download as the next edition of a feed. `dropped` is how many values of the
-/// `last` edition it lacks. Fails if the edition looks doubtful and the publisher has not confirmed it; otherwise
-/// returns the warnings about it.
-fn check_edition_plausibility(
-    edition: &Edition,
-    last: &LastEdition,
-    dropped: usize,
-    query: &PublishQuery,
-) -> Result<Vec<String>, ServiceError> {
-    let max_drop = query.max_drop.unwrap_or(MAX_DROP_DEFAULT);
-    if max_drop > 100 {
-        return Err(ServiceError::usage_error("invalid `max_drop`: expected 0 to 100 per cent"));
-    }
-
-    let mut warnings = Vec::new();
-    if edition.excluded > 0 {
-        warnings.push(format!("values that were erased for a data subject, and are left out: {}", edition.excluded));
-    }
-
-    let label = parse_intake_options(query.label.as_deref(), None)?.label;
-    // Unless confirmed, look for a reason to doubt it, such as losing more than `max_drop` per cent of its values.
-    // A saved plan counts as confirmed, because it passed this check when it was saved.
-    let is_confirmed = query.confirm_edition || query.plan_bytes.is_some();
-    if !is_confirmed && let Some(doubt) = last.explain_why_edition_needs_confirmation(edition, dropped, label, max_drop)
-    {
-        let name = &edition.header.name;
-        let message = format!("this edition of `{name}` needs confirmation: {doubt}");
-
-        // A dry run only warns, unless it saves a plan.
-        if !query.dry_run || query.plan_out {
-            let hint = format!("if the list is right, publish it with `--feed {name} --confirm-edition`");
-            return Err(ServiceError::usage_error(message).with_hint(hint));
-        }
-        warnings.push(message);
-    }
-    Ok(warnings)
-}
-
-/// Recognises a feed's list (an edition) that is submitted a second time, for the same recipients and under the
-/// same policy. Returns the response to give if it is already published, or on hold (waiting to be published).
-/// `None` means that it must be published.
-fn answer_or_redeliver_repeated_edition(
-    service: &Publisher,
-    sender: FeedPublisher,
-    (uuid, version): (ObjectUuid, ObjectVersion),
-    last: Option<ObjectRecord>,
-    parameters: &PublishParameters,
-    hold_s: Option<u64>,
-) -> Result<Option<PublishResponse>, ServiceError> {
-    let engine = service.policy.current_engine();
-    let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
-    let response = PublishResponse { objects: vec![object], plan: None, hold: None };
-
-    // It is the `last` published edition. If an operator repeats it, its direct deliveries are also queued again.
-    if let Some(record) = last.filter(|record| record.object.version == version) {
-        let is_repeat = try_reuse_earlier_release(service, &engine, sender, &record, parameters)?;
-        return Ok(is_repeat.then_some(response));
-    }
-
-    let hold = find_identical_hold(service, &engine, uuid, version, parameters, hold_s)?;
-    Ok(hold.map(|hold| PublishResponse { hold: Some(hold), ..response }))
-}
-
-/// The waiting publish of this edition to the same recipients. None counts if the request wants no wait (`hold_s` of 0).
-fn find_identical_hold(
-    service: &Publisher,
-    engine: &Engine,
-    uuid: ObjectUuid,
-    version: ObjectVersion,
-    parameters: &PublishParameters,
-    hold_s: Option<u64>,
-) -> Result<Option<HoldResponse>, ServiceError> {
-    for (number, held) in queue::list(service)? {
-        let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
-        if hold_s == Some(0) || !is_waiting {
-            continue;
-        }
-
-        let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
-        if plan.objects.iter().all(|object| release_matches_policy_and_addressing(&object.table, engine, parameters)) {
-            return Ok(Some(describe_held_publish(service, number, &held)));
-        }
-    }
-    Ok(None)
-}
-
-/// Whether a release has recipients, and was decided under the current policy with the requested addressing.
-fn release_matches_policy_and_addressing(
-    table: &ReleaseAudit,
-    engine: &Engine,
-    parameters: &PublishParameters,
-) -> bool {
-    !table.groups_of_recipients().is_empty()
-        && table.bundles == engine.bundles()
-        && PublishParameters::from_release_audit(table, None).addressing == parameters.addressing
-}
-
-/// Serves a request from the earlier release of `record`. Returns `false` if it needs a new release.
-fn try_reuse_earlier_release(
-    service: &Publisher,
-    engine: &Engine,
-    sender: FeedPublisher,
-    record: &ObjectRecord,
-    parameters: &PublishParameters,
-) -> Result<bool, ServiceError> {
-    let tables = load_release_tables(&service.catalog, record)?;
-    if !tables.first().is_some_and(|table| release_matches_policy_and_addressing(table, engine, parameters)) {
-        return Ok(false);
-    }
-    let Some(entitled) = find_entitled_hubs(service, engine, &tables) else { return Ok(false) };
-
-    // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
-    let wants_delivery = matches!(sender, FeedPublisher::Operator(_));
-    Ok(!wants_delivery || redelivery::requeue_stored_views(service, record, &entitled)?)
-}
-
-/// Checks whether the earlier releases of a version still match what policy would decide today. `tables` record
-/// which hub was given which classes of equally marked parts. Returns the hubs that would get exactly what they
-/// have, or `None` if some hub would now get more, so that a new release is needed.
-fn find_entitled_hubs(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> Option<BTreeSet<HubId>> {
-    let first = tables.first()?;
-    let snapshot = service.membership.snapshot();
-
-    let mut entitled = BTreeSet::new();
-    for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != service.me && snapshot.may_receive(&hub.id)) {
-        // Ask policy about the hub with its present sharing groups, but the recipients named in the first release.
-        let principal = HubPrincipal {
-            named: first.named.contains(&hub.id),
-            groups: snapshot.groups_of(hub),
-            refused_by: snapshot.groups_rejecting_hub_key_storage(hub),
-            ..to_hub_principal(hub)
-        };
-        let permitted = BTreeSet::from_iter(find_permitted_classes(engine, first, &principal));
-        let given = collect_classes_given_to_hub(tables, &hub.id);
-
-        // A hub that may now have more needs a new release. One that may have less is no longer entitled.
-        if !permitted.is_subset(&given) {
-            return None;
-        }
-        if permitted == given {
-            entitled.insert(hub.id);
-        }
-    }
-    Some(entitled)
 }

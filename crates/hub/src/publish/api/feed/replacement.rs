@@ -11,12 +11,13 @@ use crate::publish::hold::queue;
 use crate::publish::intake::{destroy_by, numbering};
 
 /// Makes the next edition a new version if the last one is released or on hold under wider options than `parameters`.
+/// Returns whether it is.
 pub(super) fn force_new_version_if_stricter(
     service: &Publisher,
     feed: ObjectUuid,
     parameters: &PublishParameters,
-) -> Result<(), ServiceError> {
-    let Some((version, _)) = numbering::load_assigned_version(service, &feed)? else { return Ok(()) };
+) -> Result<bool, ServiceError> {
+    let Some((version, _)) = numbering::load_assigned_version(service, &feed)? else { return Ok(false) };
     let version = ObjectVersion(version);
 
     // Holds come first, so that one that is released meanwhile is found among the copies.
@@ -25,7 +26,7 @@ pub(super) fn force_new_version_if_stricter(
     if has_wider_hold || has_wider_copy {
         numbering::forget_content_digest(service, &feed, version)?;
     }
-    Ok(())
+    Ok(has_wider_hold || has_wider_copy)
 }
 
 /// Whether an edition is on hold under wider options than `parameters`.

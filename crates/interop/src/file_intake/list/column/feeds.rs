@@ -15,7 +15,9 @@ pub(in crate::file_intake::list) fn is_abuse_report(columns: &[Column], sample: 
         return true;
     }
 
-    let describes_hosts = has_asn_column(columns, sample)
+    // A feed of attackers does not become a report about victims by naming their providers.
+    let had_indicators = columns.iter().any(|column| column.had_indicators);
+    let describes_hosts = (has_asn_column(columns, sample) && !had_indicators)
         || is_sinkhole_log(columns)
         || any_header_has_word(columns, "bot sinkhole")
         || any_header_has_word(columns, SCAN_HEADERS);

@@ -2,8 +2,8 @@
 
 use super::feeds::is_abuse_report;
 use super::{
-    BY_KNOWN_FEED, Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES, details, feeds,
-    most_cells_match, non_blank_cells,
+    BY_KNOWN_FEED, ChoiceOrigin, Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES, details,
+    feeds, most_cells_match, non_blank_cells,
 };
 use crate::file_intake::list::entry::ListValue;
 use crate::file_intake::list::hint::{TypeHint, has_any_word};
@@ -123,6 +123,11 @@ fn apply_operator_column_choices(
         let Some(choice) = choices.iter().rfind(|choice| choice.matches_column(at + 1, &column.header)) else {
             continue;
         };
+        if matches!(choice.origin, ChoiceOrigin::EarlierGuess | ChoiceOrigin::EarlierIndicators) {
+            keep_earlier_meaning(column, choice);
+            continue;
+        }
+
         let names_victims =
             column.meaning == ColumnMeaning::Victim && ["header", BY_KNOWN_FEED].contains(&column.decided_by);
         let ignores_brands = choice.meaning == ColumnMeaning::Ignore && details::may_name_brands(column, sample, at);
@@ -136,6 +141,16 @@ fn apply_operator_column_choices(
         column.is_category |= choice.meaning == ColumnMeaning::Category;
     }
     Ok(())
+}
+
+/// Gives a column the meaning that it had in earlier editions, unless this one says more. Victims stay victims.
+fn keep_earlier_meaning(column: &mut Column, earlier: &ColumnChoice) {
+    let were_victims = earlier.meaning == ColumnMeaning::Victim && column.meaning.is_indicator_value_column();
+    if column.decided_by == "unknown" || were_victims {
+        column.set_meaning(earlier.meaning, "earlier edition");
+        column.is_category |= earlier.meaning == ColumnMeaning::Category;
+    }
+    column.had_indicators = earlier.origin == ChoiceOrigin::EarlierIndicators;
 }
 
 /// Finds the columns whose hosts are more likely victims or sources than indicators.
@@ -168,7 +183,10 @@ fn mark_value_columns_by_content(columns: &mut [Column], sample: &[Vec<String>])
 
     // Plain values are not guessed if other columns already suggest that the table lists victims.
     let has_headers = columns.iter().any(|column| !column.header.is_empty());
-    let suggests_victims = columns.iter().any(|column| column.decided_by == "other columns");
+    let suggests_victims = columns.iter().any(|column| {
+        column.decided_by == "other columns"
+            || (column.decided_by == "earlier edition" && column.meaning == ColumnMeaning::Victim)
+    });
     if !suggests_victims && (!has_headers || plain.len() == 1) {
         selected.extend(plain.first());
     }

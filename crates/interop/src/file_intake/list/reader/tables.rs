@@ -11,7 +11,7 @@ use crate::file_intake::list::record::{Record, Separator};
 use crate::file_intake::list::report::NoteKind;
 use crate::file_intake::list::row_reader::TableRow;
 use crate::file_intake::list::table::{Header, Table};
-use crate::file_intake::list::{cell, prose};
+use crate::file_intake::list::{cell, edition, prose};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
@@ -168,6 +168,9 @@ impl ListReader<'_> {
             row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
         }
 
+        if record.lines > 1 {
+            self.record_row_if_unclear(&record.cells.join("\t"), &row);
+        }
         self.add_row(cursor, row)?;
         self.previous = PreviousLine::Row;
         Ok(())
@@ -277,6 +280,9 @@ impl ListReader<'_> {
 
     pub(super) fn end_table(&mut self) {
         let Some(table) = self.table.take().filter(|table| table.filled.contains(&true)) else { return };
+        if let Some(header) = &mut self.event.feed {
+            edition::record_columns(header, &table.columns, table.is_abuse_report);
+        }
         for (at, (column, is_filled)) in table.columns.iter().zip(&table.filled).enumerate() {
             if *is_filled || !column.header.is_empty() && column.decided_by != "unknown" {
                 self.event.report.record_column(column.to_column_use(at));

@@ -1,0 +1,127 @@
+//! Recognises an edition that is sent again. Feeds are polled, so that is common.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_provenance::objects::ObjectRecord;
+
+use super::sender::FeedPublisher;
+use crate::catalog::ownership::load_release_tables;
+use crate::error::ServiceError;
+use crate::order::PublishParameters;
+use crate::policy::to_hub_principal;
+use crate::publish::Publisher;
+use crate::publish::commit::redelivery;
+use crate::publish::hold::queue;
+use crate::publish::release::report::describe_held_publish;
+use crate::publish::response::{HoldResponse, PublishResponse, PublishedObject};
+use crate::publish::supersede::outdated_hubs::{collect_classes_given_to_hub, find_permitted_classes};
+
+/// Recognises a feed's list (an edition) that is submitted a second time, for the same recipients and under the
+/// same policy. Returns the response to give if it is already published, or on hold (waiting to be published).
+/// `None` means that it must be published.
+pub(super) fn answer_or_redeliver_repeated_edition(
+    service: &Publisher,
+    sender: FeedPublisher,
+    (uuid, version): (ObjectUuid, ObjectVersion),
+    last: Option<&ObjectRecord>,
+    parameters: &PublishParameters,
+    hold_s: Option<u64>,
+) -> Result<Option<PublishResponse>, ServiceError> {
+    let engine = service.policy.current_engine();
+    let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
+    let response = PublishResponse { objects: vec![object], plan: None, hold: None };
+
+    // It is the `last` published edition. If an operator repeats it, its direct deliveries are also queued again.
+    if let Some(record) = last.filter(|record| record.object.version == version) {
+        let is_repeat = try_reuse_earlier_release(service, &engine, sender, record, parameters)?;
+        return Ok(is_repeat.then_some(response));
+    }
+
+    let hold = find_identical_hold(service, &engine, uuid, version, parameters, hold_s)?;
+    Ok(hold.map(|hold| PublishResponse { hold: Some(hold), ..response }))
+}
+
+/// The waiting publish of this edition to the same recipients. None counts if the request wants no wait (`hold_s` of 0).
+fn find_identical_hold(
+    service: &Publisher,
+    engine: &Engine,
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    parameters: &PublishParameters,
+    hold_s: Option<u64>,
+) -> Result<Option<HoldResponse>, ServiceError> {
+    for (number, held) in queue::list(service)? {
+        let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
+        if hold_s == Some(0) || !is_waiting {
+            continue;
+        }
+
+        let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
+        if plan.objects.iter().all(|object| release_matches_policy_and_addressing(&object.table, engine, parameters)) {
+            return Ok(Some(describe_held_publish(service, number, &held)));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether a release has recipients, and was decided under the current policy with the requested addressing.
+fn release_matches_policy_and_addressing(
+    table: &ReleaseAudit,
+    engine: &Engine,
+    parameters: &PublishParameters,
+) -> bool {
+    !table.groups_of_recipients().is_empty()
+        && table.bundles == engine.bundles()
+        && PublishParameters::from_release_audit(table, None).addressing == parameters.addressing
+}
+
+/// Serves a request from the earlier release of `record`. Returns `false` if it needs a new release.
+fn try_reuse_earlier_release(
+    service: &Publisher,
+    engine: &Engine,
+    sender: FeedPublisher,
+    record: &ObjectRecord,
+    parameters: &PublishParameters,
+) -> Result<bool, ServiceError> {
+    let tables = load_release_tables(&service.catalog, record)?;
+    if !tables.first().is_some_and(|table| release_matches_policy_and_addressing(table, engine, parameters)) {
+        return Ok(false);
+    }
+    let Some(entitled) = find_entitled_hubs(service, engine, &tables) else { return Ok(false) };
+
+    // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
+    let wants_delivery = matches!(sender, FeedPublisher::Operator(_));
+    Ok(!wants_delivery || redelivery::requeue_stored_views(service, record, &entitled)?)
+}
+
+/// Checks whether the earlier releases of a version still match what policy would decide today. `tables` record
+/// which hub was given which classes of equally marked parts. Returns the hubs that would get exactly what they
+/// have, or `None` if some hub would now get more, so that a new release is needed.
+fn find_entitled_hubs(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> Option<BTreeSet<HubId>> {
+    let first = tables.first()?;
+    let snapshot = service.membership.snapshot();
+
+    let mut entitled = BTreeSet::new();
+    for hub in snapshot.roster.hubs().iter().filter(|hub| hub.id != service.me && snapshot.may_receive(&hub.id)) {
+        // Ask policy about the hub with its present sharing groups, but the recipients named in the first release.
+        let principal = HubPrincipal {
+            named: first.named.contains(&hub.id),
+            groups: snapshot.groups_of(hub),
+            refused_by: snapshot.groups_rejecting_hub_key_storage(hub),
+            ..to_hub_principal(hub)
+        };
+        let permitted = BTreeSet::from_iter(find_permitted_classes(engine, first, &principal));
+        let given = collect_classes_given_to_hub(tables, &hub.id);
+
+        // A hub that may now have more needs a new release. One that may have less is no longer entitled.
+        if !permitted.is_subset(&given) {
+            return None;
+        }
+        if permitted == given {
+            entitled.insert(hub.id);
+        }
+    }
+    Some(entitled)
+}
