@@ -40,7 +40,7 @@ pub(super) enum SightingVerdict {
 pub struct StatedTimes {
     #[n(0)]
     ages: bool,
-    /// `None` if it is the time of the version, or if `last_seen` makes it irrelevant.
+    /// `None` if the time of the version applies, or if `last_seen` makes it irrelevant.
     #[n(1)]
     modified: Option<u32>,
     #[n(2)]
@@ -52,9 +52,13 @@ pub struct StatedTimes {
 }
 
 impl StatedTimes {
-    /// The times of an indicator in a version whose own time is `version_time`.
-    pub fn from_indicator(indicator: &Indicator, version_time: u64) -> Self {
-        let needs_modified = indicator.last_seen.is_none() && indicator.modified != version_time;
+    /// The `modified` of an indicator that states none. The version's time cannot serve: a stated time often equals it,
+    /// and would then be stored differently for the next version.
+    pub const UNSTATED: u64 = u64::MAX;
+
+    /// The times of an indicator.
+    pub fn from_indicator(indicator: &Indicator) -> Self {
+        let needs_modified = indicator.last_seen.is_none() && indicator.modified != Self::UNSTATED;
         Self {
             ages: indicator.observables.iter().any(is_reassignable_identifier),
             modified: needs_modified.then_some(to_u32_seconds(indicator.modified)),
@@ -87,7 +91,7 @@ impl StatedTimes {
 impl IndicatorReport {
     /// The report of an indicator in a version that was stored at a time, without sightings.
     pub fn from_indicator(indicator: &Indicator, stored: UnixSeconds) -> Self {
-        StatedTimes::from_indicator(indicator, indicator.modified).to_report(indicator.modified, stored)
+        StatedTimes::from_indicator(indicator).to_report(indicator.modified, stored)
     }
 
     /// Applies the indicator's sightings to the report.

@@ -69,12 +69,21 @@ pub fn located_indicators<'v>(
     schema: &'v dyn Schema,
     view: &'v VerifiedView,
 ) -> impl Iterator<Item = (usize, Option<usize>, Indicator)> + 'v {
+    located_indicators_with_default_time(schema, view, in_seconds(view.share().version.0))
+}
+
+/// Like [`located_indicators`], but an indicator that states no time of change gets `default_time`, not the version's.
+pub fn located_indicators_with_default_time<'v>(
+    schema: &'v dyn Schema,
+    view: &'v VerifiedView,
+    default_time: u64,
+) -> impl Iterator<Item = (usize, Option<usize>, Indicator)> + 'v {
     let mut enclosing = EnclosingUnits { media_type: view.share().media_type.as_str(), by_element: HashMap::new() };
 
     view.units().iter().enumerate().filter_map(move |(number, unit)| {
         // A unit without an indicator may still supply times to later ones.
         let parent = enclosing.register_container_or_find_parent(number, &unit);
-        let indicator = read_unit_indicator(schema, view, &unit)?;
+        let indicator = read_indicator_with_default_time(schema, view, &unit, default_time)?;
 
         Some(match parent {
             Some((parent, times)) => (number, Some(parent), times.fill_missing_times(indicator)),
@@ -196,6 +205,10 @@ fn type_can_hold_domain(type_name: &str, kind: ValueKind) -> bool {
 /// works for every format, because `schema` says which role each field plays, such as value or comment. Returns
 /// `None` if the unit is neither, is deleted, or its value is withheld from this reader.
 pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
+    read_indicator_with_default_time(schema, view, unit, in_seconds(view.share().version.0))
+}
+
+fn read_indicator_with_default_time(schema: &dyn Schema, view: &VerifiedView, unit: &Unit, default_time: u64) -> Option<Indicator> {
     let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
     let has_indicator_role = schema.unit_role(unit) == UnitRole::Indicator;
     if !(is_rule || has_indicator_role) || schema.is_deleted(unit) {
@@ -210,7 +223,7 @@ pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit
         None => return None,
     };
 
-    // `share` describes the whole document. It supplies a UUID and a time of change where the unit has none.
+    // `share` describes the whole document. It supplies a UUID where the unit has none.
     let share = view.share();
     let (type_name, observables) = classify_value(schema, unit, &value);
     let IndicatorTimes { first_seen, last_seen, valid_until } = fields.read_times(unit, &share.media_type);
@@ -224,7 +237,7 @@ pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit
         observables,
         marking: unit.marking.clone(),
         to_detect: (!has_indicator_role || schema.is_for_detection(unit)) && !is_protected,
-        modified: fields.find_time(FieldRoles::MODIFIED).unwrap_or_else(|| in_seconds(share.version.0)),
+        modified: fields.find_time(FieldRoles::MODIFIED).unwrap_or(default_time),
         first_seen,
         last_seen,
         valid_until,

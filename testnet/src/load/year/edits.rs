@@ -48,10 +48,13 @@ fn publish_and_measure_traffic(pair: &mut HubPair<'_>, event: String) -> Result<
 
 /// Publishes an event with `attributes` attributes, and measures edits, new versions, searches and sightings on it.
 fn benchmark_event_edits_and_searches(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
-    publish_and_measure_traffic(pair, events::build_event(event, attributes, None))?;
+    publish_and_measure_traffic(pair, events::build_event(event, attributes, Some("PAP:GREEN")))?;
+
+    // The second version is measured apart, because only in the first do the attributes have the event's own time.
+    let first_edit_ms = time_ms(|| pair.add_attribute(event, attributes))?;
+    let (_, second_version_kb) = publish_and_measure_draft(pair, event)?;
 
     // Edits go into a draft at the publisher, which must not slow down other searches.
-    let first_edit_ms = time_ms(|| pair.add_attribute(event, attributes))?;
     let edit_ms = measure_median_ms(|round| pair.add_attribute(event, attributes + 1 + round))?;
     let unrelated_ms =
         measure_median_ms(|_| pair.check_value_is_found(PUBLISHER, &events::first_attribute_value(UNRELATED)))?;
@@ -69,6 +72,7 @@ fn benchmark_event_edits_and_searches(pair: &mut HubPair<'_>, event: usize, attr
         Figure::new("unrelated search beside the draft", unrelated_ms, " ms"),
         Figure::new("sent for one more attribute", sent_kb, " kB"),
         Figure::new("written by the recipient for it", stored_kb, " kB"),
+        Figure::new("  in the event's second version", second_version_kb, " kB"),
     ])
 }
 
@@ -87,13 +91,21 @@ fn measure_version_cost(pair: &mut HubPair<'_>, event: usize, next_attribute: us
     let mut stored = Vec::new();
     for version in 0..VERSIONS {
         pair.add_attribute(event, next_attribute + version)?;
-        let sent_before = pair.read_transferred_kb()?;
-        let stored_before = pair.read_metric(RECIPIENT, WRITTEN_BYTES)?;
-
-        pair.publish_and_await_delivery(1, |pair| pair.publish_draft(event))?;
-        pair.wait_for_empty_extraction_backlog()?;
-        sent.push(pair.read_transferred_kb()? - sent_before);
-        stored.push((pair.read_metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
+        let (sent_kb, stored_kb) = publish_and_measure_draft(pair, event)?;
+        sent.push(sent_kb);
+        stored.push(stored_kb);
     }
     Ok((median(sent), median(stored)))
+}
+
+/// Returns the kB that publishing an event's draft costs on the wire and at the recipient.
+fn publish_and_measure_draft(pair: &mut HubPair<'_>, event: usize) -> Result<(f64, f64)> {
+    let sent_before = pair.read_transferred_kb()?;
+    let stored_before = pair.read_metric(RECIPIENT, WRITTEN_BYTES)?;
+
+    pair.publish_and_await_delivery(1, |pair| pair.publish_draft(event))?;
+    pair.wait_for_empty_extraction_backlog()?;
+
+    let stored_bytes = pair.read_metric(RECIPIENT, WRITTEN_BYTES)? - stored_before;
+    Ok((pair.read_transferred_kb()? - sent_before, stored_bytes / 1e3))
 }

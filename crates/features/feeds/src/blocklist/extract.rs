@@ -4,8 +4,7 @@ use cresset_hub::access::{Extract, ExtractKind, RowWriter};
 use cresset_hub::detection::StatedTimes;
 use cresset_interop::Formats;
 use cresset_interop::blocklist::{BlockListForm, BlockListValue, listed_tlp, values};
-use cresset_interop::indicator::located_indicators;
-use cresset_interop::misp::server::in_seconds;
+use cresset_interop::indicator::located_indicators_with_default_time;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
@@ -43,10 +42,10 @@ impl Extract for BlockListExtract {
 
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ExtractedValue>) {
         let share = view.share();
-        let indicators = located_indicators(formats.schema(&share.media_type), view);
+        let indicators = located_indicators_with_default_time(formats.schema(&share.media_type), view, StatedTimes::UNSTATED);
         for (unit, enclosing, indicator) in indicators.filter(|(_, _, indicator)| indicator.to_detect) {
             let tlp = listed_tlp(&indicator);
-            let times = StatedTimes::from_indicator(&indicator, in_seconds(share.version.0));
+            let times = StatedTimes::from_indicator(&indicator);
             for BlockListValue { text, pattern, form } in values(&indicator) {
                 rows.declare_dependencies(unit, enclosing);
                 rows.push(

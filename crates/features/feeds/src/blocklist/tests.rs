@@ -1,6 +1,7 @@
 mod firewalls;
 mod growth;
 mod sharing;
+mod storage;
 
 use std::sync::Arc;
 
