@@ -18,7 +18,7 @@ use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::unit::{Attribute, Unit};
 use crate::object::units::{UnitRef, Units};
 
-/// From this many leaves on, a second thread hashes the padding of flat salts while the first hashes the units.
+/// From this many leaves on, two threads share the hashing.
 const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
 
 /// A writer that counts bytes and buffers them up to `KEPT_BYTES_MAX`.
@@ -68,9 +68,7 @@ impl<'a> AttributeTree<'a> {
         let layout = TreeLayout::from_units(units)?;
         let salts = Salts::new(&seed, layout.leaves);
 
-        // With flat salts every padding leaf is hashed, which in a large tree is worth a second thread.
-        let is_parallel = !seed.is_tree() && layout.leaves >= TWO_THREADS_LEAVES_MIN;
-        let (nodes, frame_nodes) = hash_all_leaves(units, &layout, &salts, &native_digest, is_parallel);
+        let (nodes, frame_nodes) = hash_all_leaves(units, &layout, &salts, &native_digest);
 
         let root = merge_into_subtrees(nodes, &frame_nodes)
             .as_slice()
@@ -125,17 +123,33 @@ fn hash_all_leaves(
     layout: &TreeLayout,
     salts: &Salts,
     native_digest: &[u8; 32],
-    is_parallel: bool,
 ) -> (Vec<SubtreeNode>, Vec<SubtreeNode>) {
     let hash_frame = || hash_system_and_padding(layout, salts.clone(), native_digest);
-    thread::scope(|scope| {
-        let worker = if is_parallel { thread::Builder::new().spawn_scoped(scope, hash_frame).ok() } else { None };
+    if layout.leaves < TWO_THREADS_LEAVES_MIN {
+        return (hash_unit_leaves(units, layout, salts, &mut || true), hash_frame());
+    }
 
-        let nodes = hash_unit_leaves(units, layout, salts, &mut || true);
-        let frame_nodes = match worker {
-            Some(worker) => worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
-            None => hash_frame(),
+    // The second thread has the frame, and the rest of its half. Only with flat salts is every padding leaf hashed.
+    let unit_leaves = (units.len() + units.values()) as u64;
+    let hashed_leaves = if matches!(salts, Salts::Flat(_)) { layout.leaves } else { unit_leaves };
+    let middle = hashed_leaves / 2;
+    let hash_range = |wanted: Range<u64>| {
+        if wanted.is_empty() {
+            return Vec::new();
+        }
+        let mut positions = 0..unit_leaves;
+        hash_unit_leaves(units, layout, salts, &mut || positions.next().is_some_and(|at| wanted.contains(&at)))
+    };
+    let hash_second_half = || (hash_range(middle..unit_leaves), hash_frame());
+
+    thread::scope(|scope| {
+        let worker = thread::Builder::new().spawn_scoped(scope, hash_second_half);
+        let mut nodes = hash_range(0..middle);
+        let (later_nodes, frame_nodes) = match worker {
+            Ok(worker) => worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
+            Err(_) => hash_second_half(),
         };
+        nodes.extend(later_nodes);
         (nodes, frame_nodes)
     })
 }
@@ -268,6 +282,32 @@ impl PublishedObject {
             object_root: tree.object_root(),
             padded_count: tree.padded_count(),
             media_type: object.media_type.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::object::marking::{Marking, Tlp};
+    use crate::object::unit::{PathStep, UnitKind};
+
+    #[test]
+    fn two_threads_compute_the_root_that_one_does() {
+        let unit = |number: u32| Unit {
+            kind: UnitKind::Attribute,
+            type_name: "domain".into(),
+            uuid: None,
+            marking: Marking::new(if number.is_multiple_of(3) { Tlp::Green } else { Tlp::Amber }),
+            attributes: vec![Attribute { path: vec![PathStep::Ordinal(number)], value: number.to_string() }],
+        };
+        for count in [1_601, 3_001] {
+            let units: Units = (0..count).map(unit).collect();
+            for seed in [AttributeSeed::new([1; 32]), AttributeSeed::tree([1; 32])] {
+                let tree = AttributeTree::from_units(&units, [2; 32], seed).unwrap();
+                assert!(tree.padded_count() >= TWO_THREADS_LEAVES_MIN);
+                assert_eq!(tree.hash_hidden_subtrees(&[]), [NodeHash(tree.object_root().0)]);
+            }
         }
     }
 }

@@ -81,6 +81,7 @@ impl TreeLayout {
         let mut regions = Vec::new();
         let mut region_indices = Vec::with_capacity(units.len());
         let mut budget = PathSizeBudget::default();
+        let mut path_hashes = Vec::with_capacity(units.values());
         for unit in units.iter() {
             check_unit(&unit)?;
 
@@ -89,8 +90,9 @@ impl TreeLayout {
                 region.reserve_leaves(&unit, &mut budget)?;
             }
             region_indices.push(region_index);
+            path_hashes.extend(hash_paths(&unit));
         }
-        check_distinct_paths(units)?;
+        check_distinct_hashed_paths(units, path_hashes)?;
 
         // A region's position depends on its size, which is known only now.
         let padded_leaves = place_regions(&mut regions);
@@ -163,7 +165,16 @@ fn check_unit(unit: &Unit) -> Result<(), ObjectError> {
 
 /// Rejects duplicate attribute paths. Compares hashes first, to avoid holding millions of paths in memory.
 pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
-    let repeated = find_repeated_path_hashes(units);
+    let mut path_hashes = Vec::with_capacity(units.values());
+    for unit in units.iter() {
+        path_hashes.extend(hash_paths(&unit));
+    }
+    check_distinct_hashed_paths(units, path_hashes)
+}
+
+/// [`check_distinct_paths`] for a caller that has the [`hash_paths`] of all units.
+fn check_distinct_hashed_paths(units: &Units, path_hashes: Vec<u64>) -> Result<(), ObjectError> {
+    let repeated = find_repeated_path_hashes(path_hashes);
     if repeated.is_empty() {
         return Ok(());
     }
@@ -182,12 +193,7 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
 }
 
 /// Returns the path hashes that occur more than once.
-fn find_repeated_path_hashes(units: &Units) -> BTreeSet<u64> {
-    let mut digests = Vec::with_capacity(units.values());
-    for unit in units.iter() {
-        digests.extend(hash_paths(&unit));
-    }
-
+fn find_repeated_path_hashes(mut digests: Vec<u64>) -> BTreeSet<u64> {
     // Sorting puts equal hashes into one run, so a run with a second member is a repetition.
     digests.sort_unstable();
     digests.chunk_by(|a, b| a == b).filter_map(|run| run.get(1).copied()).collect()

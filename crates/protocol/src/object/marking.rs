@@ -190,6 +190,11 @@ impl Marking {
         Arc::as_ptr(&self.0).addr()
     }
 
+    /// Whether its address can be met again.
+    pub(in crate::object) fn has_clones(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// The marking that an owner states.
     ///
     /// # Errors

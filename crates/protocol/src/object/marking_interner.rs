@@ -11,6 +11,8 @@ pub(super) struct MarkingInterner {
     by_content: BTreeMap<Marking, u32>,
     /// Cache by pointer address. Each entry keeps its marking alive, so that the address cannot be reused.
     by_address: HashMap<usize, (Marking, u32)>,
+    /// The marking that was cached last. A parser gives each unit its own copy, which mostly equals that one.
+    last: Option<(Marking, u32)>,
 }
 
 impl MarkingInterner {
@@ -18,6 +20,13 @@ impl MarkingInterner {
         if let Some((_, number)) = self.by_address.get(&marking.pointer_address()) {
             return Some(*number);
         }
+        if let Some((last, number)) = &self.last
+            && last == marking
+            && !marking.has_clones()
+        {
+            return Some(*number);
+        }
+
         let number = *self.by_content.get(marking)?;
         self.cache_address(marking, number);
         Some(number)
@@ -35,6 +44,7 @@ impl MarkingInterner {
         if self.by_address.len() >= OBJECT_MARKINGS_MAX {
             self.by_address.clear();
         }
+        self.last = Some((marking.clone(), number));
         self.by_address.insert(marking.pointer_address(), (marking.clone(), number));
     }
 }

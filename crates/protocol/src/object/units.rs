@@ -15,6 +15,8 @@ use page::{PackedUnitPage, UnitPageIter, estimate_unit_bytes};
 
 /// Memory budget for decoded units, in bytes. Most objects fit entirely.
 const READY_BYTES: u64 = 4 << 20;
+/// All pages are compressed once they exceed this, some 100,000 indicators. Until then, no pass has to expand them.
+const UNCOMPRESSED_BYTES_MAX: u64 = 12 << 20;
 
 /// Units in document order.
 #[derive(Clone, Default)]
@@ -22,6 +24,10 @@ pub struct Units {
     decoded: Vec<Unit>,
     decoded_bytes: u64,
     pages: Vec<Arc<PackedUnitPage>>,
+    /// The size of the full pages before compression.
+    packed_bytes: u64,
+    /// The number of leading pages that are compressed.
+    compressed_pages: usize,
     /// Distinct markings of the units in pages, and their places in this list.
     markings: Vec<Marking>,
     numbers: MarkingInterner,
@@ -145,8 +151,23 @@ impl Units {
         });
 
         let mut page = self.pages.pop_if(|page| !page.is_full()).unwrap_or_default();
-        Arc::make_mut(&mut page).push_and_compress_if_full(unit, marking);
+        Arc::make_mut(&mut page).push(unit, marking);
+        if !page.is_full() {
+            return self.pages.push(page);
+        }
+
+        self.packed_bytes += page.memory_bytes();
         self.pages.push(page);
+        if self.packed_bytes > UNCOMPRESSED_BYTES_MAX {
+            self.compress_pages();
+        }
+    }
+
+    fn compress_pages(&mut self) {
+        for page in self.pages.iter_mut().skip(self.compressed_pages) {
+            Arc::make_mut(page).compress();
+        }
+        self.compressed_pages = self.pages.len();
     }
 
     /// Prepends `first`. Parsers use this for the container, which they finish last.
@@ -304,6 +325,22 @@ mod tests {
         assert_eq!(units.at([5, 5, 6].into_iter()).count(), 1, "numbers ascend");
         assert_eq!(units.at([5, 9_000].into_iter()).count(), 1);
         assert!(units.clone().into_iter().eq(all));
+    }
+
+    #[test]
+    fn all_pages_are_compressed_once_they_are_too_large() {
+        let long_unit = |number: u32| {
+            let mut unit = unit(number, 1);
+            unit.attributes[0].value = format!("{number:08}").repeat(1_024);
+            unit
+        };
+        let mut units: Units = (0..1_500).map(long_unit).collect();
+        let earlier = units.clone();
+        units.extend((1_500..2_500).map(long_unit));
+
+        assert!(earlier.octets() > 2 * READY_BYTES && units.octets() < READY_BYTES + (1 << 20));
+        assert!(units.into_iter().eq((0..2_500).map(long_unit)));
+        assert!(earlier.into_iter().eq((0..1_500).map(long_unit)));
     }
 
     #[test]

@@ -25,10 +25,32 @@ const DIFFERENT_PATH: u8 = 2;
 pub(super) struct PackedUnitPage {
     len: usize,
     kinds: BTreeSet<UnitKind>,
-    /// Compressed when the page is full.
     encoded: Vec<u8>,
-    /// The last unit and its prefix length, for delta encoding. `None` once the page is full.
-    last: Option<(Unit, usize)>,
+    is_compressed: bool,
+    /// `None` once the page is full.
+    last: Option<LastUnit>,
+}
+
+/// The unit against which the next one is encoded.
+#[derive(Clone)]
+struct LastUnit {
+    unit: Unit,
+    prefix_len: usize,
+    marking: u32,
+}
+
+impl LastUnit {
+    fn prefix(&self) -> &[PathStep] {
+        self.unit.attributes.first().and_then(|first| first.path.get(..self.prefix_len)).unwrap_or_default()
+    }
+
+    /// Whether a unit has the same kind, type, marking and number of attributes.
+    fn has_same_header(&self, unit: &Unit, marking: u32) -> bool {
+        self.marking == marking
+            && self.unit.kind == unit.kind
+            && self.unit.type_name == unit.type_name
+            && self.unit.attributes.len() == unit.attributes.len()
+    }
 }
 
 impl PackedUnitPage {
@@ -46,19 +68,27 @@ impl PackedUnitPage {
 
     /// Approximate memory use in bytes.
     pub(super) fn memory_bytes(&self) -> u64 {
-        self.encoded.len() as u64 + self.last.as_ref().map_or(0, |(unit, _)| estimate_unit_bytes(unit))
+        self.encoded.len() as u64 + self.last.as_ref().map_or(0, |last| estimate_unit_bytes(&last.unit))
     }
 
     /// Adds a unit with the number of its marking to a page that is not full.
-    pub(super) fn push_and_compress_if_full(&mut self, unit: Unit, marking: u32) {
+    pub(super) fn push(&mut self, unit: Unit, marking: u32) {
         let prefix_len = self.append_unit_delta(&unit, marking).expect("writing to a Vec cannot fail");
         self.len += 1;
         self.kinds.insert(unit.kind);
 
         if self.len < UNITS_MAX && self.encoded.len() < BYTES_MAX {
-            self.last = Some((unit, prefix_len));
+            self.last = Some(LastUnit { unit, prefix_len, marking });
         } else {
             self.last = None;
+            self.encoded.shrink_to_fit();
+        }
+    }
+
+    /// Compresses a page that is full.
+    pub(super) fn compress(&mut self) {
+        if self.is_full() && !self.is_compressed {
+            self.is_compressed = true;
             // Copy to release the compressor's worst-case allocation.
             self.encoded = lz4_flex::block::compress_prepend_size(&self.encoded).as_slice().to_vec();
         }
@@ -67,11 +97,23 @@ impl PackedUnitPage {
     /// Encodes `unit` as a delta to the previous unit, and returns the length of its path prefix.
     fn append_unit_delta(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
         let mut out = Encoder::new(VecWriter(&mut self.encoded));
+        let has_same_header = self.last.as_ref().is_some_and(|last| last.has_same_header(unit, marking));
+        out.bool(has_same_header)?;
+        if !has_same_header {
+            out.encode((unit.kind, &unit.type_name, marking, unit.attributes.len()))?;
+        }
+        out.encode(unit.uuid)?;
+
         let prefix = unit.common_path_prefix();
-        out.encode((unit.kind, &unit.type_name, unit.uuid, marking, prefix, unit.attributes.len()))?;
+        let previous_prefix = self.last.as_ref().map(LastUnit::prefix).unwrap_or_default();
+        let unchanged_steps = previous_prefix.iter().zip(prefix).take_while(|(old, new)| old == new).count();
+        out.encode(unchanged_steps)?.encode(prefix.len())?;
+        for step in prefix.iter().skip(unchanged_steps) {
+            out.encode(step)?;
+        }
 
         let mut previous_attributes = match &self.last {
-            Some((previous, prefix_len)) if *prefix_len == prefix.len() => previous.attributes.iter(),
+            Some(last) if last.prefix_len == prefix.len() => last.unit.attributes.iter(),
             _ => [].iter(),
         };
         for attribute in &unit.attributes {
@@ -86,7 +128,7 @@ impl PackedUnitPage {
     }
 
     pub(super) fn unpack<M: AsRef<[Marking]>>(&self, markings: M) -> UnitPageIter<M> {
-        let encoded = match self.is_full() {
+        let encoded = match self.is_compressed {
             true => lz4_flex::block::decompress_size_prepended(&self.encoded).expect("we compressed this page"),
             false => self.encoded.clone(),
         };
@@ -121,27 +163,45 @@ impl<M: AsRef<[Marking]>> UnitPageIter<M> {
     fn decode_next_unit(&mut self) -> Result<Arc<Unit>, decode::Error> {
         let mut decoder = Decoder::new(&self.encoded);
         decoder.set_position(self.offset);
-        let (kind, type_name, uuid, marking_number, prefix, count): (_, _, _, usize, Path, _) = decoder.decode()?;
-        let marking = self.markings.as_ref().get(marking_number).expect("a packed unit has its marking").clone();
 
-        // Start from the previous unit's attributes. Their memory is reused unless the caller still holds that unit.
-        let mut attributes = match self.last.take() {
-            Some(previous) => Arc::unwrap_or_clone(previous).attributes,
-            None => Vec::new(),
+        // The previous unit is changed in place, unless the caller still holds it.
+        let has_same_header = decoder.bool()?;
+        let mut shared = match self.last.take() {
+            Some(previous) if has_same_header => previous,
+            previous => decode_header(&mut decoder, self.markings.as_ref(), previous)?,
         };
-        attributes.resize_with(count, || Attribute { path: Path::new(), value: String::new() });
+        let unit = Arc::make_mut(&mut shared);
+        unit.uuid = decoder.decode()?;
 
-        let unchanged_steps = self.prefix.iter().zip(&prefix).take_while(|(old, new)| old == new).count();
-        for attribute in &mut attributes {
-            apply_attribute_delta(attribute, &mut decoder, &prefix, unchanged_steps)?;
+        let unchanged_steps: usize = decoder.decode()?;
+        let prefix_len: usize = decoder.decode()?;
+        self.prefix.truncate(unchanged_steps);
+        while self.prefix.len() < prefix_len {
+            self.prefix.push(decoder.decode()?);
         }
 
-        let unit = Arc::new(Unit { kind, type_name, uuid, marking, attributes });
+        for attribute in &mut unit.attributes {
+            apply_attribute_delta(attribute, &mut decoder, &self.prefix, unchanged_steps)?;
+        }
+
         self.offset = decoder.position();
-        self.prefix = prefix;
-        self.last = Some(Arc::clone(&unit));
-        Ok(unit)
+        self.last = Some(Arc::clone(&shared));
+        Ok(shared)
     }
+}
+
+/// Begins a unit of another kind, type, marking or size. It takes over the attributes of the `previous` one.
+fn decode_header(
+    decoder: &mut Decoder<'_>,
+    markings: &[Marking],
+    previous: Option<Arc<Unit>>,
+) -> Result<Arc<Unit>, decode::Error> {
+    let (kind, type_name, marking_number, count): (_, _, usize, _) = decoder.decode()?;
+    let marking = markings.get(marking_number).expect("a packed unit has its marking").clone();
+
+    let mut attributes = previous.map(|unit| Arc::unwrap_or_clone(unit).attributes).unwrap_or_default();
+    attributes.resize_with(count, || Attribute { path: Path::new(), value: String::new() });
+    Ok(Arc::new(Unit { kind, type_name, uuid: None, marking, attributes }))
 }
 
 /// Reads one difference from `decoder`, and applies it to `attribute`, a field's path and value.
@@ -167,8 +227,9 @@ fn apply_attribute_delta(
     } else {
         // The same field of the next record, as in `Attribute[3].value` to `Attribute[4].value`. Overwrite only the
         // steps of the prefix that have changed.
-        for (step, new_step) in attribute.path.iter_mut().zip(prefix).skip(unchanged_steps) {
-            step.clone_from(new_step);
+        let changed = unchanged_steps..prefix.len();
+        if let (Some(steps), Some(new_steps)) = (attribute.path.get_mut(changed.clone()), prefix.get(changed)) {
+            steps.clone_from_slice(new_steps);
         }
     }
 

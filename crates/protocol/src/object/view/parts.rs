@@ -173,11 +173,37 @@ fn split_off_salts(encoded: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<O
 
 /// Decodes a detached unit of a view that was verified.
 pub fn decode_unit(bytes: &[u8]) -> Result<Unit, ViewError> {
-    let unit = UnitBytes::parse(bytes)?;
-    let marking: Marking = minicbor::decode(unit.marking()).map_err(shape_error)?;
-    let mut numbered = Vec::with_capacity(bytes.len());
-    unit.write_with_marking(&[0], &mut numbered);
-    Ok(minicbor::decode::<ViewUnit>(&numbered).map_err(shape_error)?.into_unit(marking))
+    UnitDecoder::default().decode(bytes)
+}
+
+/// [`decode_unit`] for many units. Neighbours with the same marking share one copy of it.
+#[derive(Default)]
+pub struct UnitDecoder {
+    /// The previous unit's marking, with its encoding.
+    last_marking: Option<(Vec<u8>, Marking)>,
+    numbered: Vec<u8>,
+}
+
+impl UnitDecoder {
+    /// Decodes the next unit.
+    pub fn decode(&mut self, bytes: &[u8]) -> Result<Unit, ViewError> {
+        let unit = UnitBytes::parse(bytes)?;
+        let marking = self.decode_marking(unit.marking())?;
+        unit.write_with_marking(&[0], &mut self.numbered);
+        Ok(minicbor::decode::<ViewUnit>(&self.numbered).map_err(shape_error)?.into_unit(marking))
+    }
+
+    fn decode_marking(&mut self, encoded: &[u8]) -> Result<Marking, ViewError> {
+        if let Some((last_encoded, marking)) = &self.last_marking
+            && last_encoded == encoded
+        {
+            return Ok(marking.clone());
+        }
+
+        let marking: Marking = minicbor::decode(encoded).map_err(shape_error)?;
+        self.last_marking = Some((encoded.to_vec(), marking.clone()));
+        Ok(marking)
+    }
 }
 
 /// The inverse of [`split`]. Reading fails with [`io::ErrorKind::InvalidData`] if the units do not fit the proof.

@@ -20,9 +20,9 @@ use crate::object::tree_leaf::Salts;
 use crate::object::unit::{Attribute, Unit};
 
 /// Encoded payloads up to this size are cached.
-const KEPT_BYTES_MAX: usize = 16 << 20;
+const KEPT_BYTES_MAX: usize = 32 << 20;
 /// Objects with more values than this would exceed `KEPT_BYTES_MAX`, so their encoding is never buffered.
-const KEPT_VALUES_MAX: usize = 1 << 19;
+const KEPT_VALUES_MAX: usize = 1 << 20;
 
 /// The part of an object that is disclosed to one audience. Its encoding is the payload of an envelope.
 pub struct View<'t> {
@@ -203,6 +203,11 @@ impl<'t> View<'t> {
             Some(kept) => out.write_all(kept),
             None => self.encode_payload(out),
         }
+    }
+
+    /// The canonical bytes, unless they were too large to keep.
+    pub fn cached_bytes(&self) -> Option<&[u8]> {
+        self.encoded.bytes.as_deref()
     }
 
     /// The canonical bytes in memory.
