@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use crate::values::json::keys;
+use crate::values::json::{is_unescaped, keys};
 use crate::values::labelling::Label;
 use crate::values::timestamps;
 
@@ -16,7 +16,8 @@ use crate::values::timestamps;
 pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {
     let token = field.value.as_str();
     match token.strip_prefix('"').and_then(|inside| inside.strip_suffix('"')) {
-        Some(inside) if !inside.contains(['\\', '"']) => Some(inside.into()),
+        // The first test reads eight bytes at a time, and settles nearly every string.
+        Some(inside) if is_unescaped(inside) || !inside.contains(['\\', '"']) => Some(inside.into()),
         Some(_) => serde_json::from_str(token).ok().map(Cow::Owned),
         None => token.starts_with(|first: char| first == '-' || first.is_ascii_digit()).then_some(token.into()),
     }

@@ -84,4 +84,9 @@ impl MarkingClass {
         let class = Self::from(effective);
         Self { findings: findings_in(schema, unit, class.identifier_role, victims), ..class }
     }
+
+    /// Whether [`Self::of_unit_in`] gives this class for every unit of the object that has the same marking.
+    pub fn depends_only_on_marking(&self) -> bool {
+        self.identifier_role == IdentifierRole::Attacker
+    }
 }

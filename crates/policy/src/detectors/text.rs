@@ -30,15 +30,51 @@ pub(super) fn scan_identifiers(text: &str, found: &mut dyn FnMut(IdentifierMatch
     if text.contains('@') && find_mailboxes(text).map(IdentifierMatch::Mailbox).any(&mut *found) {
         return true;
     }
-    if (text.contains('.') || text.contains(':')) && find_ip_addresses(text).any(&mut *found) {
-        return true;
-    }
 
-    // Most texts are UUIDs, times and hashes: counting digits rules out nearly all searches.
-    let digits = text.bytes().filter(u8::is_ascii_digit).count();
-    (digits >= PHONE_DIGITS_MIN && scan_phones(text, found))
-        || (digits >= IBAN_DIGITS_MIN && scan_bank_accounts(text, found))
-        || (digits >= CARD_DIGITS_MIN && scan_payment_cards(text, found))
+    // Most texts are UUIDs, times, names and hashes: counting their characters rules out nearly all searches.
+    let counts = CharacterCounts::from_text(text);
+    ((counts.dots >= IPV4_DOTS || counts.colons >= IPV6_COLONS_MIN) && find_ip_addresses(text).any(&mut *found))
+        || (counts.digits >= PHONE_DIGITS_MIN && scan_phones(text, found))
+        || (counts.digits >= IBAN_DIGITS_MIN && counts.has_two_capitals && scan_bank_accounts(text, found))
+        || (counts.longest_number >= CARD_DIGITS_MIN && scan_payment_cards(text, found))
+}
+
+/// What a text has of the characters that identifiers need.
+#[derive(Default)]
+struct CharacterCounts {
+    dots: usize,
+    colons: usize,
+    digits: usize,
+    /// The most digits with only spaces and hyphens between them.
+    longest_number: usize,
+    /// Whether two capitals are adjacent, as in a country code.
+    has_two_capitals: bool,
+}
+
+impl CharacterCounts {
+    fn from_text(text: &str) -> Self {
+        let mut counts = Self::default();
+        let mut number = 0;
+        let mut follows_capital = false;
+        for &byte in text.as_bytes() {
+            let is_capital = byte.is_ascii_uppercase();
+            counts.has_two_capitals |= is_capital && follows_capital;
+            follows_capital = is_capital;
+            counts.dots += usize::from(byte == b'.');
+            counts.colons += usize::from(byte == b':');
+
+            match byte {
+                b'0'..=b'9' => {
+                    counts.digits += 1;
+                    number += 1;
+                    counts.longest_number = counts.longest_number.max(number);
+                }
+                b' ' | b'-' => {}
+                _ => number = 0,
+            }
+        }
+        counts
+    }
 }
 
 /// Calls `found` for each international phone number until it returns `true`.
@@ -50,8 +86,7 @@ fn scan_phones(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -
 
 /// Calls `found` for each IBAN until it returns `true`.
 fn scan_bank_accounts(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
-    text.bytes().any(|c| c.is_ascii_uppercase())
-        && find_whole_matches(&IBAN, text).filter_map(find_iban_prefix).map(IdentifierMatch::BankAccount).any(found)
+    find_whole_matches(&IBAN, text).filter_map(find_iban_prefix).map(IdentifierMatch::BankAccount).any(found)
 }
 
 /// Calls `found` for each card number until it returns `true`.
@@ -65,6 +100,8 @@ const PHONE_DIGITS_MIN: usize = 8;
 /// Minimum number of digits in any country's IBAN, including the check digits.
 const IBAN_DIGITS_MIN: usize = 8;
 const CARD_DIGITS_MIN: usize = 14;
+const IPV4_DOTS: usize = 3;
+const IPV6_COLONS_MIN: usize = 2;
 
 /// Yields the text with defanging undone (`jane[@]ministry[.]example`), and then percent-decoded if that differs.
 pub(super) fn decode_variants(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
@@ -76,7 +113,7 @@ pub(super) fn decode_variants(text: &str) -> impl Iterator<Item = Cow<'_, str>> 
 fn undo_defanging(text: &str) -> Cow<'_, str> {
     let mut plain =
         if text.is_ascii() { Cow::Borrowed(text) } else { text.chars().filter_map(normalise_char).collect() };
-    if !plain.contains(['[', '(', '{', '&']) {
+    if !plain.bytes().any(|byte| matches!(byte, b'[' | b'(' | b'{' | b'&')) {
         return plain;
     }
     for (disguise, sign) in DISGUISES {

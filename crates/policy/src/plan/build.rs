@@ -74,12 +74,22 @@ fn build_planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError
         _ => return Err(PlanError::NoContainer),
     }
 
-    let planned = object.units.iter().map(|unit| PlannedUnit {
-        kind: unit.kind,
-        type_name: unit.type_name.as_str().into(),
-        marking: unit.marking.merge(&object.marking),
-    });
-    Ok(planned.collect())
+    // Most units have the marking of the one before.
+    let mut stated = object.marking.clone();
+    let mut merged = object.marking.clone();
+    let mut planned = Vec::with_capacity(object.units.len());
+    for unit in object.units.iter() {
+        if unit.marking != stated {
+            merged = unit.marking.merge(&object.marking);
+        }
+        stated.clone_from(&unit.marking);
+        planned.push(PlannedUnit {
+            kind: unit.kind,
+            type_name: unit.type_name.as_str().into(),
+            marking: merged.clone(),
+        });
+    }
+    Ok(planned)
 }
 
 fn build_context(object: &CtiObject, addressing: &Addressing, origin: &ReleaseOrigin) -> DecisionContext {

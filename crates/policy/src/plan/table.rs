@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{GroupId, HubId};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::Schema;
 
 use super::{Addressing, PlanError, PlannedUnit, Recipient};
@@ -101,10 +102,21 @@ impl UnitClasses {
 
         let mut numbers = BTreeMap::new();
         let mut by_unit = Vec::with_capacity(units.len());
+        let mut reusable: Option<(&Marking, usize)> = None;
         for (planned, unit) in units.iter().zip(object.units.iter()) {
+            if let Some((marking, number)) = reusable
+                && marking == &planned.marking
+            {
+                by_unit.push(number);
+                continue;
+            }
+
             let class = MarkingClass::of_unit_in(schema, &unit, &planned.marking, &victims);
+            let is_reusable = class.depends_only_on_marking();
             let next_number = numbers.len();
-            by_unit.push(*numbers.entry(class).or_insert(next_number));
+            let number = *numbers.entry(class).or_insert(next_number);
+            reusable = is_reusable.then_some((&planned.marking, number));
+            by_unit.push(number);
         }
         Self { numbers, by_unit }
     }

@@ -42,7 +42,8 @@ impl Extract for BlockListExtract {
 
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ExtractedValue>) {
         let share = view.share();
-        let indicators = located_indicators_with_default_time(formats.schema(&share.media_type), view, StatedTimes::UNSTATED);
+        let indicators =
+            located_indicators_with_default_time(formats.schema(&share.media_type), view, StatedTimes::UNSTATED);
         for (unit, enclosing, indicator) in indicators.filter(|(_, _, indicator)| indicator.to_detect) {
             let tlp = listed_tlp(&indicator);
             let times = StatedTimes::from_indicator(&indicator);

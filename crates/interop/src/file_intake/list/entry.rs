@@ -1,5 +1,8 @@
 //! Recognises the type of one value of a list.
 
+use std::collections::HashSet;
+use std::sync::LazyLock;
+
 use cresset_suffixes::PublicSuffixes;
 use psl::Psl;
 
@@ -85,6 +88,11 @@ pub(super) struct ListValue {
     pub(super) is_hosting: bool,
 }
 
+fn is_file_ending(ending: &str) -> bool {
+    static ENDINGS: LazyLock<HashSet<&str>> = LazyLock::new(|| FILE_ENDINGS.split(' ').collect());
+    ENDINGS.contains(ending)
+}
+
 impl ListValue {
     pub(super) fn new(type_name: &'static str, value: String) -> Self {
         Self { type_name, value, ..Self::default() }
@@ -137,7 +145,7 @@ impl ListValue {
         let name = DottedName::parse(written, name, is_defanged)?;
 
         // An unmistakable extension decides first, then the context, and then the form.
-        if has_word(FILE_ENDINGS, name.ending) {
+        if is_file_ending(name.ending) {
             return Some(name.to_value("filename"));
         }
         name.classify_by_context(hint).or_else(|| name.classify_by_form())
@@ -279,11 +287,11 @@ impl<'n> DottedName<'n> {
         if is_package && !self.is_defanged {
             let ambiguity = self.is_public.then_some(TypeAmbiguity::PackageOrDomain);
             Some(ListValue { could_be_file: true, ambiguity, ..self.to_value("mobile-application-id") })
-        } else if has_word(MALWARE_CLASSES, self.first) && self.written.starts_with(char::is_uppercase) {
+        } else if self.written.starts_with(char::is_uppercase) && has_word(MALWARE_CLASSES, self.first) {
             Some(self.to_value("text"))
         } else if !self.is_public {
             None
-        } else if has_word(AMBIGUOUS_ENDINGS, self.ending) && self.has_file_shape {
+        } else if self.has_file_shape && has_word(AMBIGUOUS_ENDINGS, self.ending) {
             Some(ListValue { ambiguity: Some(TypeAmbiguity::FileOrDomain), ..self.to_value("filename") })
         } else {
             Some(ListValue { could_be_file: self.has_rare_file_extension(), ..self.to_host() })

@@ -191,8 +191,8 @@ impl ListEventBuilder {
 
         // Restrictions above this row can be a footer only while no more than a few contact details follow them.
         self.footer.contacts += row.entries.len();
-        let has_only_contacts = self.footer.contacts <= CONTACTS_MAX && row.entries.iter().all(could_be_contact);
-        if self.footer.restrictions.is_empty() || !has_only_contacts {
+        let has_only_contacts = || self.footer.contacts <= CONTACTS_MAX && row.entries.iter().all(could_be_contact);
+        if self.footer.restrictions.is_empty() || !has_only_contacts() {
             self.footer = PossibleFooter::default();
         }
 

@@ -27,7 +27,7 @@ const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correl
 
 /// Whether a text has the top-level keys of a Sigma rule.
 pub(super) fn is_sigma(text: &str) -> bool {
-    let has = |key: &str| text.split(['\n', '\r']).any(|line| line.starts_with(key));
+    let has = |key: &str| text.contains(key) && text.split(['\n', '\r']).any(|line| line.starts_with(key));
     has("logsource:") || (has("title:") && (has("detection:") || has("correlation:")))
 }
 

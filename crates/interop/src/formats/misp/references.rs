@@ -28,6 +28,13 @@ pub(super) const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
 impl ReferencedLabels {
     pub(super) fn from_event(event: &ListContext<'_>) -> Result<Self, ParseError> {
         let mut referenced = Self::default();
+
+        // Each of the `NAMES` ends in this way unless it is escaped, and a long list would be parsed again to look for them.
+        let text = event.element.raw;
+        if !text.contains("_uuid\"") && !text.contains("\\u") {
+            return Ok(referenced);
+        }
+
         collect_referenced_uuids(event.element, &mut referenced.referenced_uuids);
         if !referenced.referenced_uuids.is_empty() {
             referenced.record_referenced_member_labels(event)?;

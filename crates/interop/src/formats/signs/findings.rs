@@ -26,6 +26,10 @@ const REUSED_KEY_BYTES_MAX: usize = 64;
 /// Maximum length of each half of a name/value pair held in sibling fields.
 const PAIR_BYTES_MAX: usize = 64;
 
+/// Limits on the texts that are remembered to have no hint.
+const REMEMBERED_FIELDS: usize = 24;
+const REMEMBERED_BYTES_MAX: usize = 256;
+
 /// The length of the shortest label in Base64.
 const FILE_BYTES_MIN: usize = 8;
 
@@ -123,6 +127,8 @@ pub(super) struct RestrictionScanner<'f> {
     format: &'f dyn Format,
     schema: &'f dyn Schema,
     keys: HashMap<String, KeyClassification>,
+    /// For each position in a unit, the last short text there that had no hint. Neighbouring units repeat most texts.
+    plain_texts: [String; REMEMBERED_FIELDS],
     attachments: AttachmentExtractor,
 }
 
@@ -136,7 +142,13 @@ impl Drop for RestrictionScanner<'_> {
 
 impl<'f> RestrictionScanner<'f> {
     pub(super) fn new(format: &'f dyn Format) -> Self {
-        Self { format, schema: format.schema(), keys: KEYS.take(), attachments: AttachmentExtractor::default() }
+        Self {
+            format,
+            schema: format.schema(),
+            keys: KEYS.take(),
+            plain_texts: Default::default(),
+            attachments: AttachmentExtractor::default(),
+        }
     }
 
     /// Searches one part (unit) of a document for hints that restrict sharing, such as "do not share" in a comment.
@@ -150,7 +162,7 @@ impl<'f> RestrictionScanner<'f> {
         let mut speaks_for_document = None;
 
         for (index, field) in unit.attributes.iter().enumerate().filter(|(_, field)| !is_derived(field)) {
-            let scanned = self.scan_field(unit, element, field);
+            let scanned = self.scan_field(unit, element, index, field);
             if scanned.names_victim {
                 victims.push(index);
             }
@@ -175,7 +187,13 @@ impl<'f> RestrictionScanner<'f> {
     /// hint can come from the key (`"tlp": "red"`), from a sibling that names the field (`"name": "tlp", "value":
     /// "red"`), or from the content ("do not share"). `element` is the path of the element that the field belongs
     /// to.
-    fn scan_field<'u>(&mut self, unit: &Unit, element: &[PathStep], field: &'u Attribute) -> ScannedField<'u> {
+    fn scan_field<'u>(
+        &mut self,
+        unit: &Unit,
+        element: &[PathStep],
+        index: usize,
+        field: &'u Attribute,
+    ) -> ScannedField<'u> {
         let (name, key, is_under_victim) = self.classify_path(field.path.get(element.len()..).unwrap_or_default());
         let text = fields::text(field);
         let value = text.as_deref().unwrap_or(field.value.as_str());
@@ -183,7 +201,7 @@ impl<'f> RestrictionScanner<'f> {
         // Most fields have no hint, so return early. Base64 needs a closer look, since it could hide one.
         let mut by_key = key.find_signs(name, value);
         let by_sibling = find_signs_in_name_value_pair(unit, name, value);
-        let by_text = in_text(value);
+        let by_text = self.find_signs_in_text(index, value);
         if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_base64(value) {
             return ScannedField::default();
         }
@@ -206,6 +224,20 @@ impl<'f> RestrictionScanner<'f> {
         let restriction =
             (!signs.is_empty()).then(|| FieldSigns::new(name, value, roles, signs, by_sibling, by_content));
         ScannedField { names_victim, restriction }
+    }
+
+    /// [`in_text`] for the field at `index` of its unit.
+    fn find_signs_in_text(&mut self, index: usize, text: &str) -> RestrictionSigns {
+        let Some(plain) = self.plain_texts.get_mut(index) else { return in_text(text) };
+        if plain == text {
+            return RestrictionSigns::default();
+        }
+
+        let signs = in_text(text);
+        if signs == RestrictionSigns::default() && text.len() <= REMEMBERED_BYTES_MAX {
+            text.clone_into(plain);
+        }
+        signs
     }
 
     /// A key such as `victim` counts only above a field that the format does not define, and that is not public.

@@ -3,7 +3,7 @@
 use cresset_protocol::object::cti::{Attribute, PathStep};
 
 use crate::values::json::document::write_key;
-use crate::values::json::parser::{Kind, parse};
+use crate::values::json::parser::{Kind, is_unescaped, parse};
 
 /// Maximum number of members per container, because the duplicate check is quadratic.
 const MEMBERS_MAX: usize = 64;
@@ -73,8 +73,7 @@ fn write_scalar(fields: &[Attribute], out: &mut String) -> Option<()> {
 
 /// Whether a text is exactly one scalar. Without this check, a peer could inject members that appear in no unit.
 fn is_single_json_scalar(text: &str) -> bool {
-    let is_plain = |inside: &str| inside.bytes().all(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f));
-    text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).is_some_and(is_plain)
+    text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).is_some_and(is_unescaped)
         || parse(text.as_bytes()).is_ok_and(|value| value.kind == Kind::Scalar && value.raw.len() == text.len())
 }
 

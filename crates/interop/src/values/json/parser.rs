@@ -504,6 +504,11 @@ fn count_leading_unescaped_string_bytes(text: &[u8]) -> usize {
     words.len() * 8 + rest.iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | 0..=0x1f)).count()
 }
 
+/// Whether the inside of a string token is its text: it has no quote, escape or control character.
+pub(crate) fn is_unescaped(inside: &str) -> bool {
+    count_leading_unescaped_string_bytes(inside.as_bytes()) == inside.len()
+}
+
 fn decode_string(raw: &str) -> Option<Cow<'_, str>> {
     let inner = raw.strip_prefix('"')?.strip_suffix('"')?;
     if inner.contains('\\') { serde_json::from_str(raw).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }

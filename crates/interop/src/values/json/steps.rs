@@ -1,6 +1,6 @@
 //! Path steps for the members of an array.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 
 use cresset_protocol::codec::encode;
 use cresset_protocol::object::cti::PathStep;
@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 /// Assigns path steps to the members of an array, so that withheld members leave no visible gaps.
 #[derive(Default)]
 pub(crate) struct PathStepAllocator {
-    used: BTreeSet<PathStep>,
+    used: HashSet<PathStep>,
     next_ordinal: u32,
     /// The next ordinal for each marking other than the container's, keyed by that marking's first ordinal.
     next_ordinal_by_marking: BTreeMap<u32, u32>,
@@ -21,7 +21,7 @@ impl PathStepAllocator {
     /// of the unit that contains the array.
     pub(crate) fn allocate(&mut self, named: Option<PathStep>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
         let mut step = match named {
-            Some(step) if !self.used.contains(&step) => step,
+            Some(step) if self.used.insert(step.clone()) => return step,
             _ if outer.is_none_or(|outer| outer == marking) => {
                 self.next_ordinal += 1;
                 PathStep::Ordinal(self.next_ordinal - 1)

@@ -94,6 +94,14 @@ impl Observable {
     ///
     /// The result round-trips through [`Display`].
     pub fn read(text: &str) -> Self {
+        // The most common value would otherwise be tried last. No other kind is spelled like a canonical name.
+        match DomainName::new(text) {
+            Some(name) => Self::Domain(name),
+            None => Self::read_any_spelling(text),
+        }
+    }
+
+    fn read_any_spelling(text: &str) -> Self {
         let text = refang::strip_invisible_and_trim(text);
         let folded = text.to_lowercase();
         // Lower-casing can turn a non-ASCII letter into an ASCII one.

@@ -51,6 +51,9 @@ pub(super) fn refang(text: &str) -> String {
 
 /// Removes the spaces inside values such as `user [at] evil [.] example`, so that a text can be split into words.
 pub fn join_defanged(text: &str) -> Cow<'_, str> {
+    if !text.contains(' ') {
+        return text.into();
+    }
     replace_matched_symbols(text, |rest| {
         let (_, length) = match_bracketed_symbol(rest)?;
         let written = rest.get(..length)?;

@@ -262,3 +262,10 @@ proptest! {
         prop_assert_eq!(&Observable::read(&read.to_string()), &read);
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn a_canonical_name_is_no_other_kind_of_value(text in "((as|asn1|cve-2024-1234|0x7f|[a-f0-9]{32}|[0-9]{1,3}|[a1_-]{1,3})[.]?){1,5}") {
+        assert_eq!(Observable::read(&text), Observable::read_any_spelling(&text));
+    }
+}

@@ -34,10 +34,8 @@ impl Output {
 
     /// Prints a result as text or JSON.
     pub fn print<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) {
-        let mut out = match serde_json::to_string_pretty(answer) {
-            Ok(json) if self.json => json,
-            _ => text(answer),
-        };
+        let json = if self.json { serde_json::to_string_pretty(answer).ok() } else { None };
+        let mut out = json.unwrap_or_else(|| text(answer));
         if !out.ends_with('\n') {
             out.push('\n');
         }

@@ -16,6 +16,11 @@ const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
 impl EventSummary {
     fn from_misp_event(event: &Value<'_>) -> Self {
+        let summary = Self::without_digest(event);
+        Self { digest: summary.timestamp.is_none().then(|| hash_ignoring_whitespace(event)), ..summary }
+    }
+
+    fn without_digest(event: &Value<'_>) -> Self {
         let label = match labels::read_element_labels(event, "event", &StatedHandling::default(), &mut Vec::new()) {
             Ok(handling) if handling.held.is_none() => match handling.tlp {
                 Some(tlp) => StatedLabel::Tag(tlp),
@@ -25,11 +30,10 @@ impl EventSummary {
         };
 
         let timestamp = event.get("timestamp").and_then(parse_unix_timestamp);
-        let digest = timestamp.is_none().then(|| hash_ignoring_whitespace(event));
         Self {
             uuid: event.get("uuid").and_then(parse_uuid),
             timestamp,
-            digest,
+            digest: None,
             label,
             distribution: read_distribution_level(event),
         }
@@ -73,7 +77,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
     let Kind::Object(fields) = &event.kind else { return };
 
     // Ignore a label or distribution that the event's own labels rule out.
-    let summary = EventSummary::from_misp_event(event);
+    let summary = EventSummary::without_digest(event);
     let label = amendment.label.filter(|label| summary.takes_label(*label));
     let tag = label.map(|label| format!("{{\"name\":\"{}\"}}", label.label().to_lowercase()));
     let distribution = amendment.distribution.filter(|level| summary.takes_distribution(*level));
