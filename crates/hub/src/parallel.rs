@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
+use std::{panic, thread};
 
 use cresset_protocol::ids::ObjectUuid;
 use rayon::prelude::*;
@@ -15,6 +16,10 @@ pub(crate) static EXTRACT: LazyThreadPool = LazyThreadPool(LazyLock::new(|| buil
 
 /// Fewer items are done in the caller's thread, so that a single object never waits for the pool.
 const ITEMS_MIN: usize = 16;
+/// A step on an object with this many values is worth a thread of its own.
+pub(crate) const THREAD_VALUES_MIN: usize = 1 << 13;
+/// Beyond this many values, an object's steps save memory rather than time.
+pub(crate) const MODERATE_VALUES_MAX: usize = 1 << 20;
 /// Added to the nice value of the pools' threads, which still get a tenth of a busy core.
 const NICE: i32 = 10;
 const IDLE_NICE: i32 = 19;
@@ -55,6 +60,19 @@ impl LazyThreadPool {
             return pool.install(|| items.into_par_iter().map(function).collect());
         }
         items.into_iter().map(function).collect()
+    }
+}
+
+/// Returns a function that gives the result of `work`. If it `is_worth_a_thread`, it runs meanwhile, at the caller's priority.
+pub(crate) fn start<'scope, T: Send + 'scope>(
+    scope: &'scope thread::Scope<'scope, '_>,
+    is_worth_a_thread: bool,
+    work: impl Fn() -> T + Copy + Send + 'scope,
+) -> impl FnOnce() -> T {
+    let worker = if is_worth_a_thread { thread::Builder::new().spawn_scoped(scope, work).ok() } else { None };
+    move || match worker {
+        Some(worker) => worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
+        None => work(),
     }
 }
 

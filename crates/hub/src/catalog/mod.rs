@@ -66,6 +66,7 @@ pub use origins::TransferOrigin;
 pub use partial::PartialView;
 pub(crate) use partial::{BEGINNING_UNITS, is_leading_or_metadata_unit};
 pub(crate) use partner_rosters::VERSION_STEP;
+pub(crate) use payload::BaseVersion;
 pub use summary::{
     Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, extract_short_title,
 };

@@ -9,6 +9,7 @@ use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_protocol::codec;
 use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
@@ -75,15 +76,26 @@ impl UnitClassification {
         let mut index_by_class = HashMap::<MarkingClass, usize>::new();
         let mut classes = Vec::new();
         let mut by_unit = Vec::with_capacity(units.len());
+        let mut reusable: Option<(Marking, usize)> = None;
         for unit in units.iter() {
+            if let Some((marking, index)) = &reusable
+                && *marking == unit.marking
+            {
+                by_unit.push(*index);
+                visit(&unit, *index);
+                continue;
+            }
+
             // A unit is marked at least as strictly as the object's top-level unit, regardless of the parser's output.
             let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking.merge(&container_marking), victims);
+            let is_reusable = class.depends_only_on_marking();
 
             // Classes are numbered in the order of their first use.
             let index = *index_by_class.entry(class).or_insert_with_key(|class| {
                 classes.push(class.clone());
                 classes.len() - 1
             });
+            reusable = is_reusable.then(|| (unit.marking.clone(), index));
             by_unit.push(index);
             visit(&unit, index);
         }

@@ -103,8 +103,15 @@ fn decide_strictest_admission(
 fn collect_marking_classes(schema: &dyn Schema, units: &Units) -> Option<BTreeSet<MarkingClass>> {
     let victims = Victims::of_in(schema, units);
     let mut classes = BTreeSet::new();
+    let mut settled = None;
     for unit in units.iter() {
-        classes.insert(MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims));
+        if settled.as_ref() == Some(&unit.marking) {
+            continue;
+        }
+
+        let class = MarkingClass::of_unit_in(schema, &unit, &unit.marking, &victims);
+        settled = class.depends_only_on_marking().then(|| unit.marking.clone());
+        classes.insert(class);
         if classes.len() > CLASSES_MAX {
             return None;
         }

@@ -30,6 +30,7 @@ use std::sync::atomic::AtomicU64;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
+use cresset_provenance::chunks::BaseUnits;
 use cresset_provenance::large::{CiphertextReader, SpooledBytes};
 use cresset_provenance::{ProcessedLeaf, Store};
 use parking_lot::Mutex;
@@ -139,7 +140,14 @@ pub enum ReceivedBody {
     /// Already stored under this digest.
     Kept(HeaderDigest, u64),
     /// A stored patch, with the payload of the whole view that it stands for.
-    Expanded(HeaderDigest, u64, Zeroizing<Vec<u8>>),
+    Expanded(HeaderDigest, u64, Box<WholeView>),
+}
+
+/// The view that a patch stands for.
+pub struct WholeView {
+    pub(crate) payload: Zeroizing<Vec<u8>>,
+    /// Those of the stored version from which it was built.
+    pub(crate) base_units: Option<BaseUnits>,
 }
 
 impl ReceivedBody {

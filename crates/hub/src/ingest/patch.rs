@@ -8,7 +8,9 @@ use zeroize::Zeroizing;
 use super::decrypted::DecryptionOutcome;
 use super::keys::AudienceKeys;
 use super::open;
-use super::{IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, inbox, receive_envelope};
+use super::{
+    IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WholeView, inbox, receive_envelope,
+};
 use crate::catalog::ownership::is_locally_redacted_copy;
 
 /// A decrypted patch with its envelope.
@@ -30,18 +32,18 @@ impl OpenedPatch {
     }
 
     /// The whole view's payload, or `None` without a usable base.
-    pub(crate) fn reconstruct_whole_payload(
-        &self,
-        ingest: &IngestService,
-    ) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
+    pub(crate) fn reconstruct_whole_payload(&self, ingest: &IngestService) -> Result<Option<WholeView>, StoreError> {
         for record in ingest.store.catalog.object_records(&self.object.uuid)? {
             if !self.is_usable_base(ingest, &record) {
                 continue;
             }
 
-            let Some(payload) = ingest.catalog.load_payload_if_readable(&record.object)? else { continue };
-            if let Some(whole) = self.patch.expand(&Zeroizing::new(payload)) {
-                return Ok(Some(whole));
+            let (base_payload, base_units) = match ingest.catalog.preload_base_version(&record.object) {
+                Some(base) => (Some(base.payload), Some(base.units)),
+                None => (ingest.catalog.load_payload_if_readable(&record.object)?, None),
+            };
+            if let Some(payload) = base_payload.and_then(|base| self.patch.expand(&Zeroizing::new(base))) {
+                return Ok(Some(WholeView { payload, base_units }));
             }
         }
         Ok(None)
@@ -61,9 +63,9 @@ impl OpenedPatch {
     pub(crate) fn ingest_reconstructed_payload(
         self,
         ingest: &IngestService,
-        whole: Zeroizing<Vec<u8>>,
+        whole: WholeView,
     ) -> Result<IngestOutcome, ReceiveError> {
-        let body = ReceivedBody::Expanded(self.received.digest(), self.received.body.len(), whole);
+        let body = ReceivedBody::Expanded(self.received.digest(), self.received.body.len(), Box::new(whole));
         receive_envelope(ingest, ReceivedEnvelope { body, ..self.received })
     }
 }

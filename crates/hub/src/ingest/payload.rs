@@ -2,9 +2,11 @@
 
 use std::fmt::Display;
 use std::io::{self, BufRead, Read, Write};
+use std::thread;
 
 use cresset_crypto::envelope::{ObjectKey, OpenError, OpenedEnvelope};
 use cresset_protocol::codec;
+use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::Opening;
@@ -12,14 +14,16 @@ use cresset_protocol::membership::contacts::{ContactCard, ContactError, Contacts
 use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, is_patch};
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError, compressed};
 use cresset_provenance::StoreError;
 use cresset_provenance::large::NewPayload;
-use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
-use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, checks};
-use crate::catalog::stored_view;
+use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, WholeView, checks};
+use crate::catalog::{ObjectIdentity, stored_view};
+use crate::parallel;
 
 /// Checks that decrypted content (a view of an object) is what its sender logged, and copies it to `tee`. A patch,
 /// which has only the differences from an earlier version, cannot be checked yet and is set aside. Given the
@@ -46,7 +50,7 @@ pub(super) fn verify_payload_or_defer_patch(
     // Only a plain view can reproduce its envelope, so only that is stored with the key.
     let source = if let ReceivedBody::Expanded(.., whole) = &received.body {
         // A patch that was set aside earlier, and has now been rebuilt into the whole view.
-        ViewSource { len: whole.len() as u64, reader: Box::new(whole.as_slice()), key: None }
+        return verify_whole_view(ingest, received, &share, opening, whole, tee);
     } else if has_patch {
         let waiting = WaitingPatch { object: object_ref(received, &share), marking: share.marking, failure: None };
         return parse_patch(waiting, OpenedEnvelope { opening, payload });
@@ -119,6 +123,38 @@ fn verify_and_spool_payload(
         return Err(fault.into());
     }
 
+    let envelope = source.key.as_ref().map(|key| (key, source.len));
+    check_and_store_if_verified(ingest, received, opening, verification, |units| spool.finish(units, envelope))
+}
+
+/// Like [`verify_and_spool_payload`] for the result of a patch, which is in memory already.
+fn verify_whole_view(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    share: &PublishShare,
+    opening: Opening,
+    whole: &WholeView,
+    tee: &mut dyn Write,
+) -> Result<DecryptionOutcome, ReceiveError> {
+    let payload = whole.payload.as_slice();
+    tee.write_all(payload).map_err(StoreError::of_stream)?;
+    let verification = ingest.catalog.proven.read_new_digested(payload, share);
+
+    let object = object_ref(received, share);
+    let encoded_share = opening.share.clone();
+    check_and_store_if_verified(ingest, received, opening, verification, |units| {
+        ingest.store.objects.store_view(&object, &encoded_share, payload, units, whole.base_units.as_ref())
+    })
+}
+
+/// Prepares all that admitting a view needs. `store` writes its provisional copy.
+fn check_and_store_if_verified(
+    ingest: &IngestService,
+    received: &ReceivedEnvelope,
+    opening: Opening,
+    verification: Result<(VerifiedView, ViewDigest), ReadError>,
+    store: impl FnOnce(&Units) -> Result<NewPayload, StoreError>,
+) -> Result<DecryptionOutcome, ReceiveError> {
     // Bad content is an outcome to record, whereas a failure to read or decrypt is an error.
     let (view, digest) = match verification {
         Ok(verified) => verified,
@@ -126,12 +162,28 @@ fn verify_and_spool_payload(
         Err(ReadError::Source(error)) => return Err(OpenError::from(error).into()),
     };
 
+    // The object's origin is the hub in whose log it appeared.
+    let build_index = || -> Result<_, ReceiveError> {
+        let snapshot = ingest.membership.snapshot();
+        let origin = snapshot.roster.hub_by_log(&received.log).ok_or(ReceiveError::UnknownLog(received.log))?.id;
+        let share = view.share();
+        let identity = ObjectIdentity { uuid: share.uuid, version: share.version, origin, format: &share.media_type };
+        Ok((origin, ingest.catalog.build_index_data(identity, view.units())?))
+    };
+
     // Look for format faults and classification marks, and prepare the index entries. Only the later decision to
     // admit needs them, but here the work runs in parallel.
-    let format_fault = checks::find_format_fault(&ingest.catalog.formats, &view);
-    let classified = checks::find_classification_mark(&view);
-    let payload = spool.finish(view.units(), source.key.as_ref().map(|key| (key, source.len)))?;
-    let object = build_indexed_object_record(ingest, received, &view, payload, digest);
+    let is_moderate = (parallel::THREAD_VALUES_MIN..=parallel::MODERATE_VALUES_MAX).contains(&view.units().values());
+    let (format_fault, classified, payload, index) = thread::scope(|scope| {
+        let finish_index = parallel::start(scope, is_moderate, build_index);
+        let format_fault = checks::find_format_fault(&ingest.catalog.formats, &view);
+        let classified = checks::find_classification_mark(&view);
+        store(view.units()).map(|payload| (format_fault, classified, payload, finish_index()))
+    })?;
+    let object = index.map(|(origin, index)| {
+        let record = build_object_record(ingest, received, &view, origin);
+        ingest.catalog.new_indexed_object(record, index, payload, Some(digest))
+    });
 
     let opened = OpenedView { view, object, opening, format_fault, classified, erased: ErasedValues::Absent };
     Ok(DecryptionOutcome::View(Box::new(opened)))
@@ -153,23 +205,18 @@ fn parse_patch(waiting: WaitingPatch, opened: OpenedEnvelope<impl Read>) -> Resu
     })
 }
 
-/// Builds the database record and the search index entries for verified content (`view`) that a hub has sent.
+/// Builds the database record for verified content (`view`) that a hub has sent.
 /// Nothing is stored yet, because the object may still be refused.
-fn build_indexed_object_record(
+fn build_object_record(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     view: &VerifiedView,
-    payload: NewPayload,
-    digest: ViewDigest,
-) -> Result<NewObject, ReceiveError> {
-    // The object's origin is the hub in whose log it appeared.
-    let snapshot = ingest.membership.snapshot();
-    let origin = snapshot.roster.hub_by_log(&received.log).ok_or(ReceiveError::UnknownLog(received.log))?;
-
+    origin: HubId,
+) -> ObjectRecord {
     let share = view.share();
-    let record = ObjectRecord {
+    ObjectRecord {
         object: object_ref(received, share),
-        origin: origin.id,
+        origin,
         // Placeholders: the decision to admit the object sets the final status and time.
         standing: ObjectStatus::Held,
         stored: ingest.log.now(),
@@ -182,9 +229,7 @@ fn build_indexed_object_record(
         data_key: None,
         observables: Vec::new(),
         retain_until: share.retention,
-    };
-
-    Ok(ingest.catalog.index_and_prepare_object(record, view.units(), payload, Some(digest))?)
+    }
 }
 
 const fn object_ref(received: &ReceivedEnvelope, share: &PublishShare) -> ObjectRef {

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
 use super::Replicator;
-use crate::ingest::{IngestOutcome, OpenedPatch, PatchFailure, ReceiveError, WaitingPatch};
+use crate::ingest::{IngestOutcome, OpenedPatch, PatchFailure, ReceiveError, WaitingPatch, WholeView};
 use crate::log::rebuild_queue;
 use crate::log::relay::is_log_owner;
 
@@ -229,7 +229,7 @@ impl PatchExpander {
         // Download the whole version, if a download slot is free.
         let _download = self.downloads.try_acquire().map_err(|_| AttemptError::Queued)?;
         let request = ViewRequest { log, index, target: opened.patch.target };
-        let whole = fetch_whole_view(sync, &request).await?;
+        let whole = WholeView { payload: fetch_whole_view(sync, &request).await?, base_units: None };
 
         // Check and store it, again under the lock that bounds memory.
         let _turn = self.turn.lock().await;
@@ -256,7 +256,7 @@ fn open_patch(sync: &Replicator, object: ObjectRef) -> Result<Option<OpenedPatch
     OpenedPatch::load(&sync.ingest, object)
 }
 
-fn admit_whole_view(sync: &Replicator, opened: OpenedPatch, whole: Zeroizing<Vec<u8>>) -> Result<(), AttemptError> {
+fn admit_whole_view(sync: &Replicator, opened: OpenedPatch, whole: WholeView) -> Result<(), AttemptError> {
     if opened.ingest_reconstructed_payload(&sync.ingest, whole)? == IngestOutcome::Postponed {
         Err(AttemptError::Postponed)
     } else {

@@ -14,6 +14,7 @@ use crate::error::{Result, StoreError};
 pub struct ChunkId(pub u64);
 
 /// Units that are consecutive both in a view and in a chunk.
+#[derive(Clone)]
 pub(super) struct UnitRange {
     pub(super) chunk: ChunkId,
     /// Of the first unit in the chunk.

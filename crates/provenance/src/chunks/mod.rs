@@ -4,6 +4,7 @@
 //! encrypted under its data key, lists ranges of its own and earlier segments, and holds the keys of exactly those units.
 //! Destroying the data key therefore erases every unit that no other version has, and nothing has to be copied.
 
+mod base;
 mod elements;
 mod front;
 mod key_tree;
@@ -17,6 +18,7 @@ mod writer;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use base::BaseUnits;
 pub use elements::element_path;
 pub use front::{FRONT_BYTES_MAX, parse_front, write_front};
 pub use manifest::{ChunkId, ChunkLayout};

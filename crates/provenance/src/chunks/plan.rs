@@ -1,10 +1,10 @@
 //! Decides which units a new version shares with its base, and in which chunks the others go.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use cresset_protocol::hash::sha256;
 use cresset_protocol::object::diff::{Step, diff};
 
+use super::base::BaseUnits;
 use super::elements::Element;
 use super::manifest::{Location, Manifest};
 use super::reader::{ChunkedView, StoredUnit};
@@ -34,20 +34,25 @@ pub(super) struct NewUnit {
 
 /// The default shares nothing.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     pub(super) manifest: Manifest,
     pub(super) base: Option<ChunkedId>,
     /// The locations of the shared units, by position in the view.
-    locations: BTreeMap<usize, Location>,
+    locations: Vec<Option<Location>>,
 }
 
 impl Plan {
     /// Shares the elements that `base` has too, unless writing the version whole is cheaper by now.
-    pub(super) fn from_base(base: &ChunkedView, units: &[UnitSummary], elements: &[Element]) -> Result<Self> {
-        let (stored, digests) = read_and_hash_units(base)?;
+    pub(super) fn from_base(
+        base: &ChunkedView,
+        base_units: &BaseUnits,
+        units: &[UnitSummary],
+        elements: &[Element],
+    ) -> Result<Self> {
+        let BaseUnits { units: stored, digests, .. } = base_units;
 
         // An element is shared only if all of its units are unchanged.
-        let equal = match_stored_units(units, &stored, digests);
+        let equal = match_stored_units(units, stored, digests);
         let shared =
             Vec::from_iter(elements.iter().filter_map(|element| find_unchanged_element(element, &equal)).flatten());
 
@@ -69,7 +74,8 @@ impl Plan {
         let used = BTreeSet::from_iter(shared.iter().filter_map(|(_, unit)| unit.template));
         let templates = base.manifest.templates.copy_used_templates(|number| used.contains(&number));
         let manifest = Manifest { templates, overhead, ..Manifest::default() };
-        let mut plan = Self { manifest, base: Some(base.id), locations: BTreeMap::new() };
+        let positions = shared.iter().map(|(position, _)| position + 1).max().unwrap_or(0);
+        let mut plan = Self { manifest, base: Some(base.id), locations: vec![None; positions] };
         plan.inherit_segments(&base.manifest, shared)?;
         Ok(plan)
     }
@@ -85,7 +91,9 @@ impl Plan {
                 if let Some(is_kept) = kept.get_mut(unit.location.leaf) {
                     *is_kept = true;
                 }
-                self.locations.insert(*position, Location { segment: self.manifest.segments.len(), ..unit.location });
+                if let Some(location) = self.locations.get_mut(*position) {
+                    *location = Some(Location { segment: self.manifest.segments.len(), ..unit.location });
+                }
             }
             self.manifest.segments.push(segment.restrict_to_units(&kept));
         }
@@ -100,7 +108,7 @@ impl Plan {
         elements: &[Element],
     ) -> Result<Vec<Option<NewUnit>>> {
         let is_new =
-            |element: &&Element| element.positions.iter().all(|position| !self.locations.contains_key(position));
+            |element: &&Element| element.positions.iter().all(|position| self.shared_location(*position).is_none());
         let (container, others): (Vec<&Element>, Vec<&Element>) =
             elements.iter().filter(is_new).partition(|element| element.is_container);
 
@@ -117,13 +125,17 @@ impl Plan {
         Ok(new_units)
     }
 
+    fn shared_location(&self, position: usize) -> Option<Location> {
+        *self.locations.get(position)?
+    }
+
     /// Lists the locations of all units in the manifest, as runs of consecutive ones.
     fn record_unit_location_runs(&mut self, new_units: &[Option<NewUnit>]) {
         let mut locations = Vec::new();
         for (position, unit) in new_units.iter().enumerate() {
             match unit {
                 Some(unit) => locations.push(unit.location),
-                None => locations.extend(self.locations.get(&position).copied()),
+                None => locations.extend(self.shared_location(position)),
             }
         }
 
@@ -131,18 +143,6 @@ impl Plan {
             self.manifest.runs.extend(run.first().map(|first| (first.segment, first.leaf, run.len())));
         }
     }
-}
-
-/// Returns every unit of a stored view, and the digest of each.
-fn read_and_hash_units(view: &ChunkedView) -> Result<(Vec<StoredUnit>, Vec<[u8; 32]>)> {
-    let mut units = Vec::new();
-    let mut digests = Vec::new();
-    for unit in view.read_units(view.manifest.split_runs_by_chunk()) {
-        let (unit, bytes) = unit?;
-        units.push(unit);
-        digests.push(sha256(&[&bytes]));
-    }
-    Ok((units, digests))
 }
 
 /// Gives the units of `elements` consecutive locations. The result is indexed by position in the view.
@@ -165,10 +165,10 @@ fn assign_locations(elements: &[&Element], mut location: Location, unit_count: u
 fn match_stored_units<'u>(
     units: &[UnitSummary],
     stored: &'u [StoredUnit],
-    digests: Vec<[u8; 32]>,
+    digests: &[[u8; 32]],
 ) -> Vec<Option<&'u StoredUnit>> {
     let mut equal = Vec::with_capacity(units.len());
-    for step in diff(digests, units.iter().map(|unit| unit.digest)) {
+    for step in diff(digests, units.iter().map(|unit| &unit.digest)) {
         match step {
             Step::Copy(positions) => equal.extend(positions.map(|position| stored.get(position))),
             Step::Insert(positions) => equal.extend(positions.map(|_| None)),

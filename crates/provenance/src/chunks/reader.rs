@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
-use cresset_protocol::object::view::parts::{ViewProof, decode_unit, join};
+use cresset_protocol::object::view::parts::{UnitDecoder, ViewProof, join};
 use zeroize::Zeroizing;
 
 use super::front::parse_front;
@@ -121,8 +121,9 @@ impl ChunkedView {
 
     fn decode_units(&self, ranges: Vec<(Location, UnitRange)>) -> Result<Units> {
         let mut units = Units::default();
+        let mut decoder = UnitDecoder::default();
         for unit in self.read_units(ranges) {
-            units.push(decode_unit(&self.report_if_failed(unit)?.1).map_err(payload_lost_error)?);
+            units.push(decoder.decode(&self.report_if_failed(unit)?.1).map_err(payload_lost_error)?);
         }
         Ok(units)
     }
@@ -132,7 +133,7 @@ impl ChunkedView {
         PublishShare::from_bytes(share).map_err(payload_lost_error)
     }
 
-    fn read_proof(&self) -> Result<ViewProof> {
+    pub(super) fn read_proof(&self) -> Result<ViewProof> {
         let pieces = self.manifest.proof_piece_count();
         let mut proof = Zeroizing::new(Vec::with_capacity(self.manifest.proof_bytes));
         for number in 1..=pieces {

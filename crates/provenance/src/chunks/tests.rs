@@ -395,3 +395,29 @@ fn kills_leave_surviving_versions_whole_and_no_unused_chunk() {
     stored_versions(&store).into_iter().for_each(|number| store.objects.erase_object(&name(number)).unwrap());
     assert_eq!(chunk_bytes(&store), 0);
 }
+
+#[test]
+fn units_that_were_read_for_a_patch_are_shared_only_while_their_version_is_the_base() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path());
+    let [first, second, third, fourth, fifth] = [1, 2, 3, 4, 5].map(|n| Version::full(n, edition(n, 2_000)));
+    first.put(&store);
+    second.put(&store);
+    let (payload, units) = chunked(&store, 2).read_as_base().unwrap();
+    assert!(payload == second.stored[super::parse_front(&second.stored).unwrap().1..]);
+
+    let put = |version: &Version| {
+        let (share, start, _) = super::parse_front(&version.stored).unwrap();
+        let payload = &version.stored[start..];
+        let new = store.objects.store_view(&name(version.number), share, payload, version.view.units(), Some(&units));
+        version.commit(&store, new.unwrap());
+        version.assert_whole(&store);
+        new_units(&store, version.number)
+    };
+    assert_eq!([put(&third), put(&fourth)], [21, 21]);
+
+    for version in 1..=4 {
+        store.objects.erase_object(&name(version)).unwrap();
+    }
+    assert_eq!(put(&fifth), 2_001);
+}

@@ -12,6 +12,7 @@ use cresset_protocol::object::view::ReadError;
 use cresset_protocol::object::view::parts::{ViewProof, split};
 use zeroize::Zeroizing;
 
+use super::base::BaseUnits;
 use super::elements::{Element, ElementGrouper};
 use super::front::{FRONT_BYTES_MAX, parse_front};
 use super::manifest::Manifest;
@@ -84,8 +85,15 @@ impl ViewSurvey {
         Ok(Some(Self { front, len, proof: Zeroizing::new(proof.to_bytes()), is_full, units, elements, templates }))
     }
 
-    /// Stores a document in chunks, and shares the unchanged ones with `base`, an earlier version. `stored` yields
-    /// the document's bytes.
+    /// Plans which units are shared with `base`, an earlier version, which is read unless its units are `known`.
+    pub(crate) fn plan_sharing(&self, base: &ChunkedView, known: Option<&BaseUnits>) -> Result<Plan> {
+        match known {
+            Some(known) if known.are_of(base) => Plan::from_base(base, known, &self.units, &self.elements),
+            _ => Plan::from_base(base, &BaseUnits::read(base)?, &self.units, &self.elements),
+        }
+    }
+
+    /// Stores a document in chunks, except the units that `plan` shares. `stored` yields the document's bytes.
     ///
     /// The rows reach the disk before any later synced commit, and are deleted if the returned reference is dropped
     /// before it is committed.
@@ -93,14 +101,10 @@ impl ViewSurvey {
         &self,
         db: &Arc<Db>,
         uuid: ObjectUuid,
-        base: Option<ChunkedView>,
+        mut plan: Plan,
         cipher: PieceCipher,
         stored: impl Read,
     ) -> Result<PiecesRef> {
-        // Plan which records (units) can be reused from the base, and assign the others to new chunks. A base that is
-        // damaged, or erased at this moment, only means an empty plan: the version is written whole.
-        let plan = base.and_then(|base| Plan::from_base(&base, &self.units, &self.elements).ok());
-        let mut plan = plan.unwrap_or_default();
         let new_units = plan.place_new_elements(&self.units, &self.elements)?;
 
         // The manifest is this version's table of contents, from which a reader puts the document together again.
@@ -117,7 +121,7 @@ impl ViewSurvey {
         let id = ChunkedId { uuid, id: reference.id };
         if !db.try_register_chunk_usage(id, &usage, plan.base)? {
             // The base was deleted meanwhile, so start again without it.
-            return self.store_in_chunks(db, uuid, None, cipher, stored);
+            return self.store_in_chunks(db, uuid, Plan::default(), cipher, stored);
         }
 
         // Write the new content, and then the document's Merkle proof and the manifest.

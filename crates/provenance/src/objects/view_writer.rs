@@ -1,13 +1,13 @@
 //! Stores verified views: small ones as one value, large ones in chunks.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 
 use cresset_crypto::envelope::ObjectKey;
 use cresset_protocol::object::units::Units;
 
-use crate::chunks::{ChunkedView, UNITS_MIN, ViewSurvey};
+use crate::chunks::{BaseUnits, ChunkedView, UNITS_MIN, ViewSurvey, write_front};
 use crate::db::decode_row;
-use crate::error::Result;
+use crate::error::{Result, StoreError};
 use crate::objects::{NewPayload, Objects, PayloadWriter, payload_encryption_context};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
@@ -17,7 +17,7 @@ const BUFFER_BYTES: usize = 16 << 20;
 /// A base is looked for among so many of an object's newest records.
 const BASE_CANDIDATES_MAX: usize = 8;
 
-/// Takes a stored view: the bytes of [`write_front`](crate::chunks::write_front), then the payload.
+/// Takes a stored view: the bytes of [`write_front`], then the payload.
 pub struct ViewWriter<'s> {
     objects: &'s Objects,
     object: ObjectRef,
@@ -32,7 +32,13 @@ impl ViewWriter<'_> {
         if units.len() >= UNITS_MIN
             && let Some(survey) = ViewSurvey::summarise_and_group_units(self.spool.read_written_bytes(), units)?
         {
-            return self.finish_in_chunks(&survey, envelope);
+            return self.objects.store_in_chunks(
+                &self.object,
+                &survey,
+                self.spool.read_written_bytes(),
+                None,
+                envelope,
+            );
         }
 
         // A view that is small, or cannot be split into chunks, is stored as it was written.
@@ -40,30 +46,6 @@ impl ViewWriter<'_> {
             Some((key, payload_bytes)) => self.spool.finish_with_envelope_key(key, payload_bytes),
             None => self.spool.finish(),
         }
-    }
-
-    /// Stores the view in chunks that it can share with other versions.
-    fn finish_in_chunks(self, survey: &ViewSurvey, envelope: Option<(&ObjectKey, u64)>) -> Result<NewPayload> {
-        let Self { objects, object, spool } = self;
-
-        // The spool's key has used its nonces, so the manifest needs another.
-        let keys = objects.keys.data_keys()?;
-        let key = keys.generate_key()?;
-        let context = payload_encryption_context(&object);
-        let cipher = keys.create_piece_cipher(&key, &context)?;
-        let sealed_envelope_key = match envelope {
-            Some((envelope_key, payload_bytes)) => Some((cipher.seal_envelope_key(envelope_key)?, payload_bytes)),
-            None => None,
-        };
-
-        // Only the units that an earlier version lacks are written.
-        let base = objects.find_base_version(&object)?;
-        let stored = survey.store_in_chunks(&objects.db, object.uuid, base, cipher, spool.read_written_bytes())?;
-        let payload = NewPayload::from_chunks(key, context, stored);
-        Ok(match sealed_envelope_key {
-            Some((sealed, payload_bytes)) => payload.with_envelope_key(sealed, payload_bytes),
-            None => payload,
-        })
     }
 }
 
@@ -84,6 +66,59 @@ impl Objects {
             objects: self,
             object: *object,
             spool: self.payload_writer(object)?.with_buffer_size(BUFFER_BYTES),
+        })
+    }
+
+    /// Like [`Objects::view_writer`], for a verified view that is in memory and so needs no encrypted spool. With the
+    /// `base_units` of the newest stored version, that one is not read again.
+    pub fn store_view(
+        &self,
+        object: &ObjectRef,
+        share: &[u8],
+        payload: &[u8],
+        units: &Units,
+        base_units: Option<&BaseUnits>,
+    ) -> Result<NewPayload> {
+        let mut front = Vec::new();
+        write_front(share, payload.len() as u64, &mut front).map_err(StoreError::of_stream)?;
+        let stored = || front.as_slice().chain(payload);
+        if units.len() >= UNITS_MIN
+            && let Some(survey) = ViewSurvey::summarise_and_group_units(stored(), units)?
+        {
+            return self.store_in_chunks(object, &survey, stored(), base_units, None);
+        }
+
+        let mut writer = self.payload_writer(object)?;
+        writer.write_all(&front).and_then(|()| writer.write_all(payload)).map_err(StoreError::of_stream)?;
+        writer.finish()
+    }
+
+    /// Stores a view in chunks that it can share with other versions.
+    fn store_in_chunks(
+        &self,
+        object: &ObjectRef,
+        survey: &ViewSurvey,
+        bytes: impl Read,
+        base_units: Option<&BaseUnits>,
+        envelope: Option<(&ObjectKey, u64)>,
+    ) -> Result<NewPayload> {
+        // A spool's key has used its nonces, so the manifest needs another.
+        let keys = self.keys.data_keys()?;
+        let key = keys.generate_key()?;
+        let context = payload_encryption_context(object);
+        let cipher = keys.create_piece_cipher(&key, &context)?;
+        let sealed_envelope_key = match envelope {
+            Some((envelope_key, payload_bytes)) => Some((cipher.seal_envelope_key(envelope_key)?, payload_bytes)),
+            None => None,
+        };
+
+        // Only the units that an earlier version lacks are written. If that is damaged, or erased at this moment, all are.
+        let plan = self.find_base_version(object)?.and_then(|base| survey.plan_sharing(&base, base_units).ok());
+        let stored = survey.store_in_chunks(&self.db, object.uuid, plan.unwrap_or_default(), cipher, bytes)?;
+        let payload = NewPayload::from_chunks(key, context, stored);
+        Ok(match sealed_envelope_key {
+            Some((sealed, payload_bytes)) => payload.with_envelope_key(sealed, payload_bytes),
+            None => payload,
         })
     }
 

@@ -26,6 +26,8 @@ const STEP_CHANGES: usize = 256;
 const STEP_UNITS: u64 = 20_000;
 /// The hub is busy while more changes than this arrive in a [`QUIET_PERIOD`].
 const QUIET_CHANGES_MAX: u64 = 100;
+/// It is also busy while those changes have more units than this, as a few TAXII envelopes do.
+const QUIET_UNITS_MAX: u64 = 5_000;
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// A busy hub still takes one step after this many periods.
 const BUSY_PERIODS_MAX: usize = 15;
@@ -88,7 +90,7 @@ impl AccessService {
             let before = head()?;
             if !block_in_place(|| self.store_extracts_for_next_changes(extractors))? {
                 let _ = changes.changed().await;
-            } else if head()?.changes_since(before) <= STEP_ARRIVALS_MAX {
+            } else if block_in_place(|| self.is_quiet_since(before, STEP_ARRIVALS_MAX))? {
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -103,11 +105,20 @@ impl AccessService {
         for _ in 0..BUSY_PERIODS_MAX {
             let before = head()?;
             tokio::time::sleep(QUIET_PERIOD).await;
-            if head()?.changes_since(before) <= QUIET_CHANGES_MAX {
+            if block_in_place(|| self.is_quiet_since(before, QUIET_CHANGES_MAX))? {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Whether only few and small objects have changed after a position.
+    fn is_quiet_since(&self, position: Cursor, changes_max: u64) -> Result<bool, StoreError> {
+        if self.catalog.feed_head()?.changes_since(position) > changes_max {
+            return Ok(false);
+        }
+        let changes = self.catalog.changes_after(position, STEP_CHANGES).next_page()?.items;
+        Ok(changes.iter().map(|change| change.record.units).sum::<u64>() <= QUIET_UNITS_MAX)
     }
 
     /// A new extract or revision changes the name, and so starts from the first change.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::{panic, thread};
+use std::thread;
 
 use cresset_crypto::envelope::{AudienceKey, DirectRecipients, Payload, encrypt_direct, encrypt_for_audience};
 use cresset_crypto::random_bytes;
@@ -18,28 +18,28 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::publish_share::ParentRef;
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::compressed;
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
+use cresset_provenance::chunks::BaseUnits;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
-use cresset_provenance::{NewLeaf, SpooledBytes, StoreError};
+use cresset_provenance::{NewLeaf, NewPayload, SpooledBytes, StoreError};
 
-use super::patches::build_patch;
+use super::patches::{build_patch, preload_previous_version};
 use super::view_source::{OutgoingView, ViewSource, build_view_source};
 use super::{input_leaves, logged_owner};
 use crate::catalog::stored_view;
-use crate::catalog::{ObjectIdentity, ObjectIndexData};
+use crate::catalog::{BaseVersion, ObjectIdentity, ObjectIndexData};
 use crate::log::audiences::{encryption_keys_of_hubs, roster_key_context};
 use crate::log::records::{LeafMaker, build_blinded_record};
 use crate::membership::MembershipSnapshot;
+use crate::parallel;
 use crate::publish::derived::{encode_share_with_parents, select_parents_per_view};
 use crate::publish::limits::DELIVERY_BYTES_MAX;
 use crate::publish::supersede::notices::{SupersessionNotice, notice_idempotency_key};
 use crate::publish::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
-
-/// With at least this many values, a second thread indexes the object while the first hashes and encrypts it.
-const TWO_THREADS_VALUES_MIN: usize = 1 << 13;
 
 /// The leaves of one object, ready for one append.
 #[derive(Default)]
@@ -82,7 +82,7 @@ pub(in crate::publish) fn build_object_leaves(
     if planned.history.is_some() {
         // An old version is being sent to hubs that joined later, so our own copy exists already.
         let source = build_view_source(service, planned, has_versions)?;
-        return build_release_and_views(service, snapshot, maker, planned, &source);
+        return build_release_and_views(service, snapshot, maker, planned, &source, None);
     }
 
     // A large object is indexed for search on a second thread, while this one encrypts.
@@ -90,11 +90,13 @@ pub(in crate::publish) fn build_object_leaves(
         let object = &planned.parsed.object;
         let finish_index = start_indexing(scope, service, object);
         let source = build_view_source(service, planned, has_versions)?;
-        let mut append = build_release_and_views(service, snapshot, maker, planned, &source)?;
+        let base = if has_versions { preload_previous_version(service, object)? } else { None };
+        let mut append = build_release_and_views(service, snapshot, maker, planned, &source, base.as_ref())?;
+        let base_units = base.map(|base| base.units);
 
         // Attach our own copy to the RELEASE entry, which is the first. On failure, discard the keys made above,
         // which their recipients will now never get.
-        let own_copy = build_local_copy(service, object, &source, finish_index)
+        let own_copy = build_local_copy(service, object, &source, base_units.as_ref(), finish_index)
             .inspect_err(|_| append.forget_granted_keys(service))?;
         if let Some(release) = append.leaves.first_mut() {
             release.object = Some(own_copy);
@@ -112,14 +114,8 @@ fn start_indexing<'scope>(
 ) -> impl FnOnce() -> Result<ObjectIndexData, StoreError> {
     let identity =
         ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
-    let build_index = move || service.catalog.build_index_data(identity, &object.units);
-
-    let is_large = object.units.values() >= TWO_THREADS_VALUES_MIN;
-    let indexer = if is_large { thread::Builder::new().spawn_scoped(scope, build_index).ok() } else { None };
-    move || match indexer {
-        Some(indexer) => indexer.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
-        None => build_index(),
-    }
+    let is_large = object.units.values() >= parallel::THREAD_VALUES_MIN;
+    parallel::start(scope, is_large, move || service.catalog.build_index_data(identity, &object.units))
 }
 
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
@@ -132,7 +128,7 @@ pub(in crate::publish) fn add_notice_leaves(
 ) -> Result<(), PublishError> {
     let SupersessionNotice { held, planned } = notice;
     let source = build_view_source(service, planned, false)?;
-    let mut notice_leaves = build_release_and_views(service, snapshot, maker, planned, &source)?;
+    let mut notice_leaves = build_release_and_views(service, snapshot, maker, planned, &source, None)?;
 
     let keys = notice_leaves.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
     for (key, view) in keys.zip(&planned.plan.views) {
@@ -151,6 +147,7 @@ fn build_release_and_views(
     maker: &LeafMaker<'_>,
     planned: &PlannedPublish,
     source: &ViewSource<'_>,
+    base: Option<&BaseVersion>,
 ) -> Result<ObjectLeaves, PublishError> {
     // The RELEASE leaf comes first, because every PUBLISH refers to it and a replay must see the decision before its effects.
     let release = build_release_leaf(service, maker, snapshot, planned)?;
@@ -159,7 +156,7 @@ fn build_release_and_views(
     let mut append = ObjectLeaves { leaves: vec![release], ..ObjectLeaves::default() };
 
     let parents = select_parents_per_view(service, planned)?;
-    let builder = ViewBuilder { service, snapshot, maker, planned, source, audit, parents };
+    let builder = ViewBuilder { service, snapshot, maker, planned, source, base, audit, parents };
     for (number, view) in planned.plan.views.iter().enumerate() {
         if let Err(error) = builder.add_view(number, view, &mut append) {
             append.forget_granted_keys(service);
@@ -176,6 +173,7 @@ struct ViewBuilder<'a> {
     maker: &'a LeafMaker<'a>,
     planned: &'a PlannedPublish,
     source: &'a ViewSource<'a>,
+    base: Option<&'a BaseVersion>,
     audit: PublishAudit,
     /// The inputs that each view may name, in plan order.
     parents: Vec<BTreeSet<ParentRef>>,
@@ -213,7 +211,7 @@ impl ViewBuilder<'_> {
         let schema = service.catalog.formats.schema(&object.media_type);
 
         let mut payload = source.build_view(snapshot, &view.payload_filter_in(schema, object))?;
-        let patch = build_patch(service, snapshot, planned, view, &payload);
+        let patch = build_patch(service, snapshot, planned, view, &payload, self.base);
         if let Some(smaller) = patch.or_else(|| compress_view(snapshot, object, view, &payload)) {
             payload = OutgoingView::Bytes(Cow::Owned(smaller));
         }
@@ -343,6 +341,7 @@ fn build_local_copy(
     service: &Publisher,
     object: &CtiObject,
     source: &ViewSource<'_>,
+    base_units: Option<&BaseUnits>,
     finish_index: impl FnOnce() -> Result<ObjectIndexData, StoreError>,
 ) -> Result<NewObject, PublishError> {
     let strictest = object.strictest_marking();
@@ -367,10 +366,7 @@ fn build_local_copy(
     // Write the metadata, and then the content. The log position is not known yet, so 0 stands in for it.
     let reference = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
     let full_view = full_view.check_size()?;
-    let mut writer = service.store.objects.view_writer(&reference)?;
-    stored_view::write_front(&share.to_bytes(), full_view.payload_bytes(), &mut writer)
-        .map_err(StoreError::of_stream)?;
-    full_view.write_to(&mut writer).map_err(StoreError::of_stream)?;
+    let payload = store_view(service, &reference, &share.to_bytes(), &full_view, units, base_units)?;
 
     // Describe it for the catalog, and attach its index entries.
     let record = ObjectRecord {
@@ -388,8 +384,26 @@ fn build_local_copy(
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
     };
-    let payload = writer.finish(units, None)?;
     Ok(service.catalog.new_indexed_object(record, finish_index()?, payload, verified))
+}
+
+/// Writes a view to the store: from memory if it is there, and otherwise as a stream.
+fn store_view(
+    service: &Publisher,
+    reference: &ObjectRef,
+    share: &[u8],
+    view: &OutgoingView<'_>,
+    units: &Units,
+    base_units: Option<&BaseUnits>,
+) -> Result<NewPayload, StoreError> {
+    if let Some(payload) = view.as_bytes() {
+        return service.store.objects.store_view(reference, share, payload, units, base_units);
+    }
+
+    let mut writer = service.store.objects.view_writer(reference)?;
+    stored_view::write_front(share, view.payload_bytes(), &mut writer).map_err(StoreError::of_stream)?;
+    view.write_to(&mut writer).map_err(StoreError::of_stream)?;
+    writer.finish(units, None)
 }
 
 /// The idempotency key, over object, version, units and recipients.

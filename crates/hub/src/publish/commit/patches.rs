@@ -2,6 +2,8 @@
 //!
 //! Earlier views are not stored. Each follows from the local copy, its seed and the decision table of its release.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use cresset_crypto::envelope::Payload;
@@ -12,14 +14,18 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, SECONDS_PER_DAY, UnixSecond
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, PatchBase};
+use cresset_protocol::object::schema::FieldRoles;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
+use super::view_source::OutgoingView;
+use crate::catalog::BaseVersion;
 use crate::catalog::ownership::{load_own_versions, load_release_table};
 use crate::catalog::views::ReleasedView;
 use crate::log::erasures::find_version_at_leaf;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
+use crate::parallel;
 use crate::publish::plan::planner::Planner;
 use crate::publish::versions::stored::rebuild_stored_object;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
@@ -30,6 +36,18 @@ const PATCHED_BYTES: RangeInclusive<u64> = (16 << 10)..=(48 << 20);
 /// An object's life is divided into periods of this length, and each begins with a whole view. Relays keep it a day longer.
 const CHAIN_SECONDS: u64 = 6 * SECONDS_PER_DAY;
 
+/// Reads this hub's newest copy of an object, for the patches and the local copy of the next version.
+pub(super) fn preload_previous_version(
+    service: &Publisher,
+    object: &CtiObject,
+) -> Result<Option<BaseVersion>, StoreError> {
+    if object.units.values() > parallel::MODERATE_VALUES_MAX {
+        return Ok(None);
+    }
+    let last = load_own_versions(&service.catalog, &object.uuid)?.pop();
+    Ok(last.and_then(|last| service.catalog.preload_base_version(&last.object)))
+}
+
 /// Tries to save bandwidth when an object is updated, by sending only the differences from an earlier version.
 /// `payload` is the full content for one group of recipients (`view`). Returns the patch if one is allowed and at
 /// most half as large. `None`, also after an error, means that the full content is sent.
@@ -38,7 +56,8 @@ pub(in crate::publish) fn build_patch(
     snapshot: &MembershipSnapshot,
     planned: &PlannedPublish,
     view: &PlannedView,
-    payload: &impl Payload,
+    payload: &OutgoingView<'_>,
+    preloaded: Option<&BaseVersion>,
 ) -> Option<Vec<u8>> {
     // Very small and very large payloads are always sent whole.
     if !may_send_patch(snapshot, planned, view) || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
@@ -46,7 +65,7 @@ pub(in crate::publish) fn build_patch(
     }
 
     // The patch builds on an earlier version that the same hubs have.
-    let (base, base_payload) = match find_patch_base_view(service, &planned.parsed.object, &view.hubs) {
+    let (base, base_payload) = match find_patch_base_view(service, &planned.parsed.object, &view.hubs, preloaded) {
         Ok(base) => base?,
         Err(error) => {
             tracing::warn!(%error, "cannot read the earlier version; sending a whole view");
@@ -55,8 +74,10 @@ pub(in crate::publish) fn build_patch(
     };
 
     // Compare the two, and keep the result only if it saves enough.
-    let mut whole = Vec::with_capacity(usize::try_from(payload.payload_bytes()).ok()?);
-    payload.write_to(&mut whole).ok()?;
+    let whole = match payload {
+        OutgoingView::View(view) => view.cached_bytes().map_or_else(|| Cow::Owned(view.to_bytes()), Cow::Borrowed),
+        OutgoingView::Bytes(bytes) => Cow::Borrowed(&**bytes),
+    };
     let patch = Patch::between(base, &base_payload, &whole)?.to_bytes();
     if patch.len() > PATCH_BYTES_MAX.min(whole.len() / 2) {
         return None;
@@ -78,11 +99,12 @@ fn may_send_patch(snapshot: &MembershipSnapshot, planned: &PlannedPublish, view:
 }
 
 /// The view of the preceding version that went to exactly these hubs, with its payload.
-fn find_patch_base_view(
+fn find_patch_base_view<'p>(
     service: &Publisher,
     object: &CtiObject,
     hubs: &[HubId],
-) -> Result<Option<(PatchBase, Vec<u8>)>, PublishError> {
+    preloaded: Option<&'p BaseVersion>,
+) -> Result<Option<(PatchBase, Cow<'p, [u8]>)>, PublishError> {
     let copies = load_own_versions(&service.catalog, &object.uuid)?;
     let (Some(first), Some(last)) = (copies.first(), copies.last()) else { return Ok(None) };
 
@@ -95,9 +117,59 @@ fn find_patch_base_view(
         return Ok(None);
     }
 
-    let Some(sent) = SentView::find(service, last, |view| view.hubs.iter().eq(hubs))? else { return Ok(None) };
-    let base = PatchBase { version: last.object.version, index: sent.index };
-    Ok(sent.rebuild_payload(service)?.map(|payload| (base, payload)))
+    let Some((leaf, table)) = find_announced_view(service, last, |view| view.hubs.iter().eq(hubs))? else {
+        return Ok(None);
+    };
+    let base = PatchBase { version: last.object.version, index: leaf.leaf.index };
+    if let Some(preloaded) = preloaded
+        && preloaded.object == last.object
+        && was_sent_unredacted(service, last, &table, hubs)?
+    {
+        return Ok(Some((base, Cow::Borrowed(&preloaded.payload))));
+    }
+
+    let Some(sent) = SentView::open(service, last, &leaf, table)? else { return Ok(None) };
+    Ok(sent.rebuild_payload(service)?.map(|payload| (base, Cow::Owned(payload))))
+}
+
+/// Whether the decision table and the container alone show that `hubs` got the very bytes of the local copy.
+fn was_sent_unredacted(
+    service: &Publisher,
+    copy: &ObjectRecord,
+    table: &ReleaseAudit,
+    hubs: &[HubId],
+) -> Result<bool, StoreError> {
+    let Some((classes, _)) = table.groups_of_recipients().into_iter().find(|(_, group)| group == hubs) else {
+        return Ok(false);
+    };
+    let has_every_unit = table.units.iter().map(|run| u64::from(run.count)).sum::<u64>() == copy.units
+        && table.units.iter().all(|run| classes.get(&run.class).is_some_and(BTreeSet::is_empty));
+    let Some(stored) = service.store.objects.chunked(&copy.object)? else { return Ok(false) };
+    if !has_every_unit || !stored.is_full() {
+        return Ok(false);
+    }
+
+    // A stated number of indicators is withheld if it is too high, which only counting them can tell.
+    let schema = service.catalog.formats.schema(&copy.format);
+    let (general, _) = stored.open_chunks(&[])?;
+    let Some(container) = general.units().first() else { return Ok(false) };
+    Ok(!container.attributes.iter().any(|field| schema.roles(&container, field).has(FieldRoles::COUNT)))
+}
+
+/// The announced view of a copy that `is_wanted` selects, with its decision table. `None` once it is withdrawn or expired.
+fn find_announced_view(
+    service: &Publisher,
+    copy: &ObjectRecord,
+    is_wanted: impl Fn(&ReleasedView) -> bool,
+) -> Result<Option<(ReleasedView, ReleaseAudit)>, StoreError> {
+    if copy.standing != ObjectStatus::Own || copy.retain_until.is_some_and(|time| time <= service.log.now()) {
+        return Ok(None);
+    }
+
+    let catalog = &service.catalog;
+    let leaf = catalog.load_views_of_copy(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
+    let (Some(leaf), Some(table)) = (leaf, load_release_table(catalog, copy)?) else { return Ok(None) };
+    Ok(if is_retracted(service, &leaf)? { None } else { Some((leaf, table)) })
 }
 
 /// The time of a copy's leaf. The copy becomes visible just before that leaf does.
@@ -117,7 +189,9 @@ pub(crate) fn rebuild_whole_view(
     let Some((uuid, version)) = find_version_at_leaf(&service.store, log, index)? else { return Ok(None) };
     let is_wanted = |view: &ReleasedView| view.leaf.log == *log && view.leaf.index == index && view.hubs.contains(&hub);
     for copy in load_own_versions(&service.catalog, &uuid)?.iter().filter(|copy| copy.object.version == version) {
-        if let Some(sent) = SentView::find(service, copy, is_wanted)? {
+        if let Some((leaf, table)) = find_announced_view(service, copy, is_wanted)?
+            && let Some(sent) = SentView::open(service, copy, &leaf, table)?
+        {
             return if sent.is_still_releasable_to_hub(service, hub)? {
                 sent.rebuild_payload(service)
             } else {
@@ -131,8 +205,6 @@ pub(crate) fn rebuild_whole_view(
 /// An announced view of a local version that is neither withdrawn nor expired.
 struct SentView {
     copy: ObjectRef,
-    /// Its PUBLISH leaf.
-    index: LeafIndex,
     object: CtiObject,
     seed: AttributeSeed,
     table: ReleaseAudit,
@@ -140,28 +212,18 @@ struct SentView {
 }
 
 impl SentView {
-    /// Finds the announced view of a copy that `is_wanted` selects, with all that is needed to build it again.
-    fn find(
+    /// Loads all that is needed to build the view at `leaf` again.
+    fn open(
         service: &Publisher,
         copy: &ObjectRecord,
-        is_wanted: impl Fn(&ReleasedView) -> bool,
+        leaf: &ReleasedView,
+        table: ReleaseAudit,
     ) -> Result<Option<Self>, PublishError> {
-        if copy.standing != ObjectStatus::Own || copy.retain_until.is_some_and(|time| time <= service.log.now()) {
-            return Ok(None);
-        }
-
-        let catalog = &service.catalog;
-        let leaf = catalog.load_views_of_copy(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
-        let (Some(leaf), Some(table)) = (leaf, load_release_table(catalog, copy)?) else { return Ok(None) };
-        if is_retracted(service, &leaf)? {
-            return Ok(None);
-        }
-
-        let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
+        let Some(view) = service.catalog.open_if_readable(&copy.object)? else { return Ok(None) };
         let Some(object) = rebuild_stored_object(service, &view, &table) else { return Ok(None) };
         let Some(seed) = view.seed().cloned() else { return Ok(None) };
         let plan = table.planned_views(&object)?.into_iter().find(|plan| leaf.hubs.iter().eq(&plan.hubs));
-        Ok(plan.map(|plan| Self { copy: copy.object, index: leaf.leaf.index, object, seed, table, plan }))
+        Ok(plan.map(|plan| Self { copy: copy.object, object, seed, table, plan }))
     }
 
     fn rebuild_payload(&self, service: &Publisher) -> Result<Option<Vec<u8>>, PublishError> {

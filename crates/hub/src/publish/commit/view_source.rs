@@ -60,6 +60,14 @@ pub(in crate::publish) enum OutgoingView<'v> {
 }
 
 impl OutgoingView<'_> {
+    /// `None` if it is too large to be in memory, and is encoded again for each use.
+    pub(in crate::publish) fn as_bytes(&self) -> Option<&[u8]> {
+        match self {
+            Self::View(view) => view.cached_bytes(),
+            Self::Bytes(bytes) => Some(bytes),
+        }
+    }
+
     pub(in crate::publish) fn check_size(self) -> Result<Self, PublishError> {
         let bytes = self.payload_bytes();
         if bytes > OBJECT_BYTES_MAX { Err(PublishError::TooLarge(bytes)) } else { Ok(self) }
