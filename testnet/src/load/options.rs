@@ -64,7 +64,7 @@ pub(crate) struct Options {
     /// TLP:AMBER events of the part `emergencies`.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(100..))]
     pub(super) amber: u32,
-    /// Programs without the activity record, whose searches and polls the part `emergencies` measures too.
+    /// Earlier programs to compare with, in the stage `edition` and (without the activity record) in the part `emergencies`.
     #[arg(long, value_name = "DIRECTORY")]
     pub(super) earlier_programs: Option<PathBuf>,
     /// Stages of the part `year`, separated by commas; all by default.
@@ -92,6 +92,8 @@ pub(crate) struct Options {
 pub(super) enum YearStage {
     /// `--editions` editions of a list of `--feed` values, with 1 % churn.
     Feed,
+    /// The time of three such editions, beside `--earlier-programs`. Runs only if it is named.
+    Edition,
     /// Pages of ten from MISP's search in a list of `--feed` values, compared with a small one.
     Pages,
     /// The disk space of `--intelmq` events.

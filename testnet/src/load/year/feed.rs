@@ -15,6 +15,7 @@ use crate::load::stage::{Figure, median, time_ms};
 const FIRST_EDITIONS: usize = 10;
 /// The later editions are reported in this many periods, to show whether disk and memory level off.
 const PERIODS: usize = 4;
+const TIMED_EDITIONS: usize = 3;
 
 /// Publishes `editions` editions of a list of `values` values, and compares the cost of later ones with the first.
 pub(super) fn benchmark_feed_editions(pair: &mut HubPair<'_>, values: usize, editions: usize) -> Result<Vec<Figure>> {
@@ -33,6 +34,25 @@ pub(super) fn benchmark_feed_editions(pair: &mut HubPair<'_>, values: usize, edi
 
     figures.extend(measure_later_editions(pair, values, editions)?);
     Ok(figures)
+}
+
+/// Publishes a list, and returns the median time of the next editions, and the hubs' mean processor time for one.
+pub(super) fn time_editions(pair: &mut HubPair<'_>, values: usize) -> Result<Vec<Figure>> {
+    let read_cpu_ms = |pair: &HubPair<'_>| anyhow::Ok(pair.read_cpu_ms(PUBLISHER)? + pair.read_cpu_ms(RECIPIENT)?);
+    publish_and_measure_edition(pair, values, 0)?;
+
+    let cpu_before = read_cpu_ms(pair)?;
+    let mut times = Vec::new();
+    for number in 1..=TIMED_EDITIONS {
+        times.push(publish_and_measure_edition(pair, values, number)?.0);
+    }
+    let cpu_ms = (read_cpu_ms(pair)? - cpu_before) / TIMED_EDITIONS as f64;
+    check_block_list(pair, values, TIMED_EDITIONS)?;
+
+    Ok(vec![
+        Figure::new("until it is stored at the recipient", median(times), " ms"),
+        Figure::new("processor time of both hubs, with extracts", cpu_ms, " ms"),
+    ])
 }
 
 /// Restarts the recipient, and compares the time of its first block list with that of receiving the values.

@@ -27,7 +27,8 @@ use crate::topology::Topology;
 use crate::{disk, founding};
 
 /// Stages that share two hubs. Those that measure disk space get empty ones, where no compaction of other data distorts it.
-const GROUPS: [&[YearStage]; 4] = [
+const GROUPS: [&[YearStage]; 5] = [
+    &[YearStage::Edition],
     &[YearStage::Feed],
     &[YearStage::Pages],
     &[YearStage::Telemetry],
@@ -53,6 +54,11 @@ pub(super) fn run_selected_stages(
         return run_stages_then_stop(story, pair, &GROUPS.concat(), options, 1, results);
     }
 
+    let mut earlier = options.earlier_programs.as_deref().map(Programs::from_directory).transpose()?;
+    if let Some(earlier) = &mut earlier {
+        earlier.softtoken.clone_from(&programs.softtoken);
+    }
+
     // A first pass at a tenth of the sizes shows how each cost grows.
     let divisors: &[usize] = if options.skip_tenth { &[1] } else { &[10, 1] };
     for divisor in divisors {
@@ -61,15 +67,37 @@ pub(super) fn run_selected_stages(
                 let topology = recreate_empty_consortium(programs, directory)?;
                 let pair = HubPair::start(runtime, programs, &topology)?;
                 run_stages_then_stop(story, pair, group, options, *divisor, results)?;
+
+                if let ([YearStage::Edition], Some(earlier), Some(stage)) = (group, &earlier, results.last_mut()) {
+                    story.run_step("The same with the earlier programs", || {
+                        add_earlier_editions(runtime, earlier, directory, options.feed / divisor, stage)
+                    })?;
+                }
             }
         }
     }
     Ok(())
 }
 
-/// Naming no stages selects them all.
+/// Runs the stage `edition` on new hubs of the `earlier` programs, and makes its figures the references of `stage`.
+fn add_earlier_editions(
+    runtime: &Runtime,
+    earlier: &Programs,
+    directory: &Path,
+    values: usize,
+    stage: &mut StageResults,
+) -> Result<()> {
+    let topology = recreate_empty_consortium(earlier, directory)?;
+    let mut pair = HubPair::start(runtime, earlier, &topology)?;
+    for (figure, reference) in stage.figures.iter_mut().zip(feed::time_editions(&mut pair, values)?) {
+        figure.reference = Some((reference.value, "with the earlier programs"));
+    }
+    pair.network.stop_all()
+}
+
+/// Naming no stages selects all but `edition`, which repeats a part of `feed`.
 fn is_stage_selected(options: &Options, stage: YearStage) -> bool {
-    options.stages.is_empty() || options.stages.contains(&stage)
+    (options.stages.is_empty() && stage != YearStage::Edition) || options.stages.contains(&stage)
 }
 
 /// Runs those of `stages` that are selected, with all sizes divided by `divisor`, and stops the hubs.
@@ -124,6 +152,7 @@ fn run_stage(
     let title = match stage {
         YearStage::Feed => format!("{} editions of a feed of {values} values", options.editions),
         YearStage::Pages => format!("Pages of ten of {} values", values.max(pages::VALUES_MIN)),
+        YearStage::Edition => format!("An edition of {values} values"),
         YearStage::Telemetry => format!("{telemetry} IntelMQ events"),
         YearStage::Pool => format!("A pool of {events} events"),
         YearStage::Situation => "A restart and a change of policy".to_owned(),
@@ -135,6 +164,7 @@ fn run_stage(
     let figures = story.run_step(&title, || match stage {
         YearStage::Feed => feed::benchmark_feed_editions(pair, values, options.editions.into()),
         YearStage::Pages => pages::compare_page_costs_by_size(pair, values.max(pages::VALUES_MIN)),
+        YearStage::Edition => feed::time_editions(pair, values),
         YearStage::Telemetry => telemetry::measure_telemetry_disk_usage(pair, telemetry),
         YearStage::Pool => pool::fill_and_measure_overhead(pair, events),
         YearStage::Situation => situation::benchmark_situation_page(pair),
