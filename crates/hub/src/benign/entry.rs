@@ -1,7 +1,7 @@
 //! Operators' entries in the guard, the allowlist that keeps benign values out of block lists.
 
 use cresset_interop::benign::is_checked;
-use cresset_interop::observable::Observable;
+use cresset_interop::observable::{Observable, strip_quotes};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +101,7 @@ pub fn parse_value(text: &str) -> Result<Observable, ServiceError> {
     if text.len() > VALUE_BYTES_MAX {
         return Err(ServiceError::usage_error(format!("a value has more than {VALUE_BYTES_MAX} bytes")));
     }
-    match Observable::read(text.trim().trim_start_matches("*.")) {
+    match Observable::read(strip_quotes(text).trim_start_matches("*.")) {
         Observable::Service(host, _) => Ok(host.into()),
         value if is_checked(&value) => Ok(value),
         _ => Err(ServiceError::usage_error(format!(

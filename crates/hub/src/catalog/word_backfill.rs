@@ -17,7 +17,7 @@ use super::Catalog;
 use super::indexing::{PROGRESS_PERIOD, increment_uuid};
 
 /// Holds the UUID at which the pass continues, or [`DONE`]. Raise its number whenever an unchanged object gets new terms.
-const PROGRESS: &str = "catalog/words-3";
+const PROGRESS: &str = "catalog/words-4";
 const DONE: [u8; 1] = [1];
 const BATCH: usize = 64;
 

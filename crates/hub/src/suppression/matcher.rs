@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 
 use cresset_interop::fields::text;
-use cresset_interop::observable::{Observable, Token, TokenKind, is_file_extension, tokens};
+use cresset_interop::observable::{Observable, Token, TokenKind, is_file_extension, strip_quotes, tokens};
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use minicbor::{Decode, Encode};
 
@@ -47,7 +47,7 @@ enum SpellingContext {
 
 /// The spellings of a value that differ in their tokens, the canonical one first. Errors do not repeat the value.
 pub(super) fn derive_spellings(key: &SuppressionKey, value: &str) -> Result<Vec<ValueSpelling>, ServiceError> {
-    let value = value.trim();
+    let value = strip_quotes(value);
     if !(CHARS_MIN..=CHARS_MAX).contains(&value.chars().count()) || !value.contains(char::is_alphanumeric) {
         return Err(ServiceError::usage_error(format!(
             "the value must have {CHARS_MIN} to {CHARS_MAX} characters, with a letter or digit among them"

@@ -100,8 +100,9 @@ impl BlockListForm {
                 &extract_observables(name, MispSchema::type_named(name), text),
             ),
             _ => {
-                // The general parser tries names last, which costs more than the check itself.
-                let domain = if self.kind() == "domain" { DomainName::new(text) } else { None };
+                // The general parser tries names last, which costs more than the check itself. A wildcard counts as its domain.
+                let domain =
+                    if self.kind() == "domain" { DomainName::new(text.trim_start_matches("*.")) } else { None };
                 guard.check(&domain.map_or_else(|| Observable::read(text), Observable::Domain))
             }
         };
@@ -128,6 +129,7 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
     let type_name = indicator.type_name.as_str();
     let mut values: Vec<BlockListValue> =
         indicator.observables.iter().filter_map(|observable| to_list_value(observable, type_name)).collect();
+    values.extend(indicator.wildcard_domain().as_ref().map(to_wildcard_value));
 
     if type_name == "domain|ip" {
         assign_suricata_rules_per_component(&mut values);
@@ -176,6 +178,13 @@ fn to_list_value(observable: &Observable, type_name: &str) -> Option<BlockListVa
         ..BlockListForm::NONE
     };
     Some(BlockListValue { text, pattern: String::new(), form })
+}
+
+/// Converts a wildcard for zones. Text lists leave it out, because their readers do not agree on what `*` means.
+fn to_wildcard_value(domain: &DomainName) -> BlockListValue {
+    let kind = find_name_index(&KINDS, "domain");
+    let form = BlockListForm { kind, in_zone: is_safe_rpz_name(domain.as_str()), ..BlockListForm::NONE };
+    BlockListValue { text: format!("*.{domain}"), pattern: String::new(), form }
 }
 
 fn find_name_index(names: &[&str], name: &str) -> u8 {
@@ -247,6 +256,7 @@ impl BlockListSyntax {
 /// Whether machines must not act on an indicator: it is a local address, a very wide network, or on a warning list.
 pub fn is_false_positive(indicator: &Indicator, warnings: &WarningLists) -> bool {
     indicator.observables.iter().any(is_reserved_or_too_wide)
+        || indicator.wildcard_domain().is_some_and(|domain| !warnings.find("domain", domain.as_str()).is_empty())
         || !warnings.find(&indicator.type_name, &indicator.value).is_empty()
 }
 
@@ -353,6 +363,16 @@ mod tests {
             written(BlockListSyntax::Suricata, "ip-src", "203.0.113.7")
                 .starts_with("alert ip 203.0.113.7 any -> $HOME_NET any (")
         );
+    }
+
+    #[test]
+    fn a_wildcard_blocks_only_the_names_below_its_domain() {
+        for type_name in ["domain", "hostname"] {
+            assert_eq!(written(BlockListSyntax::Rpz, type_name, "*.Evil[.]example"), "*.evil.example CNAME .\n");
+            assert_eq!(written(BlockListSyntax::Text, type_name, "*.evil.example"), "");
+        }
+        assert_eq!(written(BlockListSyntax::Rpz, "filename", "*.backup.zip"), "");
+        assert_eq!(written(BlockListSyntax::Rpz, "domain", "*.0.rpz-client-ip"), "");
     }
 
     #[test]

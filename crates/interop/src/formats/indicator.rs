@@ -17,7 +17,7 @@ use crate::formats::format::INTELMQ_MEDIA_TYPE;
 use crate::formats::misp::server::{Fields, is_true};
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::values::fields::{find_field_by_key, parse_posix_seconds, text};
-use crate::values::observable::{Host, Observable, parse_typed_value};
+use crate::values::observable::{DomainName, Host, Observable, parse_typed_value};
 use crate::values::timestamps::{in_seconds, parse_event_time};
 
 pub use plain_search::plain_matches;
@@ -156,6 +156,11 @@ pub(crate) fn find_time_by_keys(unit: &Unit, names: &[&str]) -> Option<u64> {
 }
 
 impl Indicator {
+    /// The domain of a wildcard such as `*.evil.example`, which is not among the observables.
+    pub fn wildcard_domain(&self) -> Option<DomainName> {
+        parse_wildcard_domain(&self.type_name, &self.value)
+    }
+
     /// Reads an attribute of a served MISP event. The result has the default marking, not the attribute's.
     pub fn of_misp_attribute(object: Option<&Fields>, attribute: &Fields) -> Option<Self> {
         let text = |key: &str| attribute.get(key).and_then(Value::as_str);
@@ -177,6 +182,14 @@ impl Indicator {
             comment: text("comment").filter(|comment| !comment.is_empty()).map(str::to_owned),
         })
     }
+}
+
+/// The domain of a value of a MISP type, if that value is a wildcard for host names.
+pub(crate) fn parse_wildcard_domain(type_name: &str, value: &str) -> Option<DomainName> {
+    if !type_name.starts_with("domain") && !type_name.starts_with("hostname") {
+        return None;
+    }
+    DomainName::from_wildcard(value.split('|').next()?)
 }
 
 pub(crate) fn extract_observables(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {

@@ -101,6 +101,8 @@ fn a_wildcard_is_guarded_like_its_domain() {
         let indicator = indicators(&MispSchema, &view).next().unwrap();
         let is_warned = view.units().iter().any(|unit| guard.check_unit(&MispSchema, &unit).is_some());
         assert_eq!((guard.check_indicator(&indicator).is_some(), is_warned), (is_guarded, is_guarded), "{value}");
+        let wildcard = cresset_interop::blocklist::values(&indicator).pop().unwrap();
+        assert_eq!(wildcard.form.is_benign(&wildcard.text, &guard), is_guarded, "{value}");
     }
 }
 

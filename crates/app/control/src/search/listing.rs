@@ -17,7 +17,7 @@ use cresset_hub::detection::{IndicatorAssessor, SCORE_MAX};
 use cresset_hub::error::ServiceError;
 use cresset_interop::benign::{Guard, is_checked};
 use cresset_interop::indicator::{Indicator, indicators};
-use cresset_interop::observable::{Observable, SearchValue};
+use cresset_interop::observable::{DomainName, Observable, SearchValue};
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Pap, Tlp};
@@ -148,7 +148,10 @@ impl BlockListExplainer {
         // Parse the value twice: as a search term to find matches, and exactly, to see whether a match covers all
         // of it.
         let sought = SearchValue::read(&explanation.value);
-        let exact_value = parse_value(&explanation.value).ok();
+        let exact_value = match DomainName::from_wildcard(&explanation.value) {
+            Some(_) => Some(Observable::read(&explanation.value)),
+            None => parse_value(&explanation.value).ok(),
+        };
 
         let matching = object.indicators.iter().flat_map(|indicator| split_by_matching_value(indicator, &sought));
         for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
@@ -266,6 +269,9 @@ fn entry_covers_value(listed: &Observable, value: &Observable) -> bool {
     match (listed, value) {
         (Observable::Network(network), Observable::Address(address)) => network.contains(address),
         (Observable::Network(network), Observable::Network(inner)) => network.contains(inner),
+        (Observable::Text(wildcard), Observable::Domain(name)) => {
+            DomainName::from_wildcard(wildcard).is_some_and(|domain| name.is_below(&domain))
+        }
         _ => listed == value,
     }
 }
@@ -278,6 +284,8 @@ fn split_by_matching_value(indicator: &Indicator, sought: &SearchValue) -> Vec<(
     for value in indicator.observables.iter().filter(|value| is_checked(value) && is_sought(value)) {
         values.push(if let Observable::Service(host, _) = value { host.clone().into() } else { value.clone() });
     }
+    let wildcard = indicator.wildcard_domain().map(|domain| Observable::Text(format!("*.{domain}")));
+    values.extend(wildcard.filter(is_sought));
     values.dedup();
     let single = |value: Observable| (value.clone(), Indicator { observables: vec![value], ..indicator.clone() });
     values.into_iter().map(single).collect()

@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use super::rows::{EncodedRows, RowWriter};
 
 /// Raise this when all extracts become outdated: with a new layout, or when schemas or observables are read differently.
-const COMMON_REVISION: u8 = 0;
+const COMMON_REVISION: u8 = 1;
 
 /// The extracts that a hub stores. The numbers are part of their keys, and [`ExtractId::of`] must accept them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

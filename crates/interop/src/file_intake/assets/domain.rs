@@ -4,10 +4,11 @@ use cresset_suffixes::PublicSuffixes;
 use psl::Psl;
 
 use crate::formats::benign::public_suffix_len;
-use crate::values::observable::{DomainName, Observable};
+use crate::values::observable::{DomainName, Observable, strip_quotes};
 
 /// The domain in A-labels. It may be written as `*.grid.example`, as `@grid.example`, or as the URL of its home page.
 pub(super) fn parse_domain(text: &str) -> Result<String, String> {
+    let text = strip_quotes(text);
     let bare = ["https://", "http://", "*.", "@", "."].iter().find_map(|start| text.strip_prefix(*start));
     let Observable::Domain(name) = Observable::read(bare.unwrap_or(text).trim_end_matches('/')) else {
         return Err("is not a domain: write it like grid.example, which covers its subdomains".to_owned());

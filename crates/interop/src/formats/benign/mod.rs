@@ -23,12 +23,10 @@ use sha2::{Digest, Sha256};
 
 use self::builtin::{BUILT_IN, NATIONAL};
 use self::index::{GuardIndex, GuardScope, NameMatches};
-use crate::formats::indicator::{Indicator, RULE_TYPES};
+use crate::formats::indicator::{Indicator, RULE_TYPES, parse_wildcard_domain};
 use crate::formats::misp::default_category;
 use crate::formats::misp::warninglist::WarningLists;
-use crate::values::observable::{
-    DomainName, Host, Observable, WebAddress, clean_and_refang, parse_typed_value, values_in,
-};
+use crate::values::observable::{Host, Observable, WebAddress, parse_typed_value, values_in};
 
 pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
 pub use lists::IndexedLists;
@@ -203,7 +201,9 @@ impl Guard {
         value: &str,
         observables: &[Observable],
     ) -> Option<BenignReason> {
-        if let Some(reason) = parse_wildcard_domain(type_name, value).and_then(|parent| self.check(&parent)) {
+        if let Some(reason) =
+            parse_wildcard_domain(type_name, value).and_then(|parent| self.check(&Observable::Domain(parent)))
+        {
             return Some(reason);
         }
         let has_only_text = observables.iter().all(|it| !is_checked(it)) && !RULE_TYPES.contains(&type_name);
@@ -225,8 +225,10 @@ impl Guard {
             Some(_) => MispSchema::type_named(&unit.type_name),
             None => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
         };
-        let mut values =
-            parse_wildcard_domain(&unit.type_name, &value).into_iter().chain(parse_typed_value(value_type, &value));
+        let mut values = parse_wildcard_domain(&unit.type_name, &value)
+            .map(Observable::Domain)
+            .into_iter()
+            .chain(parse_typed_value(value_type, &value));
         values.find_map(|value| self.check(&value).map(|reason| (value, reason)))
     }
 
@@ -372,15 +374,6 @@ pub fn is_checked(value: &Observable) -> bool {
         value,
         Observable::FileName(_) | Observable::AutonomousSystem(_) | Observable::Vulnerability(_) | Observable::Text(_)
     )
-}
-
-/// The domain of `*.example.org`. Such a value states no observable, but exports turn it into rules for the whole domain.
-fn parse_wildcard_domain(type_name: &str, value: &str) -> Option<Observable> {
-    if !value.contains('*') || !(type_name.starts_with("domain") || type_name.starts_with("hostname")) {
-        return None;
-    }
-    let name = clean_and_refang(value.split('|').next()?);
-    DomainName::read(name.strip_prefix("*.")?).map(Observable::Domain)
 }
 
 /// The length of a name's public suffix; more than that of the name if all its subdomains are public suffixes.

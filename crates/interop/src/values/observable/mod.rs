@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | address, network | shortest text; IPv4 in IPv6 as IPv4; a network of one address is that address | RFC 5952, RFC 4291 2.5.5.2, RFC 4632 |
 //! | domain | A-labels, lower case, no dot at the end | UTS 46 (not transitional), RFC 5890 |
+//! | wildcard | text: `*.` and the domain | RFC 4592 |
 //! | URL | as a browser reads it, without fragment; unreserved characters are not encoded | WHATWG URL, RFC 3986 6.2.2 |
 //! | mailbox | lower case: RFC 5321 allows case-sensitive local parts, but hosts do not use them | RFC 5321 |
 //! | digest | lower-case hexadecimal | |
@@ -43,8 +44,8 @@ pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
 pub(crate) use plain::clean_and_refang;
 pub use plain::plain_value;
-pub use refang::join_defanged;
 pub(crate) use refang::{is_invisible, join_defanged_value, strip_surrounding_marks};
+pub use refang::{join_defanged, strip_quotes};
 pub use search_value::{KeyRange, SearchValue};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
@@ -107,7 +108,13 @@ impl Observable {
         // Lower-casing can turn a non-ASCII letter into an ASCII one.
         parse_ignoring_surrounding_marks(&text)
             .or_else(|| parse_ignoring_surrounding_marks(&folded))
+            .or_else(|| DomainName::from_wildcard(&folded).map(|domain| Self::wildcard_below(domain.as_str())))
             .unwrap_or(Self::Text(folded))
+    }
+
+    /// The wildcard for the names below a domain in canonical form.
+    fn wildcard_below(domain: &str) -> Self {
+        Self::Text(format!("*.{domain}"))
     }
 
     /// Like [`Self::read`], but also canonicalises each half of a composite value such as `evil[.]example|198.51.100.7`.
@@ -134,12 +141,13 @@ impl Observable {
         Self::FileName(refang::strip_invisible_and_trim(text).to_lowercase())
     }
 
-    /// The separately searchable parts: the host of a URL, the domain of a mailbox, or a file's base name.
+    /// The separately searchable parts: the host of a URL, the domain of a mailbox or wildcard, or a file's base name.
     pub fn parts(&self) -> Vec<Self> {
         match self {
             Self::Service(host, _) => vec![host.clone().into()],
             Self::Url(url) => url.host().map(Self::from).into_iter().collect(),
             Self::Mailbox(mailbox) => vec![Self::Domain(mailbox.domain().clone())],
+            Self::Text(text) => DomainName::from_wildcard(text).map(Self::Domain).into_iter().collect(),
             Self::FileName(path) => match path.rsplit_once(['/', '\\']) {
                 Some((_, name)) if !name.is_empty() => vec![Self::FileName(name.to_owned())],
                 _ => Vec::new(),

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use idna::AsciiDenyList;
 use idna::uts46::{DnsLength, Hyphens, Uts46};
 
-use super::address;
+use super::{address, refang};
 
 /// Longest name and label (RFC 1035 2.3.4).
 const NAME_BYTES_MAX: usize = 253;
@@ -20,6 +20,15 @@ impl DomainName {
     /// Reads a name in any spelling.
     pub fn read(text: &str) -> Option<Self> {
         Self::new(&to_dns_ascii(text)?)
+    }
+
+    /// Reads the domain of a wildcard such as `*.evil.example`, in any spelling.
+    pub fn from_wildcard(text: &str) -> Option<Self> {
+        if text.len() > 4 * NAME_BYTES_MAX || !text.contains('*') {
+            return None;
+        }
+        let visible = refang::strip_invisible_and_trim(text);
+        Self::read(refang::refang(refang::strip_quotes(&visible)).strip_prefix("*.")?)
     }
 
     /// Accepts only the canonical spelling.
@@ -106,6 +115,10 @@ fn to_dns_ascii(text: &str) -> Option<String> {
     }
     if text.is_ascii() {
         return Some(text.to_ascii_lowercase());
+    }
+    // UTS 46 would encode typographic quotes as a part of the name. No registry allows them (RFC 5892).
+    if text.contains(refang::is_quotation_mark) {
+        return None;
     }
     let mapped =
         Uts46::new().to_ascii(text.as_bytes(), AsciiDenyList::URL, Hyphens::Allow, DnsLength::VerifyAllowRootDot);

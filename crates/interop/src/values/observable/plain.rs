@@ -67,8 +67,8 @@ fn refang_and_normalise(normalise: fn(&str) -> Option<String>, value: &str) -> O
 }
 
 fn normalise_host(text: &str) -> Option<String> {
-    match text.strip_prefix("*.") {
-        Some(parent) => Some(format!("*.{}", DomainName::read(parent)?)),
+    match DomainName::from_wildcard(text) {
+        Some(parent) => Some(format!("*.{parent}")),
         None => Some(Host::read(text)?.to_string()),
     }
 }

@@ -180,21 +180,32 @@ fn match_partially_defanged_symbol(text: &str) -> Option<(&'static str, usize)> 
     (text.starts_with("\\.") || after?.starts_with(char::is_alphanumeric)).then_some((".", 2))
 }
 
+/// The quotation marks of plain text, and those that word processors put in their place.
+pub(super) fn is_quotation_mark(c: char) -> bool {
+    matches!(c, '"' | '\'' | '`' | '‘'..='‟' | '«' | '»' | '‹' | '›')
+}
+
+/// A text without the white space and the pair of quotation marks around it.
+pub fn strip_quotes(text: &str) -> &str {
+    let text = text.trim();
+    text.strip_prefix(is_quotation_mark).and_then(|rest| rest.strip_suffix(is_quotation_mark)).map_or(text, str::trim)
+}
+
 /// A word without the quotation marks, brackets, emphasis and punctuation around it.
 pub(crate) fn strip_surrounding_marks(word: &str) -> &str {
-    const MARKS: [char; 11] = ['"', '\'', '`', '<', '>', '“', '”', '‘', '’', '«', '»'];
+    let is_mark = |c: char| is_quotation_mark(c) || matches!(c, '<' | '>');
     let word =
-        if word.ends_with("::") { word } else { word.trim_end_matches([',', ';', ':', '.']) }.trim_matches(MARKS);
+        if word.ends_with("::") { word } else { word.trim_end_matches([',', ';', ':', '.']) }.trim_matches(is_mark);
     let pairs = [("**", "**"), ("++", "++"), ("(", ")"), ("[", "]"), ("*", "*")];
     let inner = pairs.iter().find_map(|(open, close)| word.strip_prefix(open)?.strip_suffix(close));
-    let word = inner.unwrap_or(word).trim_matches(MARKS);
+    let word = inner.unwrap_or(word).trim_matches(is_mark);
     word.strip_prefix('\\').filter(|rest| rest.starts_with("http")).unwrap_or(word)
 }
 
 /// Like [`strip_surrounding_marks`], but treats an asterisk as a wildcard. `None` if there is nothing to strip.
 pub(super) fn try_strip_surrounding_marks(text: &str) -> Option<&str> {
     // A quotation mark that remains ends the value earlier, as in a row of CSV.
-    Some(strip_surrounding_marks(text))
+    Some(strip_surrounding_marks(text).trim())
         .filter(|inner| inner.len() < text.len() && !inner.contains('"') && !text.contains('*'))
 }
 

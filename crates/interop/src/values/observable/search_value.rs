@@ -37,7 +37,8 @@ impl SearchValue {
     /// Parses a value as a user types or pastes it. `*.evil.example` matches all subdomains.
     pub fn read(text: &str) -> Self {
         if let Some(domain) = parse_wildcard_domain(&refang::strip_invisible_and_trim(text)) {
-            return Self { first: SearchTarget::Below(domain), others: Vec::new() };
+            let others = list_wildcards_at_and_above(domain.as_str()).collect();
+            return Self { first: SearchTarget::Below(domain), others };
         }
         let value = Observable::parse_possibly_composite(text);
         let mut others = Vec::from_iter(wrap_noncanonical_spelling_as_text(text, &value));
@@ -46,6 +47,9 @@ impl SearchValue {
         }
         others.extend(identifier::parse_bare_asn(text.trim()).map(Observable::AutonomousSystem));
         others.push(Observable::file_name(text));
+        if let Observable::Domain(name) = &value {
+            others.extend(list_wildcards_at_and_above(name.as_str()).skip(1));
+        }
         // A trailing comma or full stop can be part of a URL, but usually belongs to the surrounding sentence.
         let bare = Some(refang::strip_surrounding_marks(text.trim()))
             .filter(|bare| *bare != text.trim())
@@ -118,8 +122,14 @@ impl SearchValue {
 
 /// The domain of `*.evil.example` and `.evil.example`.
 fn parse_wildcard_domain(text: &str) -> Option<DomainName> {
-    let plain = (text.len() <= RECOGNISED_BYTES_MAX).then(|| refang::refang(text))?;
+    let plain = (text.len() <= RECOGNISED_BYTES_MAX).then(|| refang::refang(refang::strip_quotes(text)))?;
     plain.strip_prefix("*.").or_else(|| plain.strip_prefix('.')).and_then(DomainName::read)
+}
+
+/// The wildcards of a name and of its parents. A name finds those that cover it, as an address finds its networks.
+fn list_wildcards_at_and_above(name: &str) -> impl Iterator<Item = Observable> {
+    let names = std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1));
+    names.filter(|name| name.contains('.')).map(Observable::wildcard_below)
 }
 
 /// Keys of all networks that contain `network`, except /0.

@@ -20,6 +20,25 @@ fn other(one: &str, two: &str) {
 }
 
 #[test]
+fn typographic_quotes_are_no_part_of_a_value() {
+    for value in ["a.bad.example", "*.bad.example", "a@bad.example", "http://bad.example/a", "192.0.2.1"] {
+        for (open, close) in [("“", "”"), ("„", "“"), ("‘", "’"), ("«\u{a0}", "\u{a0}»")] {
+            assert_eq!(Observable::read(&format!("{open}{value}{close}")), Observable::read(value));
+        }
+    }
+}
+
+#[test]
+fn a_wildcard_is_found_by_itself_its_domain_and_the_names_that_it_covers() {
+    let stored = of_value("hostname", "*.G.bad[.]example");
+    let finds = |text: &str| stored.iter().any(|value| SearchValue::read(text).accepts(value));
+    for text in ["*.g.bad.example", "g.bad.example", "a.b.g.bad.example", "*.bad.example"] {
+        assert!(finds(text), "{text}");
+    }
+    assert!(!finds("bad.example") && !finds("h.bad.example"));
+}
+
+#[test]
 fn spellings_of_one_thing_are_one() {
     same(
         "IPv4 address",
