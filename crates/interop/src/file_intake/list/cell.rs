@@ -3,7 +3,7 @@
 use super::entry::{ListValue, is_free_text_type};
 use super::hint::TypeHint;
 use super::range;
-use crate::values::observable::clean_and_refang;
+use super::url::{UrlContext, find_url_end};
 
 /// Maximum values in a cell or line. Longer ones are treated as unreadable.
 const VALUES_MAX: usize = 100_000;
@@ -33,7 +33,8 @@ pub(super) fn starts_with_address_or_network(cell: &str) -> bool {
 
 /// The values of a text whose type its column or its prefix states.
 pub(super) fn parse_typed_values(text: &str, hint: TypeHint) -> LeadingValues<'_> {
-    let mut values = parse_leading_values(text, hint);
+    let context = if hint == TypeHint::Url { UrlContext::Cell } else { UrlContext::FreeText };
+    let mut values = parse_values_in_context(text, hint, context);
     let is_whole_text = match hint {
         // A file can be called `evil.com` or `a@b.zip`, and a "file" can be given by its hash or its URL.
         TypeHint::File => !values.entries.first().is_some_and(|first| {
@@ -54,12 +55,16 @@ pub(super) fn parse_typed_values(text: &str, hint: TypeHint) -> LeadingValues<'_
 
 /// The run of values at the beginning of a text.
 pub(super) fn parse_leading_values(text: &str, hint: TypeHint) -> LeadingValues<'_> {
+    parse_values_in_context(text, hint, UrlContext::FreeText)
+}
+
+fn parse_values_in_context(text: &str, hint: TypeHint, context: UrlContext) -> LeadingValues<'_> {
     let mut values = LeadingValues { entries: Vec::new(), rest: skip_separators(text) };
     if let Some(entry) = parse_path_or_registry_key(values.rest, hint) {
         return LeadingValues { entries: vec![entry], rest: "" };
     }
 
-    while let Some((entries, rest)) = parse_next_value(values.rest, hint) {
+    while let Some((entries, rest)) = parse_next_value(values.rest, hint, context) {
         if let Some(first) = values.entries.first()
             && let Some(entry) = entries.first()
             && only_describes_first_value(first, entry)
@@ -97,7 +102,7 @@ fn parse_path_or_registry_key(text: &str, hint: TypeHint) -> Option<ListValue> {
 }
 
 /// Parses the value or address range at the start of a text, and returns it with the text after it.
-fn parse_next_value(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)> {
+fn parse_next_value(text: &str, hint: TypeHint, context: UrlContext) -> Option<(Vec<ListValue>, &str)> {
     // A range can take up to three words, as in `192.0.2.1 - 192.0.2.9`.
     let (word, after) = split_first_word(text);
     let (second, after_second) = split_first_word(after.trim_start());
@@ -107,26 +112,24 @@ fn parse_next_value(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)
     }
 
     let entry = ListValue::from_word(word, hint)?;
-    let Some(end) = find_value_end_beyond_separator(text, hint) else { return Some((vec![entry], after)) };
+    let end = match entry.type_name {
+        "url" | "link" => find_url_end(text, word, context),
+        _ => word.len() + measure_port_suffix(after),
+    };
+    if end == word.len() {
+        return Some((vec![entry], after));
+    }
+
     let (whole, rest) = text.split_at_checked(end)?;
     Some((vec![ListValue::from_word(whole, hint)?], rest))
 }
 
-/// Returns where the first value ends if it includes the separator after its first word.
-fn find_value_end_beyond_separator(text: &str, hint: TypeHint) -> Option<usize> {
-    let (word, after) = split_first_word(text);
-    let (following, _) = split_first_word(after.strip_prefix([',', ';', '|'])?);
-
-    // MISP writes a port as `|443`.
-    if after.starts_with('|') && following.parse::<u16>().is_ok() {
-        return Some(word.len() + 1 + following.len());
+/// The length of a port at the start of a text, which MISP writes as `|443`; 0 if there is none.
+fn measure_port_suffix(text: &str) -> usize {
+    match text.strip_prefix('|').map(split_first_word) {
+        Some((port, _)) if port.parse::<u16>().is_ok() => 1 + port.len(),
+        _ => 0,
     }
-
-    // A URL can have commas.
-    let is_in_url = clean_and_refang(word).contains("://")
-        && !following.is_empty()
-        && ListValue::from_word(following, hint).is_none();
-    is_in_url.then(|| text.find(' ').unwrap_or(text.len()))
 }
 
 fn is_separator(c: char) -> bool {

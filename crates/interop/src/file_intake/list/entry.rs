@@ -44,6 +44,7 @@ pub(super) enum TypeAmbiguity {
     InSignature,
     NotDefanged,
     ConditionalRule,
+    HasException,
 }
 
 impl TypeAmbiguity {
@@ -56,6 +57,7 @@ impl TypeAmbiguity {
             Self::InSignature => "was read as part of a mail's signature",
             Self::NotDefanged => "is not defanged like the other values, so it may be harmless",
             Self::ConditionalRule => "blocks its host only under a condition",
+            Self::HasException => "covers a name that the list allows",
         }
     }
 
@@ -64,6 +66,7 @@ impl TypeAmbiguity {
         match self {
             Self::InSignature => "put it under a heading such as `Indicators:`",
             Self::ConditionalRule => "remove the rule's options",
+            Self::HasException => "remove the exception",
             _ => "defang it or name its type",
         }
     }
@@ -113,6 +116,8 @@ impl ListValue {
         let (wildcard, name) = plain.strip_prefix("*.").map_or(("", &*plain), |name| ("*.", name));
         let entry = match DomainName::read(name) {
             Some(domain) if !wildcard.is_empty() => {
+                // Only among files is `*.backup.zip` a pattern for their names.
+                let hint = if hint == TypeHint::File { hint } else { TypeHint::Host };
                 Self::from_dotted_name(name, &domain, hint, is_defanged).filter(Self::is_host)?;
                 Self::new("hostname", format!("*.{domain}"))
             }
@@ -156,7 +161,7 @@ impl ListValue {
         let titled_link = if is_defanged || hint == TypeHint::Url { None } else { strip_link_title(text) };
         let found = parse_indicator(titled_link.unwrap_or(text))?;
 
-        if only_resembles_indicator_type(found.type_name, &found.value, text, is_defanged) {
+        if only_resembles_indicator_type(found.type_name, &found.value, text, is_defanged || hint == TypeHint::Url) {
             return None;
         }
 
@@ -221,7 +226,7 @@ impl ListValue {
 }
 
 /// Whether a `text` only resembles an indicator of the type that it was parsed as.
-fn only_resembles_indicator_type(type_name: &str, value: &str, text: &str, is_defanged: bool) -> bool {
+fn only_resembles_indicator_type(type_name: &str, value: &str, text: &str, expects_host: bool) -> bool {
     match type_name {
         // Host and file names count only if they parse as dotted names.
         "filename" | "domain" | "hostname" => true,
@@ -229,7 +234,7 @@ fn only_resembles_indicator_type(type_name: &str, value: &str, text: &str, is_de
         "ip-dst" => value.parse().is_ok_and(is_sink_address),
         // Windows writes `https://+/path` for where a server listens.
         "url" if text.contains("://") => text.contains("://+") || text.contains("://*"),
-        "url" => !begins_with_host(text, is_defanged),
+        "url" => !begins_with_host(text, expects_host),
         _ => false,
     }
 }
@@ -335,9 +340,9 @@ pub(super) fn is_free_text_type(type_name: &str) -> bool {
 }
 
 /// `evil.example/a` is a URL, and `Trojan.Agent/Gen` is not.
-fn begins_with_host(text: &str, is_defanged: bool) -> bool {
+fn begins_with_host(text: &str, expects_host: bool) -> bool {
     let host = text.split(['/', '?']).next().unwrap_or_default();
-    let hint = if is_defanged { TypeHint::Host } else { TypeHint::Any };
+    let hint = if expects_host { TypeHint::Host } else { TypeHint::Any };
     DomainName::read(host)
         .is_none_or(|name| ListValue::from_dotted_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
 }

@@ -1,9 +1,9 @@
-//! A line outside a table: values with a bullet, a prefix or a remark, or a line of a hosts file or an ad-block list.
+//! A line of free text: values with a bullet, a prefix or a remark.
 
 use std::borrow::Cow;
 
 use super::cell::{self, LeadingValues};
-use super::entry::{ListValue, TypeAmbiguity, is_sink_address};
+use super::entry::ListValue;
 use super::hint::{self, TypeHint, split_words};
 use super::labels::find_restrictions_in_remark;
 use super::parsed_row::ParsedRow;
@@ -17,8 +17,6 @@ const BARE_PREFIX_WORDS_MAX: usize = 3;
 const REMARK_WORDS_MAX: usize = 14;
 /// Maximum words in a remark that states a value's role or type, such as `victim` or `TLS certificate`.
 pub(super) const ROLE_WORDS_MAX: usize = 4;
-/// Options of an ad-block rule with which it still blocks its host on every site.
-const UNCONDITIONAL_OPTIONS: [&str; 7] = ["3p", "all", "doc", "document", "important", "popup", "third-party"];
 const BULLETS: [char; 9] = ['-', '*', '+', '•', '·', '–', '—', '▪', '>'];
 
 pub(super) fn is_comment(line: &str) -> bool {
@@ -43,18 +41,9 @@ pub(super) fn normalise_spacing(text: &str) -> Cow<'_, str> {
 /// Extracts the values of a line, unless it is prose. `hint` comes from the heading.
 pub(super) fn parse_row(line: &str, hint: TypeHint) -> Option<ParsedRow> {
     let line = normalise_spacing(strip_bullet(line));
-    if let Some(row) = parse_adblock_or_dnsmasq_rule(&line) {
-        return Some(row);
-    }
-    if is_ad_block_rule(&line) {
-        return None;
-    }
-
     let (text, trailing_remark) = split_trailing_remark(&line);
     let mut row = ParsedRow::default();
-    let values = parse_hosts_file_line(text)
-        .or_else(|| parse_unprefixed_values(text, hint))
-        .or_else(|| parse_prefixed_values(text, hint, &mut row));
+    let values = parse_unprefixed_values(text, hint).or_else(|| parse_prefixed_values(text, hint, &mut row));
 
     let values = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
     add_values_and_remarks(row, values, trailing_remark, hint)
@@ -104,6 +93,18 @@ fn split_extra_values_from_remark(text: &str, hint: TypeHint, values: &mut Vec<L
         }
     }
     remarks.join(" - ")
+}
+
+/// Applies the `comment` of a statement, which is shared, and its `other_texts`, which are not.
+pub(super) fn add_remarks_of_statement(row: &mut ParsedRow, comment: &str, other_texts: &[&str]) {
+    if !comment.is_empty() {
+        apply_remark_to_row(row, comment);
+        add_shared_remark(row, comment);
+    }
+    for text in other_texts.iter().filter(|text| !text.is_empty() && **text != comment) {
+        apply_remark_to_row(row, text);
+        add_unshared_remark(row, text);
+    }
 }
 
 fn apply_remark_to_row(row: &mut ParsedRow, remark: &str) {
@@ -162,45 +163,6 @@ fn retype_digests(values: &mut [ListValue], words: &[String]) {
     }
 }
 
-/// Whether a line is a rule of an ad-block list. `shop.example##.banner` only hides a part of that site's pages.
-pub(super) fn is_ad_block_rule(line: &str) -> bool {
-    let is_cosmetic = line.split_once('#').is_some_and(|(sites, rest)| {
-        sites.contains('.')
-            && !sites.contains([' ', '\t', '/'])
-            && rest.trim_start_matches(['@', '?', '$']).starts_with('#')
-    });
-    is_cosmetic || line.trim_start_matches('@').starts_with("||") && line.contains(['^', '$'])
-}
-
-/// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless. `$badfilter` cancels a rule.
-fn parse_adblock_or_dnsmasq_rule(line: &str) -> Option<ParsedRow> {
-    let exception = line.strip_prefix("@@");
-    let pattern = exception.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
-    let is_dnsmasq = line.starts_with('a');
-    let end = if is_dnsmasq { pattern.find('/') } else { pattern.find(['^', '$', ' ']) };
-    let (target, options) = pattern.split_at(end.unwrap_or(pattern.len()));
-
-    let conditions = if is_dnsmasq { "" } else { options.split(' ').next().unwrap_or_default() };
-    let conditions = || conditions.split(['^', '$', ',', '|']).filter(|option| !option.is_empty());
-    let to_ids = conditions().any(|option| option == "badfilter").then_some(false);
-    let is_conditional = conditions().any(|option| !UNCONDITIONAL_OPTIONS.contains(&option));
-    let doubt = (is_conditional && to_ids.is_none() && exception.is_none()).then_some(TypeAmbiguity::ConditionalRule);
-
-    let entry = ListValue { is_announced: true, ambiguity: doubt, ..ListValue::from_word(target, TypeHint::Host)? };
-    let signs = signs::in_cell(options);
-    Some(ParsedRow { entries: vec![entry], to_ids, is_benign: exception.is_some(), signs, ..ParsedRow::default() })
-}
-
-/// Whether this is a hosts file line, including one for `localhost`, which yields no value.
-pub(super) fn is_hosts_file_line(line: &str) -> bool {
-    parse_hosts_file_line(line).is_some()
-}
-
-fn parse_hosts_file_line(text: &str) -> Option<LeadingValues<'_>> {
-    let (address, names) = text.split_once(char::is_whitespace)?;
-    address.parse().is_ok_and(is_sink_address).then(|| cell::parse_leading_values(names, TypeHint::Host))
-}
-
 fn parse_unprefixed_values(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
     let mut values = cell::parse_leading_values(text, hint);
     let first = values.entries.first()?;
@@ -251,7 +213,13 @@ impl Prefix<'_> {
     /// Parses the values after the prefix. `Mutex:` states their type, while other prefixes only suggest one.
     fn parse_following_values(self, rest: &str, named_type: Option<TypeHint>, hint: TypeHint) -> LeadingValues<'_> {
         let states_type = self.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
-        if states_type { cell::parse_typed_values(rest, hint) } else { cell::parse_leading_values(rest, hint) }
+        // Unlike in a cell, a remark can follow a URL without any mark.
+        let is_url = hint == TypeHint::Url && !rest.starts_with('/');
+        if states_type && !is_url {
+            cell::parse_typed_values(rest, hint)
+        } else {
+            cell::parse_leading_values(rest, hint)
+        }
     }
 
     /// After a prefix that names no type of indicator, the value itself must show that it is one.

@@ -4,6 +4,7 @@
 
 mod amend;
 mod attribute;
+mod banner;
 mod category;
 mod cell;
 mod coded_cell;
@@ -34,8 +35,10 @@ mod row_category;
 mod row_reader;
 mod rows;
 mod section;
+mod syntax;
 mod table;
 mod text_line;
+mod url;
 mod workbook;
 
 use cresset_protocol::object::marking::Tlp;

@@ -19,7 +19,13 @@ pub(super) fn parse_leading_range(words: &[&str], hint: TypeHint) -> Option<(Vec
         return Some((to_list_values(parse_range_bounds(from, to)?, hint), 1));
     }
     if let Some((network, mask)) = first.split_once('/') {
-        let networks = network_from_mask(parse_non_sink_address(network)?, parse_non_sink_address(mask)?)?;
+        let address = parse_non_sink_address(network)?;
+        let networks = match mask.parse() {
+            Ok(length) if address.is_ipv4() && has_zero_padded_octet(network) => {
+                vec![IpNet::new(address, length).ok()?]
+            }
+            _ => network_from_mask(address, parse_non_sink_address(mask)?)?,
+        };
         return Some((to_list_values(networks, hint), 1));
     }
 
@@ -81,9 +87,12 @@ fn parse_non_sink_address(word: &str) -> Option<IpAddr> {
     })
 }
 
-/// Parses an address such as `203.000.113.007`. Rejects `010`, which some programs read as octal 8.
+/// Parses an address such as `203.000.113.007`. Some programs read `010` as octal 8, so it is accepted only if all
+/// octets are padded to three digits, as feeds do for sorting.
 fn parse_zero_padded_ipv4(word: &str) -> Option<Ipv4Addr> {
-    let octet = |text: &str| text.parse::<u8>().ok().filter(|number| *number < 8 || !text.starts_with('0'));
+    let is_fixed_width = word.split('.').all(|octet| octet.len() == 3);
+    let octet =
+        |text: &str| text.parse::<u8>().ok().filter(|number| is_fixed_width || *number < 8 || !text.starts_with('0'));
     let octets: Vec<u8> = word.split('.').map(octet).collect::<Option<_>>()?;
     <[u8; 4]>::try_from(octets).ok().map(Ipv4Addr::from)
 }

@@ -1,11 +1,11 @@
-//! Reads a text or sheet line by line, as standalone lines or as rows of [`tables`].
+//! Reads a text or sheet line by line, as standalone lines, as [`statements`] or as rows of [`tables`].
 
 mod records;
+mod statements;
 mod tables;
 
 use std::collections::BTreeSet;
 
-use super::cell;
 use super::column::{ChoiceOrigin, ColumnChoice, ColumnMeaning};
 use super::edition;
 use super::entry::TypeAmbiguity;
@@ -21,8 +21,10 @@ use super::record::{Separator, is_divider_or_code_fence};
 use super::report::NoteKind;
 use super::row_reader::parse_victims;
 use super::section::{self, SectionContext};
+use super::syntax::TextSyntax;
 use super::table::Table;
 use super::text_line::{PHRASE_WORDS_MAX, TextLine};
+use super::{banner, cell, url};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
@@ -43,6 +45,7 @@ pub(super) struct ListReader<'c> {
     searches_left: usize,
     name: String,
     section: SectionContext,
+    syntax: TextSyntax,
     table: Option<Table>,
     /// Whether a heading has ended the table, so that only lines with all of its cells continue it.
     is_interrupted: bool,
@@ -91,6 +94,7 @@ impl<'c> ListReader<'c> {
         self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines_error)?;
         let signs_by_line = signs::find_signs_in_list_lines(text);
         self.begin_sheet(name);
+        self.detect_syntax(&lines)?;
 
         // A row with a quoted cell can take several lines.
         let mut index = 0;
@@ -142,6 +146,12 @@ impl<'c> ListReader<'c> {
         if self.is_current_table_row(cursor) && !is_comment(cursor.line) {
             return self.read_table_row(cursor);
         }
+        if let Some(statement) = self.syntax.parse_line(cursor.lines) {
+            return self.read_statement(cursor, &statement).map(|()| 1);
+        }
+        if !self.syntax.is_free_text() {
+            return self.read_line_between_statements(cursor).map(|()| 1);
+        }
         self.read_line_outside_table(cursor)
     }
 
@@ -151,15 +161,20 @@ impl<'c> ListReader<'c> {
         if !is_comment && self.try_begin_known_table(cursor)? {
             return self.read_table_row(cursor);
         }
-        let row = if is_comment { None } else { line::parse_row(cursor.line, self.choose_hint_and_mark_used()) };
+        if self.syntax.is_name_list && self.event.is_empty() {
+            self.section.forget_banner_type();
+        }
 
-        let may_be_table = !line::is_ad_block_rule(cursor.line);
+        let url = if self.syntax.is_url_list { url::encode_spaces_in_line(cursor.line) } else { None };
+        let text = url.as_deref().unwrap_or(cursor.line);
+        let row = if is_comment { None } else { line::parse_row(text, self.choose_hint_and_mark_used()) };
+
         // IntelMQ's `feed.name` looks like a domain.
         let may_be_header = row.is_none() || self.event.is_empty() || cursor.line.contains("classification.type");
-        if may_be_table && may_be_header && self.begin_table_if_header(cursor, true)? {
+        if may_be_header && self.begin_table_if_header(cursor, true)? {
             return Ok(1);
         }
-        if may_be_table && !is_comment && self.try_begin_headerless_table(cursor)? {
+        if !is_comment && self.try_begin_headerless_table(cursor)? {
             return self.read_table_row(cursor);
         }
 
@@ -194,6 +209,13 @@ impl<'c> ListReader<'c> {
             }
         }
         self.record_row_if_unclear(cursor.line, &row);
+        if row.is_benign
+            && let Some(heading) = self.section.unreported_benign_heading.take()
+        {
+            let line = self.event.report.line_location(cursor.number);
+            let what = "and the rest of its section are not for detection, because a comment calls them harmless";
+            self.event.report.add_line_note(NoteKind::Ambiguous, line, what, &heading);
+        }
         self.section.mark_content_seen();
         self.event.add_row(self.event.report.line_location(cursor.number), row)
     }
@@ -214,6 +236,7 @@ impl<'c> ListReader<'c> {
                 self.unused_choices.remove(&at);
                 hint
             }
+            _ if self.syntax.is_name_list && self.section.hint() == TypeHint::Any => TypeHint::Host,
             _ => self.section.hint(),
         }
     }
@@ -272,7 +295,7 @@ impl<'c> ListReader<'c> {
     /// Applies a `Key: value` line, which can name a victim, or call the file above it harmless.
     fn apply_key_value_line(&mut self, line: &TextLine<'_>, follows_value: bool) -> Result<(), IntakeError> {
         let Some((key, value)) = line.field else { return Ok(()) };
-        if line.signs.victim && signs::names_victim(key) {
+        if line.signs.victim && signs::names_victim(key) && !banner::explains_count(line.text) {
             self.section.begin_victim_section();
             self.event.add_victims(parse_victims(value))?;
         } else if follows_value && hint::states_benign_verdict(&split_words(value)) {
@@ -283,18 +306,17 @@ impl<'c> ListReader<'c> {
 
     /// Applies a line to the current section as a heading or as prose, and decides whether it is understood.
     fn update_section_and_classify_line(&mut self, line: &TextLine<'_>) -> LineOutcome {
-        let is_hosts_entry = line::is_hosts_file_line(line.text);
-        let mut is_recognised = is_hosts_entry;
-        if !line.is_title {
-            self.section.apply_prose_line(line.text);
-        } else if !is_hosts_entry {
+        let mut is_recognised = false;
+        if line.is_title {
             is_recognised = self.section.apply_heading(line.text);
+        } else {
+            self.section.apply_prose_line(line.text);
         }
 
         let is_unexplained = !line.has_markup && !is_recognised && line.signs.is_empty();
         self.other_lines += usize::from(is_unexplained);
 
-        if (line.states_handling && line.signs.tlp.is_none()) || is_hosts_entry || line::is_ad_block_rule(line.text) {
+        if line.states_handling && line.signs.tlp.is_none() {
             LineOutcome::Text
         } else if is_unexplained && line.may_contain_unparsed_indicator() {
             LineOutcome::NotUnderstood
@@ -360,6 +382,7 @@ impl<'c> ListReader<'c> {
         let cells = Separator::Character('\t').split(cursor.lines.first().unwrap_or(&""));
         let row = match &mut self.table {
             Some(table) => Some(table.read_row(&cells, &self.section).row),
+            None if self.syntax.parse_line(cursor.lines).is_some() => None,
             None => line::parse_row(cursor.line, self.section.hint()),
         };
 

@@ -1,9 +1,9 @@
 //! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
 
-use super::category;
 use super::hint::{self, TypeHint, has_any_word, split_words};
 use super::line::{ROLE_WORDS_MAX, is_comment, strip_bullet};
 use super::prose::split_key_value;
+use super::{banner, category};
 use crate::formats::signs;
 
 /// Maximum words in a heading that has neither markup nor a colon.
@@ -15,6 +15,8 @@ const REPORT_WORDS: &str = "analysis article available blog blogpost details pap
 pub(super) struct SectionContext {
     hint: TypeHint,
     pub(super) is_benign: bool,
+    /// The comment that called the values harmless, until the publisher is told. It may only be a part of a banner.
+    pub(super) unreported_benign_heading: Option<String>,
     victims: Option<VictimHeading>,
     /// Whether the heading calls the values the attacker's.
     pub(super) is_of_attackers: bool,
@@ -65,11 +67,23 @@ impl SectionContext {
     pub(super) fn apply_heading(&mut self, line: &str) -> bool {
         let words = split_words(line);
         let depth = heading_depth(line);
+        if banner::explains_count(line) || banner::is_about_upkeep(line) && !self.is_victim_heading(line, &words) {
+            return false;
+        }
 
         // Record the type of value that the heading names, and whether it calls them harmless or the attacker's.
-        let topic = TypeHint::from_keywords(&words);
+        let topic = match TypeHint::from_keywords(&words) {
+            // `# Reference: https://…` has its own link, and says nothing about the URLs below it.
+            Some(TypeHint::Reference) if is_comment(line) && banner::has_contact(line) => None,
+            topic => topic,
+        };
         self.update_type_hint(topic);
         self.record_benign_or_attacker_heading(&words);
+        if !self.is_benign {
+            self.unreported_benign_heading = None;
+        } else if is_comment(line) && hint::states_benign_verdict(&words) {
+            self.unreported_benign_heading = Some(line.to_owned());
+        }
 
         // A mail's signature can say "Malware analyst" and "Website:", so only the clear heading of a list ends it.
         if is_list_heading(line, &words, topic) {
@@ -133,6 +147,13 @@ impl SectionContext {
         }
     }
 
+    /// Forgets that a line such as "# File generated daily" seemed to announce files or the names of malware.
+    pub(super) fn forget_banner_type(&mut self) {
+        if matches!(self.hint, TypeHint::File | TypeHint::Name) {
+            self.hint = TypeHint::Any;
+        }
+    }
+
     /// Processes a line such as `Victim: Example Ltd`, which that victim's hosts may follow.
     pub(super) fn begin_victim_section(&mut self) {
         self.victims.get_or_insert(VictimHeading { depth: 0, has_subheadings: Some(false) });
@@ -141,8 +162,10 @@ impl SectionContext {
     pub(super) fn apply_prose_line(&mut self, line: &str) {
         self.mark_content_seen();
         let words = split_words(line);
-        self.expects_link =
-            has_any_word(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::has_hostile_word(&words);
+        self.expects_link = has_any_word(&words, REPORT_WORDS)
+            && !line.ends_with('.')
+            && !hint::has_hostile_word(&words)
+            && !banner::has_contact(line);
         self.announces_urls =
             TypeHint::from_keywords(&words) == Some(TypeHint::Url) && line.ends_with(char::is_alphabetic);
     }

@@ -5,10 +5,15 @@ use mail_parser::decoders::html::add_html_token;
 use super::Result;
 use super::grid::{CellSpan, TableTextWriter};
 
-/// Elements that do not break a line.
+/// Elements that do not break a line, apart from links.
 const INLINE: &str =
-    "a abbr b big code em font i img ins kbd mark nobr o:p s samp small span strong sub sup text:span tt u wbr";
+    "abbr b big code em font i img ins kbd mark nobr o:p s samp small span strong sub sup text:span tt u wbr";
 const ENTITY_BYTES_MAX: usize = 34;
+/// The target of a link is cut off here, beyond the length of any value.
+const TARGET_BYTES_MAX: usize = 9 << 10;
+
+/// Takes the text and the target of a link, and returns the text to write in its place.
+type LinkRewriter<'r> = &'r mut dyn FnMut(&str, &str) -> String;
 
 pub(crate) struct HtmlText {
     pub(crate) text: String,
@@ -18,12 +23,24 @@ pub(crate) struct HtmlText {
 
 pub(crate) fn is_html(text: &str) -> bool {
     let start: String = text.trim_start().chars().take(20).flat_map(char::to_lowercase).collect();
-    ["<!doctype html", "<html", "<body", "<table"].iter().any(|tag| start.starts_with(tag))
+    ["<!doctype html", "<html", "<body", "<table", "<pre>"].iter().any(|tag| start.starts_with(tag))
 }
 
 /// Extracts the visible and the hidden text of an HTML document. Tables become tab-separated rows.
 pub(crate) fn extract_text(markup: &str) -> Result<HtmlText> {
-    let mut reader = HtmlReader::default();
+    extract_text_rewriting_links(markup, &mut |text, _| text.to_owned())
+}
+
+/// Like [`extract_text`]. A link that spans several lines or cells is passed to `rewrite_link` once for each.
+pub(crate) fn extract_text_rewriting_links(markup: &str, rewrite_link: LinkRewriter<'_>) -> Result<HtmlText> {
+    let mut reader = HtmlReader {
+        grid: TableTextWriter::default(),
+        hidden: String::new(),
+        is_preformatted: false,
+        link_target: None,
+        link_start: 0,
+        rewrite_link,
+    };
     let mut rest = markup;
 
     while let Some((text, after_bracket)) = rest.split_once('<') {
@@ -32,17 +49,21 @@ pub(crate) fn extract_text(markup: &str) -> Result<HtmlText> {
     }
 
     append_decoded_text(reader.grid.current_text_mut(), rest, reader.is_preformatted);
+    reader.rewrite_link_text();
     Ok(HtmlText { text: reader.grid.finish()?, hidden: reader.hidden })
 }
 
-#[derive(Default)]
-struct HtmlReader {
+struct HtmlReader<'r> {
     grid: TableTextWriter,
     hidden: String,
     is_preformatted: bool,
+    link_target: Option<String>,
+    /// Where the open link begins in the current text.
+    link_start: usize,
+    rewrite_link: LinkRewriter<'r>,
 }
 
-impl HtmlReader {
+impl HtmlReader<'_> {
     /// Reads the comment or tag that follows a `<`, and returns the text after it.
     fn consume_tag_or_comment<'t>(&mut self, after_bracket: &'t str) -> Result<&'t str> {
         if let Some(comment) = after_bracket.strip_prefix("!--") {
@@ -72,8 +93,15 @@ impl HtmlReader {
             self.hidden.push('\n');
         }
 
+        let name = lowercase_tag_name(tag);
+        if INLINE.split(' ').any(|inline| inline == name) {
+            return Ok(());
+        }
+
+        self.rewrite_link_text();
         let is_end = tag.starts_with('/');
-        match lowercase_tag_name(tag).as_str() {
+        match name.as_str() {
+            "a" => self.link_target = find_link_target(tag),
             "style" | "script" if !is_end => self.skip_code_keeping_tlp_lines(rest),
             "table" if is_end => self.grid.end_table()?,
             "table" => self.grid.begin_table()?,
@@ -84,10 +112,19 @@ impl HtmlReader {
                 self.is_preformatted = !is_end;
                 self.grid.end_line();
             }
-            name if INLINE.split(' ').any(|inline| inline == name) => {}
             _ => self.grid.end_line(),
         }
+        self.link_start = self.grid.current_text_mut().len();
         Ok(())
+    }
+
+    fn rewrite_link_text(&mut self) {
+        let Some(target) = &self.link_target else { return };
+        let text = self.grid.current_text_mut();
+        if let Some(shown) = text.get(self.link_start..) {
+            let rewritten = (self.rewrite_link)(shown, target);
+            text.replace_range(self.link_start.., &rewritten);
+        }
     }
 
     fn skip_code_keeping_tlp_lines(&mut self, rest: &mut &str) {
@@ -103,6 +140,26 @@ impl HtmlReader {
 fn lowercase_tag_name(tag: &str) -> String {
     let name = tag.trim_start_matches('/').split(|c: char| c == '/' || c.is_whitespace()).next();
     name.unwrap_or_default().to_ascii_lowercase()
+}
+
+/// The first `href` of a tag. The attributes are read in order, so that `data-href` or a title cannot pose as it.
+fn find_link_target(tag: &str) -> Option<String> {
+    let mut rest = tag;
+    loop {
+        let (names, after) = rest.split_once('=')?;
+        let after = after.trim_start();
+        let (value, next) = match after.split_at_checked(1) {
+            Some((quote @ ("\"" | "'"), inside)) => inside.split_once(quote).unwrap_or((inside, "")),
+            _ => after.split_once(char::is_whitespace).unwrap_or((after, "")),
+        };
+
+        let name = names.trim_end().rsplit(|c: char| c.is_whitespace() || c == '/').next()?;
+        if name.eq_ignore_ascii_case("href") {
+            let value = value.trim();
+            return value.get(..value.floor_char_boundary(TARGET_BYTES_MAX)).map(resolve_entities);
+        }
+        rest = next;
+    }
 }
 
 fn parse_cell_span(tag: &str) -> CellSpan {

@@ -45,6 +45,8 @@ impl<'a> FileSample<'a> {
 /// Whether a text is empty, or begins like JSON or XML and not like `[2001:db8::1]:443` or `[domains]`.
 pub(crate) fn is_blank_or_json_or_xml(text: &[u8]) -> bool {
     match text.trim_ascii_start() {
+        // Some feeds put this tag before plain lines, so that a browser shows them.
+        start if start.get(..5).is_some_and(|tag| tag.eq_ignore_ascii_case(b"<pre>")) => false,
         [] | [b'{' | b'<', ..] => !text.starts_with(b"{\\rtf"),
         [b'[', rest @ ..] => matches!(rest.trim_ascii_start().first(), None | Some(b'{' | b'[' | b']' | b'"')),
         _ => false,

@@ -107,3 +107,14 @@ fn a_damaged_encrypted_or_oversized_document_is_refused() {
         assert!(refusal(&file).contains(cause), "{cause}: {}", refusal(&file));
     }
 }
+
+#[test]
+fn wrapped_cells_of_a_pdf_stay_in_their_row_however_they_are_aligned() {
+    let [start, end] = ["a1".repeat(18), "b2".repeat(14)];
+    let cell = |x: u32, y: u32, text: &str| format!("BT /F 10 Tf {x} {y} Td ({text}) Tj ET ");
+    for y in [100, 94, 88] {
+        let header = [cell(0, 120, "Type"), cell(100, 120, "Indicator"), cell(500, 120, "Description")];
+        let row = [cell(0, y, "SHA256"), cell(100, 100, &start), cell(100, 88, &end), cell(500, y, "Loader")];
+        assert_eq!(event(&pdf(&(header.concat() + &row.concat()), "")), format!("sha256 {start}{end} (Loader)"));
+    }
+}

@@ -47,6 +47,27 @@ fn bodies_and_attachments_are_decoded_and_headers_give_no_values() {
 }
 
 #[test]
+fn a_link_is_read_as_where_it_leads() {
+    let html = |body: &str| format!("{HEAD}Content-Type: text/html\n\n{body}\n");
+    let link = "<a data-href=\"https://bank.example/\" href='https://bad.example/?a&amp;b'>https://<b>bank</b>.example/login</a>";
+    let target = "url https://bad.example/?a&b";
+    let forwarded = multipart("mixed", &["\nPhishing.", &format!("Content-Type: message/rfc822\n\n{}", html(link))]);
+    let filtered = "<a href=https://eu.safelinks.protection.outlook.com/?url=http%3A%2F%2Fa.example>a.example</a>";
+    check(&[
+        (&forwarded, target),
+        (&html("<a href=https://bad.example/?a&b><table><td>www.bank.example"), target),
+        (&format!("{HEAD}\nhttps://bank.example/login<https://bad.example/?a&b>\n"), target),
+        (&html(&format!("<p>a.example<p>Please go now to {link}")), "tlp:unreadable; domain a.example"),
+        (&html(filtered), "domain a.example"),
+        (&html("<a href=https://lookup.example/a.example>a[.]example</a>"), "domain a.example"),
+    ]);
+    assert_eq!(tags(&html("<a href=https://lookup.example/a.example>a.example</a>")), "tlp:unreadable");
+    assert!(
+        listed(forwarded.as_bytes()).2.iter().any(|note| note.contains("bank.example") && note.contains("bad.example"))
+    );
+}
+
+#[test]
 fn a_label_anywhere_in_a_mail_governs_its_attachments() {
     let red = base64("text/plain", "TLP:RED\n\nThe list is attached.");
     for mail in [

@@ -10,6 +10,7 @@ mod records;
 mod reports;
 mod restrictions;
 mod spreadsheets;
+mod syntaxes;
 mod values;
 mod wording;
 

@@ -3,6 +3,7 @@
 //! An undecodable file is an error. Inside a mail or archive it holds the list for review instead, as it may contain a label.
 
 mod document;
+mod hyperlinks;
 mod json_records;
 mod json_shape;
 mod n6;
@@ -30,6 +31,7 @@ use crate::formats::extract::{
 use crate::formats::intake::{self, IntakeError, is_blank_or_json_or_xml};
 use crate::values::parser::ParserJob;
 use document::too_much_text_error;
+use hyperlinks::LinkChecker;
 
 /// Maximum number of attachments, messages and archive members in one file.
 const FILES_MAX: usize = 1_000;
@@ -208,10 +210,8 @@ impl Decoder {
     fn decode_html_or_lines(&mut self, text: String) -> Result<DecodedFile, IntakeError> {
         let mut document = DecodedFile::default();
         if html::is_html(&text) {
-            self.require_review_if_strikethrough(&text);
-            let html = html::extract_text(&text).map_err(|reason| IntakeError::unreadable_error("HTML", reason))?;
-            document.add_visible_sheet("", html.text);
-            document.add_hidden_text(html.hidden);
+            let visible = self.extract_visible_and_hidden_text("HTML", &text, &mut document)?;
+            document.add_visible_sheet("", visible);
         } else if self.depth > 0 && !text.trim().is_empty() && is_blank_or_json_or_xml(text.as_bytes()) {
             // Read as lines, a MISP event or a STIX bundle would lose its markings.
             return Err(IntakeError::new("it is JSON or XML that has to be published by itself", BY_ITSELF));
@@ -397,7 +397,11 @@ impl Decoder {
             (Ok(bytes), role) => {
                 let mut text = self.convert_to_utf8(&bytes, part.code_page);
                 if part.is_html {
-                    text = self.extract_visible_and_hidden_text(&text, document)?;
+                    text = self.extract_visible_and_hidden_text("mail", &text, document)?;
+                } else if matches!(role, MimePartRole::Body) {
+                    let mut links = LinkChecker::default();
+                    text = links.rewrite_plain_text(&text);
+                    document.add_hidden_text(links.report(&text, &mut self.notes, &mut self.holds));
                 }
                 self.hold_if_encoded_or_structured(&text);
 
@@ -411,14 +415,18 @@ impl Decoder {
         Ok(())
     }
 
-    /// Returns the visible text of an HTML part, and adds its hidden text to the mail.
+    /// Returns the visible text of HTML, and adds its hidden text to the document. `what` names the file in an error.
     fn extract_visible_and_hidden_text(
         &mut self,
+        what: &str,
         markup: &str,
         document: &mut DecodedFile,
     ) -> Result<String, IntakeError> {
         self.require_review_if_strikethrough(markup);
-        let html = html::extract_text(markup).map_err(|reason| IntakeError::unreadable_error("mail", reason))?;
+        let mut links = LinkChecker::default();
+        let html = html::extract_text_rewriting_links(markup, &mut |text, href| links.rewrite_link(text, href))
+            .map_err(|reason| IntakeError::unreadable_error(what, reason))?;
+        document.add_hidden_text(links.report(&html.text, &mut self.notes, &mut self.holds));
         document.add_hidden_text(html.hidden);
         Ok(html.text)
     }

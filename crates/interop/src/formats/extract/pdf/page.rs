@@ -19,6 +19,8 @@ const OPERAND_VALUES_MAX: usize = 20_000;
 const VISIT_COST: usize = 64;
 /// This many consecutive unmapped glyphs could hide a label. Bullets and icons occur singly.
 const UNKNOWN_GLYPHS_MAX: usize = 6;
+/// Maximum height of a table's row, in font sizes. Text that goes on higher up is the next column of the page.
+const ROW_HEIGHT_MAX: f32 = 10.0;
 
 type Matrix = [f32; 6];
 const IDENTITY: Matrix = [1.0, 0.0, 0.0, 1.0, 0.0, 0.0];
@@ -402,6 +404,8 @@ fn infer_separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Op
     let along = (dx * a + dy * b) / unit;
     let across = (dy * a - dx * b) / unit;
     match along {
+        // However a row's cells are aligned, each begins to the right of the last, and no lower than that ends.
+        0.5.. if across > 0.5 && across < ROW_HEIGHT_MAX => Some('\t'),
         _ if !across.is_finite() || across.abs() > 0.5 => Some('\n'),
         -1.0..0.15 => None,
         0.15..1.5 => Some(' '),

@@ -150,11 +150,23 @@ fn read_distribution_level(element: &Value<'_>) -> Option<u8> {
     extract_integer_digits(element.get("distribution")?)?.parse().ok()
 }
 
+/// The TLP level that a field mentions, unless it is a comment that only repeats the tag of its own element.
+fn find_tlp_in_field(element: &Value<'_>, key: &str) -> Option<Tlp> {
+    let signs = signs::in_text(&element.get(key)?.text()?);
+    let tlp = signs.tlp?;
+    if key != "comment" || signs.is_about_document {
+        return Some(tlp);
+    }
+
+    let own = labels::read_element_labels(element, "", &StatedHandling::default(), &mut Vec::new());
+    if own.is_ok_and(|own| own.held.is_none() && own.tlp >= Some(tlp)) { None } else { Some(tlp) }
+}
+
 /// The strictest TLP level mentioned in the free text of an element or its children.
 fn find_strictest_tlp_in_texts(element: &Value<'_>) -> Option<Tlp> {
     let is_prose = element.text_at("type").is_some_and(|name| name == "comment" || name == "text");
     let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));
-    let own = keys.filter_map(|key| signs::in_text(&element.get(key)?.text()?).tlp);
+    let own = keys.filter_map(|key| find_tlp_in_field(element, key));
     let lists = ELEMENT_LISTS.into_iter().filter_map(|list| element.get(list));
     own.chain(lists.flat_map(Value::members).filter_map(|member| find_strictest_tlp_in_texts(&member))).max()
 }

@@ -1,0 +1,80 @@
+//! The filter rules of Adblock Plus, uBlock Origin and AdGuard.
+
+use super::statement::{Action, NameScope, Statement};
+
+/// Options with which a rule still applies to its host on every site.
+const UNCONDITIONAL_OPTIONS: [&str; 9] =
+    ["3p", "all", "doc", "document", "important", "network", "popup", "reason", "third-party"];
+
+/// Whether a line is the first of a filter list, such as `[Adblock Plus 2.0]`.
+pub(super) fn is_header(line: &str) -> bool {
+    let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) else { return false };
+    ["adblock", "adguard", "ublock"].iter().any(|program| name.to_ascii_lowercase().starts_with(program))
+}
+
+pub(super) fn parse_line(line: &str) -> Option<Statement<'_>> {
+    if is_header(line) || is_cosmetic_rule(line) {
+        return Some(Statement { is_unmistakable: !line.starts_with('#'), ..Statement::directive() });
+    }
+    if line.starts_with(['#', '!'])
+        || !line.starts_with(['/', '.', '-', '_', '&', '@']) && !line.contains(['|', '^', '$'])
+    {
+        return None;
+    }
+
+    let (rule, description) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let exception = rule.strip_prefix("@@");
+    let rule = exception.unwrap_or(rule);
+    let (pattern, options) = rule.rsplit_once('$').unwrap_or((rule, ""));
+
+    let statement = match (parse_pattern(pattern), choose_action(options, exception.is_some())) {
+        (Some(_), Action::Nothing) => Statement::directive(),
+        (Some(target), action) => Statement::new(action, NameScope::WithSubdomains, [target]),
+        (None, _) if description.is_empty() => Statement::unsupported(),
+        (None, _) => return None,
+    };
+    // Wikis begin the header of a table with two bars too.
+    let is_unmistakable = rule.starts_with("||") && !line.ends_with("||") && pattern.contains(['.', '^']);
+    Some(Statement { description, is_unmistakable, ..statement })
+}
+
+/// `shop.example##.banner` only hides a part of that site's pages.
+fn is_cosmetic_rule(line: &str) -> bool {
+    let Some((sites, rest)) = line.split_once('#') else { return false };
+    let Some(selector) = rest.trim_start_matches(['@', '?', '$', '%']).strip_prefix('#') else { return false };
+    if sites.is_empty() {
+        // Unlike the heading `## Hosts`.
+        return selector.trim_start_matches('#').starts_with(|c: char| !c.is_whitespace());
+    }
+    sites.contains('.') && sites.contains(char::is_alphabetic) && !sites.contains([' ', '\t', '/'])
+}
+
+/// The host or URL that a pattern is anchored to, unless it matches others too.
+fn parse_pattern(pattern: &str) -> Option<&str> {
+    let target = match pattern.strip_prefix("||") {
+        Some(target) => target,
+        None => pattern.strip_prefix('|').filter(|url| url.contains("://"))?,
+    };
+    // Without a separator after it, `||ads.shop.` matches any top-level domain.
+    if target.ends_with('.') {
+        return None;
+    }
+
+    let target = target.trim_end_matches(['^', '|']);
+    let target = target.strip_suffix('/').filter(|host| !host.contains('/')).unwrap_or(target);
+    let is_literal = !target.is_empty() && !target.trim_start_matches("*.").contains(['*', '^', '|']);
+    is_literal.then_some(target)
+}
+
+fn choose_action(options: &str, is_exception: bool) -> Action {
+    let names = || options.split(',').filter_map(|option| option.split('=').next()).filter(|name| !name.is_empty());
+    let is_conditional =
+        names().any(|name| !UNCONDITIONAL_OPTIONS.iter().any(|known| known.eq_ignore_ascii_case(name)));
+    match (is_exception, is_conditional) {
+        (true, true) => Action::Nothing,
+        (true, false) => Action::AllowAll,
+        (false, true) if names().any(|name| name == "badfilter") => Action::Cancel,
+        (false, true) => Action::BlockSometimes,
+        (false, false) => Action::Block,
+    }
+}
