@@ -22,8 +22,8 @@ const TABLE_UNITS_MIN: u32 = 256;
 /// Maximum terms in a version's table, counted once for each unit that has them, so that a queued entry fits a row. A version with
 /// more is always read whole.
 const UNIT_TERMS_MAX: usize = 3 * TERMS_MAX / 2;
-/// Incremented when the set of indexed terms changes. Revision 1 adds words, topics and sectors.
-const REVISION: u8 = 1;
+/// Incremented when the set of indexed terms changes. Revision 1 adds words, topics and sectors, and 2 wildcards.
+const REVISION: u8 = 2;
 const TERM_BYTES: usize = 8;
 const UUID_BYTES: usize = 16;
 
