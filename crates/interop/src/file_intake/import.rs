@@ -247,7 +247,7 @@ impl Formats {
         options: list::ListReadOptions<'_>,
     ) -> Result<DetectedFile<'_>, IntakeError> {
         match import_as_list(&text, options, true) {
-            Err(error) if error.cause == list::NO_RECORDS || FileSample::of(&text).json().is_none() => {
+            Err(error) if error.cause == list::NO_RECORDS || !begins_with_json_document(&text) => {
                 Ok(DetectedFile::Unwrapped(&MispFormat, self.validate_unrecognised_input_as_misp(text)?))
             }
             imported => imported.map(DetectedFile::Imported),
@@ -341,10 +341,14 @@ impl Formats {
     }
 }
 
+fn begins_with_json_document(text: &[u8]) -> bool {
+    json::parse_record_sequence(text).is_ok_and(|mut values| matches!(values.next(), Some(Ok(_))))
+}
+
 /// Whether nothing but the end of a code fence follows the JSON in a text. A report that quotes JSON goes on.
 fn is_json_to_its_end(text: &[u8]) -> bool {
     let text = text.trim_ascii_end();
-    json::parse_sequence(text.strip_suffix(b"```").unwrap_or(text))
+    json::parse_record_sequence(text.strip_suffix(b"```").unwrap_or(text))
         .is_ok_and(|mut values| values.all(|value| value.is_ok()))
 }
 

@@ -221,7 +221,12 @@ pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit
     read_indicator_with_default_time(schema, view, unit, in_seconds(view.share().version.0))
 }
 
-fn read_indicator_with_default_time(schema: &dyn Schema, view: &VerifiedView, unit: &Unit, default_time: u64) -> Option<Indicator> {
+fn read_indicator_with_default_time(
+    schema: &dyn Schema,
+    view: &VerifiedView,
+    unit: &Unit,
+    default_time: u64,
+) -> Option<Indicator> {
     let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
     let has_indicator_role = schema.unit_role(unit) == UnitRole::Indicator;
     if !(is_rule || has_indicator_role) || schema.is_deleted(unit) {

@@ -18,7 +18,7 @@ pub use document::DocumentBuilder;
 pub(crate) use document::{quote_json_string, write_key};
 pub use marks::marks;
 pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
-pub(crate) use parser::{find_token_offset, is_unescaped};
+pub(crate) use parser::{find_token_offset, is_unescaped, parse_record_sequence};
 pub use rebuild::{RebuiltMember, each_member, generalised_losses, rebuild};
 pub(crate) use steps::PathStepAllocator;
 pub use units::{DerivedUnit, Step, UnitSpec, cut, is_derived, keys};

@@ -41,7 +41,11 @@ impl<'a> Value<'a> {
     pub fn members(&self) -> impl Iterator<Item = Cow<'_, Value<'a>>> {
         let (ready, mut parser) = match &self.kind {
             Kind::Array(members) => (members.as_slice(), Parser::new("", 0)),
-            Kind::Long(array) => (&[][..], Parser { values_kept: 0, ..Parser::new(array.inside, array.long_levels) }),
+            // The number of keys was checked when the array was first parsed.
+            Kind::Long(array) => (
+                &[][..],
+                Parser { values_kept: 0, keys_max: usize::MAX, ..Parser::new(array.inside, array.long_levels) },
+            ),
             _ => (&[][..], Parser::new("", 0)),
         };
         ready.iter().map(Cow::Borrowed).chain(std::iter::from_fn(move || parser.next_member().map(Cow::Owned)))
@@ -140,7 +144,22 @@ pub fn parse_large(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
 /// # Errors
 /// As [`parse`]. The sequence ends with its first error.
 pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<'_>, JsonError>>, JsonError> {
-    let mut parser = Parser::new(validate_size_and_encoding(bytes)?, LONG_LEVELS_MAX);
+    parse_sequence_with_key_limit(bytes, KEYS_MAX)
+}
+
+/// Like [`parse_sequence`], for feeds that have a key for each record. Only the number of values limits an object, so the
+/// caller must walk its members rather than look each one up.
+pub(crate) fn parse_record_sequence(
+    bytes: &[u8],
+) -> Result<impl Iterator<Item = Result<Value<'_>, JsonError>>, JsonError> {
+    parse_sequence_with_key_limit(bytes, usize::MAX)
+}
+
+fn parse_sequence_with_key_limit(
+    bytes: &[u8],
+    keys_max: usize,
+) -> Result<impl Iterator<Item = Result<Value<'_>, JsonError>>, JsonError> {
+    let mut parser = Parser { keys_max, ..Parser::new(validate_size_and_encoding(bytes)?, LONG_LEVELS_MAX) };
     Ok(std::iter::from_fn(move || {
         parser.skip_space();
         // Each concatenated file may have its own byte order mark.
@@ -188,6 +207,7 @@ struct Parser<'a> {
     long_levels: u8,
     /// No array is treated as long until this many values have been parsed.
     values_kept: usize,
+    keys_max: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -196,7 +216,7 @@ impl<'a> Parser<'a> {
             BYTES_PARSED.fetch_add(text.len() as u64, Ordering::Relaxed);
         }
         let values_kept = if text.len() <= DOCUMENT_BYTES_KEPT { VALUES_KEPT } else { 0 };
-        Self { text, bytes: text.as_bytes(), offset: 0, values: 0, long_levels, values_kept }
+        Self { text, bytes: text.as_bytes(), offset: 0, values: 0, long_levels, values_kept, keys_max: KEYS_MAX }
     }
 
     /// The next member of an array whose text was read before.
@@ -228,7 +248,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the JSON object at the current position, and returns its members in order. Refuses more than
-    /// [`KEYS_MAX`] members, and duplicate keys, since parsers disagree on which of the two values counts.
+    /// `keys_max` members, and duplicate keys, since parsers disagree on which of the two values counts.
     fn parse_object(&mut self, depth: usize) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, JsonError> {
         // Check the nesting limit, and step over the `{`.
         self.enter_container(depth)?;
@@ -242,7 +262,7 @@ impl<'a> Parser<'a> {
 
         loop {
             self.skip_space();
-            if members.len() == KEYS_MAX {
+            if members.len() == self.keys_max {
                 return Err(self.error_at_current_offset(JsonErrorKind::Keys));
             }
 

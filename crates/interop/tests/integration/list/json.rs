@@ -25,6 +25,12 @@ fn every_shape_gives_the_same_rows() {
 }
 
 #[test]
+fn a_feed_can_have_more_ids_than_a_document_has_keys() {
+    let records: Vec<String> = (0..1_100).map(|id| format!(r#""{id}":{{"domain":"h{id}.example"}}"#)).collect();
+    assert_eq!(import(format!("{{{}}}", records.join(",")).as_bytes(), &[]).unwrap().attributes.len(), 1_100);
+}
+
+#[test]
 fn keys_are_headers() {
     check(&[
         (

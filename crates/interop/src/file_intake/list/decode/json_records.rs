@@ -58,7 +58,7 @@ pub(super) fn convert_records_to_tables(
     notes: &mut Vec<String>,
 ) -> Result<DecodedFile, IntakeError> {
     let json_error = |error| IntakeError::from_json_error(text, error);
-    let mut documents = json::parse_sequence(text).map_err(json_error)?.peekable();
+    let mut documents = json::parse_record_sequence(text).map_err(json_error)?.peekable();
     let first = documents.next().ok_or_else(no_records_error)?.map_err(json_error)?;
     if is_nested && !shape::has_indicator(&first) {
         return Err(no_records_error());
