@@ -8,6 +8,7 @@
 //!
 //! Start with [`Reader::open`] in `open.rs`, which lists the steps of a read and what it refuses.
 
+mod admissions;
 mod answers;
 mod attachment;
 mod batch;
@@ -45,6 +46,7 @@ mod times;
 mod transfer;
 mod visibility;
 
+pub use admissions::record_admission;
 pub use attachment::AuthorisedManifest;
 pub use boundary::TransferBoundary;
 pub use cache::Memo;

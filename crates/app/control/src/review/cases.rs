@@ -2,7 +2,7 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::orders::validate_operator_reason;
-use cresset_hub::access::ObjectHandle;
+use cresset_hub::access::{ObjectHandle, record_admission};
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{find_conflict_with_stored, find_format_fault, find_refusal_reason};
@@ -148,6 +148,7 @@ impl ReviewService {
         if decision == HeldObjectDecision::Admit {
             self.ensure_releasable(case)?;
             self.record_sightings(case)?;
+            record_admission(&self.store, &case.object.uuid, self.log.now())?;
         }
 
         // The receipt tells the object's owner of the outcome, and is stored together with the decision.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_hub::access::{ObjectHandle, OutputTarget, Query, ReadLane};
+use cresset_hub::access::{ObjectHandle, OutputTarget, Query, ReadGrant, ReadLane};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
@@ -15,7 +15,7 @@ use super::arrivals::digest_state;
 use super::caches::RequestArrivals;
 use crate::arrivals::{Arrival, ArrivalStore, Arrivals, Timeline};
 
-/// A poll waits for the clock in steps, and for at most a second in all: the clock may have been set back.
+/// A poll waits for the clock in steps, and for at most a second in all.
 const WAIT_STEP: Duration = Duration::from_millis(50);
 const WAIT_STEPS_MAX: usize = 20;
 
@@ -72,7 +72,8 @@ impl EventReader<'_> {
     /// Each poll with news uses up a second. Without a wait, frequent ones would push the times into the future.
     fn wait_for_clock(&self, time: u64) {
         for _ in 0..WAIT_STEPS_MAX {
-            if time <= self.now().0 + ArrivalStore::LEAD_MAX_S {
+            // A greater lead means that the clock was set back, which no wait makes up for.
+            if time != self.now().0 + ArrivalStore::LEAD_MAX_S + 1 {
                 return;
             }
             std::thread::sleep(WAIT_STEP);
@@ -92,16 +93,25 @@ impl EventReader<'_> {
             let mut loaded = store.load_timeline(&name, now)?;
             self.load_endings(&mut loaded)?;
             loaded.compared = loaded.compared.max(timeline.compared);
-            loaded.arrivals.final_until = loaded.arrivals.final_until.max(loaded.arrivals.newest);
+            loaded.arrivals.final_until =
+                loaded.arrivals.final_until.max(loaded.arrivals.newest).max(timeline.arrivals.final_until);
             *timeline = loaded;
         }
 
         let (checkpoint, changed) = self.objects.find_changes_since(timeline.checkpoint.as_ref())?;
         let mut changes = Vec::new();
         for (event, handle) in self.list_events_to_compare(changed, &timeline.arrivals)? {
-            let found = self.describe_arrival(handle.as_ref(), timeline)?;
-            if found.state != timeline.arrivals.events.get(&event).and_then(|known| known.state) {
-                changes.push((event, found));
+            let grant = match &handle {
+                Some(handle) => self.decide_visibility(handle)?.grant(),
+                None => None,
+            };
+            let known = timeline.arrivals.events.get(&event).and_then(|known| known.state);
+            match handle.zip(grant) {
+                Some((handle, grant)) if known != Some(digest_state(&handle, &grant)) => {
+                    changes.push((event, self.date_arrival(&handle, &grant, timeline)?));
+                }
+                None if known.is_some() => changes.push((event, Arrival::default())),
+                _ => {}
             }
         }
         if !changes.is_empty() || timeline.compared == 0 {
@@ -132,15 +142,18 @@ impl EventReader<'_> {
         Ok(events)
     }
 
-    /// What the account sees of a version, with the time that it gets if that is new.
-    fn describe_arrival(&self, handle: Option<&ObjectHandle>, timeline: &Timeline) -> Result<Arrival, StoreError> {
-        let Some(handle) = handle else { return Ok(Arrival::default()) };
-        let Some(grant) = self.decide_visibility(handle)?.grant() else { return Ok(Arrival::default()) };
-
+    /// Chooses the time of a version that the account did not see like this before.
+    fn date_arrival(
+        &self,
+        handle: &ObjectHandle,
+        grant: &ReadGrant,
+        timeline: &Timeline,
+    ) -> Result<Arrival, StoreError> {
         let now = self.now();
         let served = self.objects.find_served_since(handle);
-        let recorded = grant.last_embargo_end(now).map_or(served, |end| end.max(served));
+        let admitted = self.objects.load_admission_time(&handle.object.uuid)?;
+        let recorded = grant.last_embargo_end(now).max(admitted).map_or(served, |end| end.max(served));
         let time = timeline.choose_time(recorded, now);
-        Ok(Arrival { state: Some(digest_state(handle, &grant)), time, stored: handle.stored.0, ..Arrival::default() })
+        Ok(Arrival { state: Some(digest_state(handle, grant)), time, stored: handle.stored.0, ..Arrival::default() })
     }
 }

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
+use cresset_hub::access::record_admission;
 use cresset_hub::startup::breach_fixture::BreachedHub;
 use cresset_hub::subject::{RemainderAction, SubjectEraseRequest};
 use cresset_hub::text::format_utc_time;
+use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::hub::{Hub, LONG_AGO, event, uuid};
@@ -191,6 +193,18 @@ async fn embargoes_labels_and_policy_are_changes() {
         assert_eq!(clients.count_news(&hub).await, [1, 3]);
         assert_eq!(clients.0[1].copy.len(), count);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reviewed_event_has_the_time_of_its_admission() {
+    let hub = Hub::start().await;
+    hub.publish(&event(1, LONG_AGO, 0..1)).await;
+    hub.0.hub.pass(600);
+    let admitted = hub.0.context.hub.now();
+    record_admission(&hub.0.hub.services.store, &ObjectUuid::parse_hyphenated(&uuid(1)).unwrap(), admitted).unwrap();
+
+    hub.0.hub.pass(600);
+    assert_eq!(Clients::new(&hub).poll(&hub).await.map(|results| timestamp(&results[0])), [admitted.0; 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
