@@ -22,6 +22,7 @@ const CACHE_BYTES_MAX: u64 = 256 << 20;
 /// Estimated memory of a search without results, and of each event that it lists.
 const SEARCH_BYTES: usize = 16 << 10;
 const EVENT_BYTES: usize = 320;
+const BOOKMARKED_SEARCHES_MAX: u64 = 50_000;
 const IDLE_MAX: Duration = Duration::from_secs(3_600);
 
 const NO_ELEMENT: ObjectUuid = ObjectUuid([0; 16]);
@@ -98,8 +99,13 @@ pub(crate) struct CachedSearch {
     pub(crate) is_too_large: bool,
 }
 
-/// The searches that were paged lately, each with its size in bytes.
-pub(crate) struct SearchCache(moka::sync::Cache<SearchId, (Arc<Mutex<CachedSearch>>, usize)>);
+/// The searches that were paged lately.
+pub(crate) struct SearchCache {
+    /// Each with its size in bytes.
+    searches: moka::sync::Cache<SearchId, (Arc<Mutex<CachedSearch>>, usize)>,
+    /// Kept apart, so that a client keeps its place when larger searches displace its keys.
+    bookmarks: moka::sync::Cache<SearchId, Vec<(usize, ResultKey)>>,
+}
 
 impl ResultKey {
     /// The key of a whole event, which also precedes those of its elements.
@@ -128,10 +134,17 @@ impl ResultKeys {
         self.events.retain(|event, _| !events.contains(event));
         self.pending.retain(|key| !events.contains(&key.event));
         self.remove_keys(|key| events.contains(&key.event));
+        self.rewind_bookmarks(|event| events.contains(event));
+    }
 
-        // Positions shift in another version. Starting the event again repeats results, but loses none.
+    pub(crate) fn has_bookmarks(&self) -> bool {
+        !self.bookmarks.is_empty()
+    }
+
+    /// Positions shift in another version. Starting the event again repeats results, but loses none.
+    fn rewind_bookmarks(&mut self, may_have_changed: impl Fn(&ObjectUuid) -> bool) {
         for (_, key) in &mut self.bookmarks {
-            if key.position > 0 && events.contains(&key.event) {
+            if key.position > 0 && may_have_changed(&key.event) {
                 *key = ResultKey::of_event(key.sort.clone(), key.rank, key.event);
             }
         }
@@ -231,21 +244,38 @@ impl Default for SearchCache {
     fn default() -> Self {
         let weigh = |_: &_, (_, bytes): &(_, usize)| u32::try_from(*bytes).unwrap_or(u32::MAX);
         let cache = moka::sync::Cache::builder().max_capacity(CACHE_BYTES_MAX).weigher(weigh);
-        Self(cache.eviction_policy(EvictionPolicy::lru()).time_to_idle(IDLE_MAX).build())
+        let bookmarks = moka::sync::Cache::builder().max_capacity(BOOKMARKED_SEARCHES_MAX);
+        Self {
+            searches: cache.eviction_policy(EvictionPolicy::lru()).time_to_idle(IDLE_MAX).build(),
+            bookmarks: bookmarks.eviction_policy(EvictionPolicy::lru()).build(),
+        }
     }
 }
 
 impl SearchCache {
     pub(crate) fn contains(&self, id: &SearchId) -> bool {
-        self.0.contains_key(id)
+        self.searches.contains_key(id)
+    }
+
+    pub(crate) fn remove(&self, id: &SearchId) {
+        self.searches.invalidate(id);
     }
 
     /// Runs `work` on a search, which is empty if it is new. `request_bytes` is the size of its criteria.
     pub(crate) fn update<T>(&self, id: SearchId, request_bytes: usize, work: impl FnOnce(&mut CachedSearch) -> T) -> T {
-        let (shared, _) = self.0.get_with(id, || (Arc::default(), SEARCH_BYTES));
+        let (shared, _) = self.searches.get_with(id, || {
+            let mut search = CachedSearch::default();
+            search.keys.bookmarks = self.bookmarks.get(&id).unwrap_or_default();
+            search.keys.rewind_bookmarks(|_| true);
+            (Arc::new(Mutex::new(search)), SEARCH_BYTES)
+        });
+
         let mut search = shared.lock();
         let result = work(&mut search);
-        self.0.insert(id, (shared.clone(), search.keys.estimate_bytes() + request_bytes));
+        if search.keys.has_bookmarks() {
+            self.bookmarks.insert(id, search.keys.bookmarks.clone());
+        }
+        self.searches.insert(id, (shared.clone(), search.keys.estimate_bytes() + request_bytes));
         result
     }
 }

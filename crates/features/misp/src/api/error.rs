@@ -58,6 +58,10 @@ impl ApiError {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "The response is too long. Request pages with `limit` and `page`.")
     }
 
+    pub(super) fn lost_place() -> Self {
+        Self::new(StatusCode::CONFLICT, "The hub has restarted and the results have changed. Begin again at page 1.")
+    }
+
     pub(super) fn too_many_results() -> Self {
         let message = "The search has too many results to sort. Request shorter periods with `timestamp: [FROM, TO]`.";
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, message)

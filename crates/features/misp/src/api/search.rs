@@ -81,9 +81,14 @@ async fn serve_rest_search(api: Api, caller: Caller, params: MispParams, scope: 
 async fn stream_search_results(
     State(api): Api,
     caller: Caller,
-    params: Fields,
+    mut params: Fields,
     scope: RestSearchScope,
 ) -> Result<Response> {
+    // In any other order, an event that arrives between two pages can fall on one that was read.
+    if caller.arrival_times && params.contains_key("timestamp") {
+        params.entry("order").or_insert_with(|| "timestamp".into());
+    }
+
     let (criteria, options) = parse_search(&params, scope, api.hub.now().0)?;
     let request = RequestDigest::new(params, scope);
     let publisher = api.publisher.clone();

@@ -30,6 +30,8 @@ pub(crate) struct Arrivals {
     pub(crate) newest: u64,
     /// A client's cursor may have passed this second, so nothing more may arrive in it.
     pub(crate) final_until: u64,
+    /// When this process started, if the times were loaded from the store.
+    pub(crate) resumed: Option<u64>,
 }
 
 /// What one account sees through one output, and how far that is compared with the hub.

@@ -74,6 +74,7 @@ impl ArrivalStore {
 
         // After a restore, clients have seen later times than the rows have.
         timeline.compared = latest;
+        timeline.arrivals.resumed = Some(self.started.0);
         timeline.arrivals.final_until = latest.max(self.started.0 + Self::LEAD_MAX_S);
 
         let mut from = String::new();

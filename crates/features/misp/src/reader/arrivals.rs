@@ -8,7 +8,10 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 
 use super::{EventReader, EventView};
-use crate::arrivals::{Arrival, Arrivals, AttributeTimes};
+use crate::arrivals::{Arrival, ArrivalStore, Arrivals, AttributeTimes};
+
+/// How long after a start a client may continue pages that it began before.
+const RESUMED_PAGES_S: u64 = 3_600;
 
 /// A number that changes with the version, and with what the account sees of it.
 pub(super) fn digest_state(handle: &ObjectHandle, grant: &ReadGrant) -> u64 {
@@ -34,6 +37,14 @@ impl EventReader<'_> {
 
     pub(crate) fn are_all_arrival_times_final(&self) -> bool {
         self.arrival_times().is_none_or(|times| times.newest <= times.final_until)
+    }
+
+    /// Whether a client may have read earlier pages from another process, in an order that has changed since.
+    pub(crate) fn may_have_changed_over_restart(&self) -> bool {
+        let Some(times) = self.arrival_times() else { return false };
+        times.resumed.is_some_and(|start| {
+            times.newest > start + ArrivalStore::LEAD_MAX_S && self.now().0 < start + RESUMED_PAGES_S
+        })
     }
 
     pub(crate) fn arrivals_revision(&self) -> u64 {

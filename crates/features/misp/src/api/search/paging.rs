@@ -57,6 +57,10 @@ impl RestSearch<'_, '_> {
             return Ok(outcome);
         }
 
+        // The later pages must not come from the keys of an earlier download.
+        if !self.needs_keys() {
+            cache.remove(&id);
+        }
         if self.records_results() {
             return Err(ApiError::too_many_results());
         }
@@ -77,6 +81,11 @@ impl RestSearch<'_, '_> {
     fn collect_cached_page(&self, cached: &mut CachedSearch) -> Result<Option<PageOutcome>> {
         if cached.arrivals_revision > self.reader.arrivals_revision() {
             return Ok(Some(PageOutcome::NeedsFinalTimes));
+        }
+
+        let is_unknown = cached.criteria.is_none() && !cached.keys.has_bookmarks();
+        if is_unknown && self.criteria.page.before > 0 && self.reader.may_have_changed_over_restart() {
+            return Err(ApiError::lost_place());
         }
 
         let criteria = self.choose_criteria(cached);

@@ -26,7 +26,7 @@ struct Clients([Client; 2]);
 
 impl Client {
     fn filters(&self) -> Value {
-        json!({ "timestamp": self.cursor, "order": "timestamp", "deleted": [0, 1], "includeEventTags": 1 })
+        json!({ "timestamp": self.cursor, "deleted": [0, 1], "includeEventTags": 1 })
     }
 
     fn apply(&mut self, results: &[Value]) {
@@ -130,6 +130,10 @@ async fn an_edition_brings_only_its_changes_also_after_a_restart() {
     let hub = Hub::mount(hub.0.restart().await);
     assert_eq!(clients.count_news(&hub).await, [0, 0]);
     hub.publish_feed(0..20).await;
+    let later_page = json!({ "limit": 3, "page": 2 }).to_string();
+    let reply = hub.0.post(&clients.0[1].key, "/attributes/restSearch", "application/json", later_page).await;
+    assert_eq!(reply.status, 409);
+
     let [events, attributes] = clients.poll(&hub).await;
     assert_eq!((events[0]["Attribute"].as_array().unwrap().len(), attributes.len()), (21, 2));
 }
