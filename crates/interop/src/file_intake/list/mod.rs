@@ -114,7 +114,9 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     hold_or_reject_undecodable(&mut decoder, document.kind, &mut reader)?;
 
     let may_be_empty = options.feed.is_some_and(|feed| feed.may_be_empty);
-    let is_empty_edition = may_be_empty && reader.event.is_empty() && edition::is_empty_file(&document, &choices);
+    let is_all_understood = reader.other_lines == 0 && reader.candidates.is_empty();
+    let is_empty_edition =
+        may_be_empty && reader.event.is_empty() && (is_all_understood || edition::is_empty_file(&document, &choices));
     if is_empty_edition {
         reader.other_lines = 0;
     } else {

@@ -13,6 +13,7 @@ use super::event::{LabelScope, ListEventBuilder};
 use super::hint::{self, TypeHint, split_words};
 use super::labels::{ListLabels, keep_only_restrictions};
 use super::layout::LineOutcome;
+use super::limits::{LINES_MAX, too_many_lines_error};
 use super::line::{self, is_comment, strip_bullet};
 use super::neighbours::TextKind;
 use super::parsed_row::ParsedRow;
@@ -29,8 +30,6 @@ use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
 
-/// Maximum lines in a list, or rows in all sheets, including blank ones.
-pub(super) const LINES_MAX: usize = 2_000_000;
 /// Maximum tables per list. Inferring a table's columns costs as much as reading a few hundred rows.
 const TABLES_MAX: usize = 10_000;
 
@@ -442,8 +441,4 @@ impl<'c> ListReader<'c> {
             }
         }
     }
-}
-
-pub(super) fn too_many_lines_error() -> IntakeError {
-    IntakeError::limit_error(LINES_MAX, "lines or rows")
 }

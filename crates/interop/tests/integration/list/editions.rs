@@ -72,3 +72,24 @@ fn error_pages_are_no_editions() {
         assert!(import(page).is_err(), "{page}");
     }
 }
+
+#[test]
+fn a_list_without_entries_is_an_empty_edition_and_an_error_message_is_none() {
+    let mut options = ListOptions::default();
+    options.feed = Some(FeedOptions::parse("c2", None).unwrap().with_earlier_columns(Vec::new()));
+    let formats = Formats::default();
+    for (text, values) in [
+        ("ip,count\n", Some(0)),
+        ("# Hosts\n127.0.0.1 localhost\n", Some(0)),
+        ("Too many requests, try later\n", None),
+        ("Forbidden\n", None),
+        ("eins,zwei\na.example,b.example\n", None),
+    ] {
+        let imported = formats.import_with_options(text.into(), FileImportOptions::default(), &options, 1 << 20).ok();
+        assert_eq!(
+            imported.map(|(list, _)| ListDocument::parse(&list.document).unwrap().value_count()),
+            values,
+            "{text}"
+        );
+    }
+}

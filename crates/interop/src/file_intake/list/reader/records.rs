@@ -2,12 +2,13 @@
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::{LineCursor, ListReader, too_many_lines_error};
+use super::{LineCursor, ListReader};
 use crate::file_intake::list::column::{ColumnMeaning, TableSource};
 use crate::file_intake::list::details::RowState;
 use crate::file_intake::list::event::LabelScope;
 use crate::file_intake::list::labels::{ListLabels, keep_only_restrictions};
 use crate::file_intake::list::layout::LineOutcome;
+use crate::file_intake::list::limits::too_many_lines_error;
 use crate::file_intake::list::record::{Record, Separator};
 use crate::file_intake::list::row_reader::TableRow;
 use crate::file_intake::list::table::Table;

@@ -9,8 +9,7 @@ use std::io::Cursor;
 use calamine::{Data, Ods, Reader, SheetType, SheetVisible, Xlsx};
 use minicbor::{Decode, Encode};
 
-use super::LIST_BYTES_MAX;
-use super::reader::{LINES_MAX, too_many_lines_error};
+use super::limits::{LINES_MAX, LIST_BYTES_MAX, too_many_lines_error};
 use super::record::COLUMNS_MAX;
 use crate::formats::extract::{self, TextFragment};
 use crate::formats::intake::IntakeError;
