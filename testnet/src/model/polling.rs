@@ -189,6 +189,9 @@ impl LocalCopy {
             return Ok(());
         }
 
+        // A converted object's `created` follows its `modified`.
+        object["created"].take();
+
         // STIX cannot end an object without versions. What returns after an ending has a later version than in a full read.
         let has_versions = !object["modified"].take().is_null();
         if has_versions && object["type"] != "identity" && object["type"] != "extension-definition" {
