@@ -1,9 +1,10 @@
 //! Assembles the gateway.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cresset_gateway::GatewayContext;
+use cresset_gateway::accounts::Accounts;
 use cresset_tasks::block_in_place;
 use utoipa::openapi::OpenApi;
 
@@ -21,6 +22,7 @@ const IDLE_CLIENTS_PAUSE: Duration = Duration::from_secs(6 * 3_600);
 pub struct TaxiiGateway {
     pub(crate) server: Arc<TaxiiServerState>,
     pub(crate) pollers: Vec<Arc<Poller>>,
+    accounts: Arc<Accounts>,
 }
 
 impl TaxiiGateway {
@@ -29,7 +31,11 @@ impl TaxiiGateway {
         let library = Arc::new(StixRepository::new(context));
         let writer = Arc::new(TaxiiWriter::new(context, library.clone()));
         let pollers = sources.iter().map(|source| Arc::new(Poller::new(source.clone(), context, writer.clone())));
-        Self { pollers: pollers.collect(), server: Arc::new(TaxiiServerState::new(context, library, writer)) }
+        Self {
+            accounts: context.accounts.clone(),
+            pollers: pollers.collect(),
+            server: Arc::new(TaxiiServerState::new(context, library, writer)),
+        }
     }
 
     /// The OpenAPI description of the routes. Needs no running hub.
@@ -45,10 +51,16 @@ impl TaxiiGateway {
     /// Covers the clients of every protocol, since they share one ledger.
     pub(crate) async fn forget_idle_clients(&self) {
         loop {
+            let accounts = self.accounts.snapshot();
             if let Err(error) = block_in_place(|| self.server.repository.endings.remove_idle_copies()) {
                 tracing::warn!(%error, "cannot delete the records of clients that no longer poll");
             }
-            tokio::time::sleep(IDLE_CLIENTS_PAUSE).await;
+
+            // A change of the accounts may be a removal.
+            let finished = Instant::now();
+            while finished.elapsed() < IDLE_CLIENTS_PAUSE && Arc::ptr_eq(&accounts, &self.accounts.snapshot()) {
+                tokio::time::sleep(UPKEEP_PAUSE).await;
+            }
         }
     }
 

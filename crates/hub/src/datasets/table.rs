@@ -58,7 +58,7 @@ datasets! {
     BlockListDecisions = "decisions on block lists" at "blocklist/":
         Absent("holds only hubs, UUIDs, times and limits"), Replayed, Shared;
     ClientCopies = "what polling clients were served" at "endings/":
-        Absent("holds only ids, types, labels and times"),
+        Absent("holds only ids, types, labels and times; an id that its producer derived from a value outlives an erasure for a while"),
         RolledBack("a client that polled after the backup may miss endings, and should replace its copy by a full read"),
         Shared;
     ConsoleLinks = "the key of the console's links" at "console-links/":

@@ -208,6 +208,14 @@ impl TestGateway {
         admin.change_assets(OPERATOR, &request).unwrap();
     }
 
+    /// Removes the accounts of an organisation.
+    pub fn remove_accounts_of(&self, organisation: &str) {
+        let accounts = &self.context.accounts;
+        for account in accounts.snapshot().all().filter(|account| account.organisation.name == organisation) {
+            accounts.remove(&account.id).unwrap();
+        }
+    }
+
     /// Publishes as the operator, at once and addressed to LU.
     pub async fn publish(&self, media_type: &str, document: impl Into<Vec<u8>>) -> PublishResponse {
         let media_type = Some(media_type.to_owned());

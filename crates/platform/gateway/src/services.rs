@@ -59,9 +59,9 @@ impl GatewayContext {
             withdrawals: hub.withdrawals.clone(),
             subjects: hub.subjects.clone(),
             sightings: hub.sightings.clone(),
-            accounts,
+            accounts: accounts.clone(),
             submissions: Arc::new(SubmissionQueue::new(hub)),
-            endings: Arc::new(EndingLedger::new(hub)),
+            endings: Arc::new(EndingLedger::new(hub, accounts)),
             storage: GatewayStorage::from_hub(hub),
         }
     }

@@ -80,7 +80,7 @@ pub(super) fn to_served_element(object: &ServedStixObject, is_converted: bool) -
 }
 
 /// Writes an ending, in the STIX version of the object.
-pub(super) fn build_ending(notice: &Notice) -> Option<ServedStixObject> {
+pub(super) fn build_ending(notice: &Notice, revokes: bool) -> Option<ServedStixObject> {
     let ServedElement { id, version, note } = &notice.element;
     let note: EndingNote = minicbor::decode(note).ok()?;
     let (type_name, uuid) = id.rsplit_once("--")?;
@@ -94,8 +94,8 @@ pub(super) fn build_ending(notice: &Notice) -> Option<ServedStixObject> {
 
     let properties = ending.as_object_mut()?;
     properties.append(build_placeholders(type_name, uuid, notice.noticed, note.is_2_1).as_object_mut()?);
-    // STIX makes a revocation final, but an indicator may return.
-    if type_name != "indicator" || note.is_revoked {
+    // STIX makes a revocation final, but an indicator may return even after a withdrawal, from another document.
+    if (revokes && type_name != "indicator") || note.is_revoked {
         properties.insert("revoked".into(), true.into());
     }
 

@@ -58,6 +58,8 @@ impl VersionFilter {
 pub(crate) struct TaxiiFilter {
     /// From `added_after` and `next`.
     pub(crate) after: UnixMicros,
+    /// Whether the request has `next`.
+    pub(crate) is_next_page: bool,
     /// The endings and returns after this time are served; `None` on the first page of a full read.
     pub(crate) notices_after: Option<UnixMicros>,
     /// Whether the account gets STIX 2.0 objects as 2.1. Filters then apply to that form.
@@ -100,6 +102,7 @@ impl TaxiiFilter {
     pub(super) fn with_versions(versions: VersionFilter) -> Self {
         Self {
             after: UnixMicros::default(),
+            is_next_page: false,
             notices_after: None,
             upgrades_to_2_1: false,
             limit: LIMIT_DEFAULT,
@@ -122,6 +125,7 @@ impl TaxiiFilter {
                 self.notices_after.get_or_insert_default();
             }
             "next" => {
+                self.is_next_page = true;
                 let mut times = value.splitn(2, '-').map(parse_next_page_token);
                 self.after = self.after.max(times.next().transpose()?.unwrap_or_default());
                 self.notices_after = Some(times.next().transpose()?.unwrap_or_default());

@@ -102,7 +102,9 @@ impl StixReadSession<'_> {
             return Ok(None);
         }
         if notice.is_ended {
-            let ending = build_ending(notice).filter(|ending| search.filter.accepts_ending(ending));
+            // The account option is for platforms, which need `revoked` to retire an object.
+            let revokes = notice.is_final || search.filter.upgrades_to_2_1;
+            let ending = build_ending(notice, revokes).filter(|ending| search.filter.accepts_ending(ending));
             return Ok(ending.map(|ending| PageEntry { stored: None, replacement: Some(Box::new(ending)), added }));
         }
 

@@ -28,7 +28,13 @@ impl StixReadSession<'_> {
         let copy = self.library.endings.open_copy(self.reader, &format!("taxii-{}", collection.alias));
         let internal = self.reader.for_internal_use();
         let mut view = CollectionView { session: StixReadSession::without_update(self.library, &internal), collection };
-        let horizon = match copy.reconcile(&mut view) {
+        let is_lookup = !filter.ids.is_empty() && filter.notices_after.is_none();
+        let reconciled = if filter.is_next_page || is_lookup {
+            copy.reconcile_known_changes(&mut view)
+        } else {
+            copy.reconcile(&mut view)
+        };
+        let horizon = match reconciled {
             // A later request finds the same endings, and dates them after this page.
             Err(error) if is_write_refused(&error) => self.library.timeline.reserve_dates(0)?,
             horizon => UnixMicros(horizon?),
@@ -44,10 +50,7 @@ impl StixReadSession<'_> {
         page.notices_after = notices_after;
 
         // A gateway process then repeats the request at the writer, and sends this page only if there is none.
-        let returned = match self.record_page(&copy, &page) {
-            Err(error) if is_write_refused(&error) => HashMap::new(),
-            returned => returned?,
-        };
+        let returned = self.record_page(&copy, &page)?;
         replace_endings_by_returns(&mut page, &copy, &returned)?;
         if filter.upgrades_to_2_1 {
             for entry in &mut page.entries {
@@ -80,7 +83,7 @@ impl StixReadSession<'_> {
                 }
             }
         }
-        copy.record_served(&Vec::from_iter(by_document.into_values()))
+        copy.record_served_if_writable(&Vec::from_iter(by_document.into_values()))
     }
 }
 

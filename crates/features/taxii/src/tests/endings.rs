@@ -155,6 +155,7 @@ async fn a_quarantine_and_its_end_replace_the_copy() {
     breach.quarantine_at(holder);
     client.poll(&bench).await;
     assert_eq!(find_breach_values(&client.patterns().concat()), GENUINE_VALUES);
+    assert!(client.objects.values().all(|object| object["revoked"] != true));
 
     breach.lift_at(holder);
     client.poll(&bench).await;
@@ -249,4 +250,73 @@ async fn only_an_account_that_asks_for_it_gets_stix_2_0_as_2_1() {
     let target = "objects/?match[spec_version]=2.1&match[pattern_type]=stix";
     assert_eq!(bench.get(&key, target).await["objects"], json!([upgraded]));
     assert_eq!(bench.get(&bench.reader, "objects/").await["objects"], json!([old]));
+}
+
+fn set_need_to_know(bench: &Bench, need_to_know: bool) {
+    let accounts = &bench.hub.context.accounts;
+    let account = accounts.snapshot().all().find(|account| account.organisation.name == "Shop").unwrap().id;
+    accounts.update_account(&account, |account| account.need_to_know = need_to_know).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_rights_revoke_nothing_and_their_return_outlasts_new_versions() {
+    let bench = Bench::start().await;
+    let all = [attribute(1, true, "tlp:green"), attribute(2, true, "tlp:amber"), attribute(3, false, "tlp:amber")];
+    set_need_to_know(&bench, true);
+    publish_event(&bench, 1, &all).await;
+    let mut client = Client::start(&bench, &bench.reader).await;
+
+    set_need_to_know(&bench, false);
+    for version in [2, 3] {
+        publish_event(&bench, version, &all).await;
+        assert!(client.poll(&bench).await.iter().all(|object| object["revoked"] != true));
+        assert_eq!(client.patterns().len(), 1);
+    }
+
+    set_need_to_know(&bench, true);
+    client.poll(&bench).await;
+    assert_eq!(client.patterns().len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_and_lookups_leave_the_full_check_to_a_poll_and_a_removed_account_leaves_no_record() {
+    let bench = Bench::start().await;
+    set_need_to_know(&bench, true);
+    bench.add(&[indicator(1, GREEN), indicator(2, AMBER)]).await;
+    let mut client = Client::start(&bench, &bench.reader).await;
+    let first = bench.get(&bench.reader, "objects/?limit=1").await;
+    let before = load_ledger_rows(&bench);
+
+    set_need_to_know(&bench, false);
+    bench.get(&bench.reader, &format!("objects/?next={}", first["next"].as_str().unwrap())).await;
+    bench.get(&bench.reader, &format!("objects/{}/", id(1))).await;
+    assert_eq!(load_ledger_rows(&bench), before);
+    assert_eq!(client.poll(&bench).await.len(), 1);
+
+    bench.hub.remove_accounts_of("Shop");
+    bench.hub.context.endings.remove_idle_copies().unwrap();
+    assert!(load_ledger_rows(&bench).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_ends_nothing_of_another_event_with_the_same_galaxy_cluster() {
+    let bench = Bench::start().await;
+    let tag = r#"misp-galaxy:threat-actor="Bog Bird""#;
+    let cluster = json!({ "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-000000000900", "value": "Bog Bird", "tag_name": tag });
+    for (number, uuid) in [(1, "5f1c2d8e-0d3c-4a3d-9f5e-000000000002"), (2, EVENT)] {
+        let event = json!({ "Event": {
+            "uuid": uuid, "info": "Loader", "timestamp": "1790000000", "published": true,
+            "Tag": [{ "name": "tlp:green" }, { "name": tag }], "Attribute": [attribute(number, true, "tlp:green")],
+            "Galaxy": [{ "type": "threat-actor", "GalaxyCluster": [cluster] }],
+        }});
+        bench.hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    }
+    let mut client = Client::start(&bench, &bench.reader).await;
+
+    withdraw(&bench, EVENT);
+    let ended = column(&json!(client.poll(&bench).await), "id");
+    let remaining = bench.get(&bench.reader, "objects/").await;
+    assert!(ended.contains(&format!("report--{EVENT}")));
+    assert!(remaining.to_string().contains("Bog Bird"));
+    assert!(column(&remaining["objects"], "id").iter().all(|id| !ended.contains(id)), "{ended:?}");
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use cresset_crypto::random_bytes;
 use cresset_hub::access::{ObjectHandle, ReadCheckpoint, Reader};
-use cresset_hub::state::disk_reserve::DiskReserve;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
+use cresset_provenance::postgres::PostgresError;
 use parking_lot::Mutex;
 
 use super::comparison::Comparison;
@@ -16,8 +16,6 @@ use super::types::{CurrentView, Notice, ServedElement};
 
 /// How long a notice is kept for a client that repeats a poll, or shares its account with another.
 const NOTICE_DAYS: u64 = 30;
-/// A response that needs more rows may not use the disk space that is reserved for withdrawals.
-const RESERVE_ROWS_MAX: usize = 500;
 /// How many elements of one copy wait in memory while the disk is full.
 const DEFERRED_MAX: usize = 200_000;
 const MICROS_PER_DAY: u64 = SECONDS_PER_DAY * 1_000_000;
@@ -55,7 +53,6 @@ struct ServedDocument {
 pub struct ClientCopy<'a> {
     pub(super) reader: &'a Reader<'a>,
     pub(super) rows: CopyRows,
-    pub(super) disk: Arc<DiskReserve>,
     /// Also the lock for writing the rows.
     pub(super) progress: Arc<Mutex<CopyProgress>>,
     pub(super) today: u64,
@@ -65,6 +62,16 @@ impl ClientCopy<'_> {
     /// Writes a notice for each served element that has ended or returned. Returns the time up to which the notices are complete:
     /// a response must not move the client's cursor beyond it.
     pub fn reconcile(&self, view: &mut dyn CurrentView) -> Result<u64, StoreError> {
+        self.compare_documents(view, true)
+    }
+
+    /// Like [`Self::reconcile`], but leaves a check of every served document to that. Under a policy that reads the clock,
+    /// each request would need one.
+    pub fn reconcile_known_changes(&self, view: &mut dyn CurrentView) -> Result<u64, StoreError> {
+        self.compare_documents(view, false)
+    }
+
+    fn compare_documents(&self, view: &mut dyn CurrentView, may_check_all: bool) -> Result<u64, StoreError> {
         let mut progress = self.progress.lock();
         self.record_deferred(&mut progress)?;
 
@@ -77,7 +84,8 @@ impl ClientCopy<'_> {
 
         let documents = match changed {
             Some(changed) => changed.union(&progress.recorded).copied().collect(),
-            None => self.rows.list_documents()?,
+            None if may_check_all => self.rows.list_documents()?,
+            None => return Ok(view.reserve_times(0)?.max(head.last_notice)),
         };
 
         let mut comparison = Comparison { reader: self.reader, rows: &self.rows, head, view };
@@ -141,8 +149,29 @@ impl ClientCopy<'_> {
         served: &[(ObjectHandle, Vec<ServedElement>)],
     ) -> Result<HashMap<String, u64>, StoreError> {
         let mut versions = HashMap::new();
+        self.record_or_defer(served, &mut versions)?;
+        Ok(versions)
+    }
+
+    /// Like [`Self::record_served`], but a read-only process gets the versions too, and records nothing.
+    pub fn record_served_if_writable(
+        &self,
+        served: &[(ObjectHandle, Vec<ServedElement>)],
+    ) -> Result<HashMap<String, u64>, StoreError> {
+        let mut versions = HashMap::new();
+        match self.record_or_defer(served, &mut versions) {
+            Ok(()) | Err(StoreError::Postgres(PostgresError::ReadOnly)) => Ok(versions),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn record_or_defer(
+        &self,
+        served: &[(ObjectHandle, Vec<ServedElement>)],
+        versions: &mut HashMap<String, u64>,
+    ) -> Result<(), StoreError> {
         if served.iter().all(|(_, elements)| elements.is_empty()) {
-            return Ok(versions);
+            return Ok(());
         }
 
         let mut documents = Vec::new();
@@ -152,15 +181,15 @@ impl ClientCopy<'_> {
         }
 
         let mut progress = self.progress.lock();
-        match self.write_served(&documents, &mut progress.recorded, &mut versions) {
+        match self.write_served(&documents, &mut progress.recorded, versions) {
             Err(StoreError::DiskFull { .. }) => progress.defer(documents),
             written => written?,
         }
-        Ok(versions)
+        Ok(())
     }
 
     fn record_deferred(&self, progress: &mut CopyProgress) -> Result<(), StoreError> {
-        if progress.deferred.is_empty() || self.disk.check_room_for_content().is_err() {
+        if progress.deferred.is_empty() || self.rows.budget.disk.is_full() {
             return Ok(());
         }
 
@@ -187,10 +216,6 @@ impl ClientCopy<'_> {
                 self.record_document(document, &mut writes)?;
                 recorded.insert(document.uuid);
             }
-        }
-
-        if writes.len() > RESERVE_ROWS_MAX {
-            self.disk.check_room_for_content()?;
         }
         self.rows.commit(writes)
     }

@@ -22,8 +22,11 @@ struct Differences {
     document: ObjectUuid,
     /// The time of the version that was served.
     served_time: u64,
-    /// Whether ended elements keep their rows.
+    /// Whether elements that end now keep their rows.
     watches_ended: bool,
+    /// Whether policy hides a part of the document. Elements that have ended earlier may be in it, so they keep their rows.
+    is_restricted: bool,
+    is_withdrawn: bool,
     has_rows: bool,
     writes: Writes,
     notices: Vec<Notice>,
@@ -42,11 +45,21 @@ impl Comparison<'_> {
 
         // What returns with a new version is served with that. Nothing else would announce what returns with the account's rights.
         let visible = if state.grant.is_some() { handle.as_ref() } else { None };
-        let watches_ended = handle.is_some() && (visible.is_none() || state.version == earlier.version);
+        let grant = match visible {
+            Some(handle) => self.reader.resolve_visibility(handle)?.grant(),
+            None => None,
+        };
+        let is_restricted = grant.as_ref().is_some_and(|grant| !grant.shows_all_unchanged());
+
+        // Watching all that a feed drops would add rows without end.
+        let may_be_hidden = grant.is_none_or(|grant| is_restricted && !grant.is_feed_edition());
+        let watches_ended = handle.is_some() && (may_be_hidden || state.version == earlier.version);
         let mut found = Differences {
             document: *document,
             served_time: earlier.version.map_or(0, |(version, _)| in_seconds(version.0).saturating_mul(1_000_000)),
             watches_ended,
+            is_restricted,
+            is_withdrawn: handle.is_none() && self.is_withdrawn(document, &earlier)?,
             has_rows: false,
             writes: Vec::new(),
             notices: Vec::new(),
@@ -87,14 +100,23 @@ impl Comparison<'_> {
         self.commit(&mut found)
     }
 
+    fn is_withdrawn(&self, document: &ObjectUuid, served: &DocumentState) -> Result<bool, StoreError> {
+        let Some(newest) = self.reader.list_version_handles(document)?.pop() else { return Ok(false) };
+        // A quarantine can leave only older versions, which were destroyed as outdated.
+        let is_older = served.version.is_some_and(|(version, _)| newest.object.version < version);
+        let is_pruned = self.reader.last_pruned_version(document)? >= Some(newest.object.version);
+        Ok(newest.is_withdrawn && !is_older && !is_pruned && !self.reader.is_superseded(&newest)?)
+    }
+
     fn note_absent(&self, digest: &str, row: ElementRow, found: &mut Differences) {
         if !row.is_ended {
             found.notices.push(build_notice(found, &row.element));
         }
 
         let key = self.rows.element_prefix(&found.document) + digest;
-        found.has_rows |= found.watches_ended;
-        if !found.watches_ended {
+        let is_watched = found.watches_ended || (row.is_ended && found.is_restricted);
+        found.has_rows |= is_watched;
+        if !is_watched {
             found.writes.push((key, None));
         } else if !row.is_ended {
             put(&mut found.writes, key, &ElementRow { is_ended: true, ..row });
@@ -168,5 +190,5 @@ fn build_notice(found: &Differences, served: &ServedElement) -> Notice {
     let noticed = u64::try_from(Timestamp::now().as_microsecond()).unwrap_or_default();
     let version = if served.version == 0 { found.served_time } else { served.version };
     let element = ServedElement { version: next_version(version.max(noticed)), ..served.clone() };
-    Notice { at: 0, noticed, document: found.document, element, is_ended: true }
+    Notice { at: 0, noticed, document: found.document, element, is_ended: true, is_final: found.is_withdrawn }
 }

@@ -1,18 +1,19 @@
 //! The records of all clients' copies.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use cresset_hub::access::Reader;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::startup::HubServices;
-use cresset_hub::state::disk_reserve::DiskReserve;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
+use super::budget::RowBudget;
 use super::client_copy::{ClientCopy, CopyProgress};
 use super::rows::{CopyRows, HEADS, ROWS_PAGE};
+use crate::accounts::Accounts;
 use crate::hub_info::HubInfo;
 use crate::storage::{GatewayStorage, KeyValueStore};
 
@@ -22,17 +23,19 @@ const IDLE_DAYS_MAX: u64 = 365;
 /// Records what each account was served, to tell it later what has ended.
 pub struct EndingLedger {
     hub: HubInfo,
-    disk: Arc<DiskReserve>,
+    accounts: Arc<Accounts>,
+    budget: Arc<RowBudget>,
     store: KeyValueStore,
     progress: Mutex<HashMap<String, Arc<Mutex<CopyProgress>>>>,
 }
 
 impl EndingLedger {
     /// Opens the ledger. A process must have only one, because it holds the locks.
-    pub(crate) fn new(hub: &HubServices) -> Self {
+    pub(crate) fn new(hub: &HubServices, accounts: Arc<Accounts>) -> Self {
         Self {
             hub: HubInfo::new(&hub.log),
-            disk: hub.log.disk.clone(),
+            accounts,
+            budget: Arc::new(RowBudget::new(hub.log.disk.clone())),
             store: GatewayStorage::from_hub(hub).key_value_store(Dataset::ClientCopies).to_encrypted(),
             progress: Mutex::default(),
         }
@@ -42,22 +45,34 @@ impl EndingLedger {
     /// readers must have the same output and options.
     pub fn open_copy<'a>(&self, reader: &'a Reader<'a>, channel: &str) -> ClientCopy<'a> {
         let name = format!("{}/{channel}", reader.principal().account);
-        let rows = CopyRows::new(&self.store, &name);
-        ClientCopy { reader, rows, disk: self.disk.clone(), progress: self.find_progress(name), today: self.today() }
+        let rows = CopyRows::new(&self.store, &self.budget, &name);
+        ClientCopy { reader, rows, progress: self.find_progress(name), today: self.today() }
     }
 
-    /// Deletes the records of clients that no longer call, such as those of removed accounts.
+    /// Counts rows that a read is about to write. Fails with `DiskFull` once reads have used their share of the disk reserve.
+    pub fn check_room_for_rows(&self, count: usize) -> Result<(), StoreError> {
+        self.budget.charge(count)
+    }
+
+    /// Deletes the records of removed accounts, and of clients that no longer call.
     pub fn remove_idle_copies(&self) -> Result<(), StoreError> {
-        for name in self.store.list_names(HEADS)? {
-            let rows = CopyRows::new(&self.store, &name);
+        let copies = self.store.list_names(HEADS)?;
+        let accounts: HashSet<_> = self.accounts.snapshot().all().map(|account| account.id.to_string()).collect();
+
+        for name in copies {
+            let has_account = name.split_once('/').is_some_and(|(account, _)| accounts.contains(account));
+            let rows = CopyRows::new(&self.store, &self.budget, &name);
             let progress = self.find_progress(name);
-            let Some(_writing) = progress.try_lock() else { continue };
-            if rows.load_head()?.is_some_and(|head| self.today().saturating_sub(head.last_day) <= IDLE_DAYS_MAX) {
+            let mut progress = progress.lock();
+            if has_account
+                && rows.load_head()?.is_some_and(|head| self.today().saturating_sub(head.last_day) <= IDLE_DAYS_MAX)
+            {
                 continue;
             }
 
+            *progress = CopyProgress::default();
             for names in self.store.list_names(&rows.prefix)?.chunks(ROWS_PAGE) {
-                self.store.commit_changes(names.iter().map(|name| (format!("{}{name}", rows.prefix), None)))?;
+                rows.commit(names.iter().map(|name| (format!("{}{name}", rows.prefix), None)).collect())?;
             }
             self.store.commit_changes([(rows.head_key, None)])?;
         }

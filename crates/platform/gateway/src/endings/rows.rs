@@ -8,6 +8,8 @@
 //! | `copy/COPY/notice/TIME` | [`Notice`] |
 //! | `copy/COPY/latest/DIGEST` | The time of the id's notice |
 
+use std::sync::Arc;
+
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::{codec, domain};
@@ -15,6 +17,7 @@ use cresset_provenance::StoreError;
 use data_encoding::BASE64URL_NOPAD;
 use minicbor::{Decode, Encode};
 
+use super::budget::RowBudget;
 use super::types::{Notice, ServedElement};
 use crate::storage::KeyValueStore;
 
@@ -78,13 +81,19 @@ pub(super) struct ElementRow {
 
 pub(super) struct CopyRows {
     pub(super) store: KeyValueStore,
+    pub(super) budget: Arc<RowBudget>,
     pub(super) head_key: String,
     pub(super) prefix: String,
 }
 
 impl CopyRows {
-    pub(super) fn new(store: &KeyValueStore, name: &str) -> Self {
-        Self { store: store.clone(), head_key: format!("{HEADS}{name}"), prefix: format!("copy/{name}/") }
+    pub(super) fn new(store: &KeyValueStore, budget: &Arc<RowBudget>, name: &str) -> Self {
+        Self {
+            store: store.clone(),
+            budget: budget.clone(),
+            head_key: format!("{HEADS}{name}"),
+            prefix: format!("copy/{name}/"),
+        }
     }
 
     pub(super) fn document_key(&self, document: &ObjectUuid) -> String {
@@ -129,7 +138,11 @@ impl CopyRows {
 
     /// Commits the writes, if there are any.
     pub(super) fn commit(&self, writes: Writes) -> Result<(), StoreError> {
-        if writes.is_empty() { Ok(()) } else { self.store.commit_changes(writes) }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        self.budget.charge(writes.len())?;
+        self.store.commit_changes(writes)
     }
 }
 

@@ -37,6 +37,9 @@ pub struct Notice {
     /// Whether it has ended. Otherwise it has returned, moved to another document, or fallen back to an older version.
     #[n(4)]
     pub is_ended: bool,
+    /// Whether its document was withdrawn or destroyed, so that no return is expected.
+    #[n(5)]
+    pub is_final: bool,
 }
 
 /// Where an account finds an element now.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use cresset_policy::ClientKind;
@@ -20,8 +20,9 @@ use crate::feature::HubFeature;
 
 /// Maximum body size of a read that is served locally. The body is buffered before authentication, in case it must be forwarded.
 const READ_BODY_BYTES_MAX: usize = 256 << 10;
-/// How long a locally served read waits for the writer process to record it.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
+/// While a locally served read waits for the writer process to record it, the writer is probed at this interval.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
 const LIVE: &str = "/health/live";
 /// Always forwarded: only the writer fetches attachment content and tracks the progress of uploads and fetches.
@@ -156,11 +157,22 @@ impl ForwardingState {
         Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message))
     }
 
-    /// Returns the writer's response, unless the writer fails or takes too long.
+    /// Returns the writer's response, unless the writer fails or is unreachable. Recording a large poll can take long.
     async fn try_forward_to_writer(&self, request: Request) -> Option<Response> {
-        match tokio::time::timeout(RECORD_TIMEOUT, self.writer.send(request)).await {
-            Ok(Ok(response)) if !response.status().is_server_error() => Some(response),
-            _ => None,
+        tokio::select! {
+            response = self.writer.send(request) => response.ok().filter(|response| !response.status().is_server_error()),
+            () = self.wait_until_writer_is_unreachable() => None,
+        }
+    }
+
+    async fn wait_until_writer_is_unreachable(&self) {
+        loop {
+            tokio::time::sleep(PROBE_PAUSE).await;
+            let mut probe = Request::new(Body::empty());
+            *probe.uri_mut() = Uri::from_static(LIVE);
+            if !matches!(tokio::time::timeout(PROBE_TIMEOUT, self.writer.send(probe)).await, Ok(Ok(_))) {
+                return;
+            }
         }
     }
 }
