@@ -2,6 +2,7 @@
 
 use cresset_interop::feed::{Edition, FeedColumn};
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
@@ -49,9 +50,15 @@ impl LastEdition {
         })
     }
 
+    /// `None` for a new feed, or if the edition is unreadable.
+    pub(super) fn open(&self, service: &Publisher) -> Result<Option<VerifiedView>, StoreError> {
+        let Some(record) = &self.record else { return Ok(None) };
+        service.catalog.open_if_readable(&record.object)
+    }
+
     /// Counts this edition when it is sent again.
     pub(super) fn count_unchanged(&self, service: &Publisher, edition: &Edition) -> Result<FeedChange, ServiceError> {
-        let tally = Tally::from_stored(service, self.record.as_ref(), &Tally::default())?;
+        let tally = Tally::from_stored(service, self.record.as_ref(), self.open(service)?, &Tally::default())?;
         let counts = tally.to_counts(edition.header.ignored_lines);
         Ok(FeedChange { name: edition.header.name.clone(), kept: counts.blockable, counts, ..FeedChange::default() })
     }
@@ -78,11 +85,12 @@ impl<'a> Comparison<'a> {
     pub(super) fn new(
         service: &Publisher,
         last: &'a LastEdition,
+        last_view: Option<VerifiedView>,
         edition: &'a Edition,
         planned: &PlannedPublish,
     ) -> Result<Self, ServiceError> {
         let now = Tally::from_plan(service, planned);
-        let before = Tally::from_stored(service, last.record.as_ref(), &now)?;
+        let before = Tally::from_stored(service, last.record.as_ref(), last_view, &now)?;
         Ok(Self { last, edition, before, now, releases_nothing: planned.plan.releases_nothing() })
     }
 

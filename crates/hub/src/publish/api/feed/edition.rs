@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::thread;
 
 use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::columns;
@@ -111,7 +113,8 @@ impl Submission {
         let (mut response, change) = match prepared {
             PreparedPublish::DryRun(dry_run) => {
                 let plans = dry_run.plan(service)?;
-                let change = self.judge(service, &plans)?;
+                let last_view = self.last.open(service)?;
+                let change = self.judge(service, &plans, last_view)?;
                 (dry_run.describe(service, plans, self.sender.user(), &self.query)?, change)
             }
             PreparedPublish::Release(request) => {
@@ -155,7 +158,8 @@ impl Submission {
             {
                 let change = match response.hold {
                     Some(_) => {
-                        self.compare(service, &DocumentPlans::plan_request(service, &request)?.plans)?.count_changes()
+                        let (draft, last_view) = self.plan_and_open_last(service, &request)?;
+                        self.compare(service, &draft.plans, last_view)?.count_changes()
                     }
                     None => self.last.count_unchanged(service, &self.edition)?,
                 };
@@ -164,8 +168,8 @@ impl Submission {
         }
 
         service.check_may_publish()?;
-        let draft = DocumentPlans::plan_request(service, &request)?;
-        let change = self.judge(service, &draft.plans)?;
+        let (draft, last_view) = self.plan_and_open_last(service, &request)?;
+        let change = self.judge(service, &draft.plans, last_view)?;
         let response = hold_or_commit(service, &request, draft)?;
 
         // Once it is out, older editions that still wait must not follow it.
@@ -177,14 +181,38 @@ impl Submission {
         Ok((response, change))
     }
 
-    fn compare(&self, service: &Publisher, plans: &[PlannedPublish]) -> Result<Comparison<'_>, ServiceError> {
+    /// Plans the edition, while a second thread decrypts the last one.
+    fn plan_and_open_last(
+        &self,
+        service: &Publisher,
+        request: &ReleaseRequest,
+    ) -> Result<(DocumentPlans, Option<VerifiedView>), ServiceError> {
+        let last = &self.last;
+        thread::scope(|scope| {
+            let finish_opening = parallel::start(scope, last.record.is_some(), move || last.open(service));
+            let draft = DocumentPlans::plan_request(service, request)?;
+            Ok((draft, finish_opening()?))
+        })
+    }
+
+    fn compare(
+        &self,
+        service: &Publisher,
+        plans: &[PlannedPublish],
+        last_view: Option<VerifiedView>,
+    ) -> Result<Comparison<'_>, ServiceError> {
         let planned = plans.first().ok_or_else(|| ServiceError::internal("the edition has no plan"))?;
-        Comparison::new(service, &self.last, &self.edition, planned)
+        Comparison::new(service, &self.last, last_view, &self.edition, planned)
     }
 
     /// Counts what the plan changes. Fails if the edition looks broken, and nobody has confirmed it.
-    fn judge(&mut self, service: &Publisher, plans: &[PlannedPublish]) -> Result<FeedChange, ServiceError> {
-        let comparison = self.compare(service, plans)?;
+    fn judge(
+        &mut self,
+        service: &Publisher,
+        plans: &[PlannedPublish],
+        last_view: Option<VerifiedView>,
+    ) -> Result<FeedChange, ServiceError> {
+        let comparison = self.compare(service, plans, last_view)?;
         let change = comparison.count_changes();
 
         // A saved plan passed this check when it was saved.

@@ -8,6 +8,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap};
 use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::catalog::ownership::load_release_tables;
@@ -56,14 +57,14 @@ impl Tally {
         Self::from_units(service, units, Some(&released), &|position, _| !is_complete || found.contains(&position))
     }
 
-    /// Reads a stored edition. Values that are blockable in `next` are known not to be benign.
+    /// Tallies a stored edition from its `view`. Values that are blockable in `next` are known not to be benign.
     pub(super) fn from_stored(
         service: &Publisher,
         record: Option<&ObjectRecord>,
+        view: Option<VerifiedView>,
         next: &Self,
     ) -> Result<Self, ServiceError> {
-        let Some(record) = record else { return Ok(Self::default()) };
-        let Some(view) = service.catalog.open_if_readable(&record.object)? else { return Ok(Self::default()) };
+        let (Some(record), Some(view)) = (record, view) else { return Ok(Self::default()) };
 
         let released: Option<Vec<bool>> = load_release_tables(&service.catalog, record)?.first().map(|table| {
             let classes: BTreeSet<u32> =
