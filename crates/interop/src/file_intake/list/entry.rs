@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use cresset_suffixes::PublicSuffixes;
+use ipnet::Ipv4Net;
 use psl::Psl;
 
 use super::hint::{TypeHint, has_word};
@@ -45,6 +46,7 @@ pub(super) enum TypeAmbiguity {
     NotDefanged,
     ConditionalRule,
     HasException,
+    Shortened,
 }
 
 impl TypeAmbiguity {
@@ -58,6 +60,7 @@ impl TypeAmbiguity {
             Self::NotDefanged => "is not defanged like the other values, so it may be harmless",
             Self::ConditionalRule => "blocks its host only under a condition",
             Self::HasException => "covers a name that the list allows",
+            Self::Shortened => "ends in an ellipsis, so it is probably incomplete",
         }
     }
 
@@ -67,6 +70,7 @@ impl TypeAmbiguity {
             Self::InSignature => "put it under a heading such as `Indicators:`",
             Self::ConditionalRule => "remove the rule's options",
             Self::HasException => "remove the exception",
+            Self::Shortened => "give the whole URL",
             _ => "defang it or name its type",
         }
     }
@@ -103,6 +107,7 @@ impl ListValue {
 
     /// Infers a word's type from its syntax. `hint` chooses among the possible types.
     pub(super) fn from_word(word: &str, hint: TypeHint) -> Option<Self> {
+        let has_ellipsis = word.ends_with("...") || word.ends_with('…');
         let word = strip_surrounding_marks(word);
         if word.len() < 3 || word.len() > VALUE_BYTES_MAX {
             return None;
@@ -124,7 +129,10 @@ impl ListValue {
             Some(domain) => Self::from_dotted_name(name, &domain, hint, is_defanged)?,
             None => Self::parse_non_domain_indicator(&plain, hint, is_defanged)?,
         };
-        Some(Self { is_defanged, ..entry })
+
+        let is_shortened = has_ellipsis && entry.type_name == "url";
+        let ambiguity = if is_shortened { Some(TypeAmbiguity::Shortened) } else { entry.ambiguity };
+        Some(Self { is_defanged, ambiguity, ..entry })
     }
 
     /// Reads text whose type only `hint` can supply, such as a mutex, a path or a malware name.
@@ -231,12 +239,18 @@ fn only_resembles_indicator_type(type_name: &str, value: &str, text: &str, expec
         // Host and file names count only if they parse as dotted names.
         "filename" | "domain" | "hostname" => true,
         "ssdeep" => text.len() < SSDEEP_BYTES_MIN,
-        "ip-dst" => value.parse().is_ok_and(is_sink_address),
+        "ip-dst" => value.parse().is_ok_and(is_sink_address) || is_address_with_numeric_path(text),
         // Windows writes `https://+/path` for where a server listens.
         "url" if text.contains("://") => text.contains("://+") || text.contains("://*"),
         "url" => !begins_with_host(text, expects_host),
         _ => false,
     }
+}
+
+/// `192.0.2.1/1` is more likely a page on that server than half of the internet.
+fn is_address_with_numeric_path(text: &str) -> bool {
+    text.contains('/')
+        && text.parse::<Ipv4Net>().is_ok_and(|network| network.prefix_len() < 8 && network != network.trunc())
 }
 
 /// A name with dots whose type is not yet decided.

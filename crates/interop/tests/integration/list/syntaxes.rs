@@ -153,6 +153,18 @@ fn a_url_stays_whole() {
 }
 
 #[test]
+fn shortened_urls_numeric_paths_and_protocols_are_not_misread() {
+    check(&[
+        (
+            "http://a.example/x\nhttp://b.example/free-coi...\n",
+            "url http://a.example/x; ~url http://b.example/free-coi",
+        ),
+        ("192.0.2.9\n192.0.2.1/1\n198.51.100.0/24\n", "ip-dst 192.0.2.9; ip-dst 198.51.100.0/24"),
+        ("c2_ip\tprotocol\n192.0.2.1\tTLS\n", "ip-dst 192.0.2.1"),
+    ]);
+}
+
+#[test]
 fn tor_exits_padded_addresses_and_preformatted_urls_are_read() {
     let node = "ExitNode 0123456789ABCDEF0123456789ABCDEF01234567\nPublished 2026-03-03 10:00:00\nLastStatus 2026-03-03 11:00:00\n";
     check(&[
