@@ -2,17 +2,18 @@
 
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
-use axum::http::Method;
 use axum::http::header::CONTENT_LENGTH;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_gateway::accounts::KeyScope;
 use cresset_gateway::body::read_body;
+use cresset_gateway::forwarding::ReadOnlyProcess;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::add::add_event;
-use super::error::{Result, forbidden_error};
+use super::error::{ApiError, Result, forbidden_error};
 use super::events::list_events;
 use super::params::{BODY_BYTES_MAX, MispParams};
 use super::upload::Upload;
@@ -43,6 +44,9 @@ pub(super) async fn list_or_add_events(api: Api, caller: Caller, mut request: Re
         // The route itself is open to read-only keys.
         if request.extensions().get() != Some(&KeyScope::Full) {
             return Err(forbidden_error("This key is read-only. Add the event with a key that may write."));
+        }
+        if request.extensions().get::<ReadOnlyProcess>().is_some() {
+            return Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, "Only the writer adds events."));
         }
 
         let upload = Upload::from_request(request, &api.0).await?;

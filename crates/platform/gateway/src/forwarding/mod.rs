@@ -14,5 +14,5 @@ mod writer;
 
 pub use activity::ActivityForwarder;
 pub use announcement::announce_and_accept_forwarding;
-pub use routing::{ReadOnlyDatabaseView, add_write_forwarding_layer, build_forwarding_router};
+pub use routing::{ReadOnlyDatabaseView, ReadOnlyProcess, add_write_forwarding_layer, build_forwarding_router};
 pub use writer::WriterClient;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use cresset_policy::ClientKind;
@@ -27,8 +27,11 @@ const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
 const LIVE: &str = "/health/live";
 /// Always forwarded: only the writer fetches attachment content and tracks the progress of uploads and fetches.
 const ATTACHMENTS: &str = "/attachments";
-/// A `POST` to this route of MISP either lists or adds events, depending on its body.
-const EVENTS: &str = "/events";
+
+/// A request extension in a gateway process. A read route whose body turns out to be a change answers such a request
+/// with status 421, which sends it to the writer.
+#[derive(Clone, Copy)]
+pub struct ReadOnlyProcess;
 
 /// A gateway process's read-only view of the database.
 pub trait ReadOnlyDatabaseView: Send + Sync {
@@ -82,7 +85,6 @@ async fn serve_locally_or_forward(
     let path = request.uri().path().to_owned();
     let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
         _ if path.starts_with(ATTACHMENTS) => routing.forward_write_and_catch_up(request).await,
-        Some(EVENTS) if request.method() == Method::POST => routing.forward_write_and_catch_up(request).await,
         None | Some(LIVE) => Ok(next.run(request).await),
         Some(route) if routing.scopes.allows(request.method(), route, ClientKind::Person, KeyScope::Read) => {
             routing.serve_read_or_forward(request, next).await
@@ -113,7 +115,8 @@ impl ForwardingState {
         if may_be_large {
             return self.writer.send(request).await;
         }
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
+        parts.extensions.insert(ReadOnlyProcess);
         let body = Bytes::from(read_body(body, READ_BODY_BYTES_MAX).await?);
         let copy_request = || Request::from_parts(parts.clone(), Body::from(body.clone()));
 
@@ -121,6 +124,10 @@ impl ForwardingState {
         self.ensure_view_is_current()?;
         let refused_before = self.view.refused_write_count();
         let local = next.run(copy_request()).await;
+        if local.status() == StatusCode::MISDIRECTED_REQUEST {
+            drop(local);
+            return self.forward_write_and_catch_up(copy_request()).await;
+        }
 
         // A view that has missed the start or end of a quarantine would move a polling client past what came back. The
         // order is stored before its notices, so a check after the read is enough.

@@ -23,7 +23,7 @@ use crate::fixture::TestGateway;
 use crate::listener::Listener;
 use crate::outbound::pinned_tls_config;
 
-const READS: [&str; 3] = ["/plain", "/recorded", "/red"];
+const READS: [&str; 4] = ["/either", "/plain", "/recorded", "/red"];
 
 #[derive(Default)]
 struct TestView {
@@ -96,6 +96,7 @@ impl Pair {
         };
         let routes = Router::new()
             .route("/plain", get(async || "gateway").post(async || "gateway"))
+            .route("/either", get(async |_: Extension<super::ReadOnlyProcess>| StatusCode::MISDIRECTED_REQUEST))
             .route("/recorded", writing(StatusCode::OK))
             .route("/red", writing(StatusCode::INTERNAL_SERVER_ERROR));
         let mut description = OpenApi::default();
@@ -129,6 +130,7 @@ async fn whatever_writes_goes_to_the_writer_and_other_reads_outlive_it() {
     assert_eq!(call(&gateway, request("GET", "/red")).await, there);
     assert_eq!(call(&gateway, request("POST", "/plain")).await, there);
     assert_eq!(view.caught_up.load(Ordering::SeqCst), 1);
+    assert_eq!(call(&gateway, request("GET", "/either")).await, there);
     assert_eq!(call(&gateway, request("GET", "/attachments")).await, there);
     assert_eq!(call(&gateway, request("PATCH", "/attachments/uploads/1")).await, there);
 
