@@ -29,7 +29,9 @@ pub(crate) fn erase_data_of_removed_versions(
         let class = events.withdrawals.latest_withdrawal_class(&removal.uuid)?;
         discard_erased_drafts_and_clusters(events, removal, class)?;
         if removal.is_erased {
-            events.arrivals.erase_version(&removal.uuid, removal.version)?;
+            // An account may have read a sensitive value last in another version.
+            let is_sensitive = matches!(class, Some(Class::PersonalData | Class::SourceProtection));
+            events.arrivals.erase_digests(&removal.uuid, if is_sensitive { None } else { Some(removal.version) })?;
         }
 
         // Annotations and local tags go only once no version of the event is left. Handle each such event once.

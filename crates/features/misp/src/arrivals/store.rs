@@ -142,11 +142,15 @@ impl ArrivalStore {
         Ok(())
     }
 
-    /// Deletes the digests of an erased version, which could confirm a guess. At worst, clients get its successor whole.
-    pub(crate) fn erase_version(&self, event: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
+    /// Deletes the digests of one version or of all, which could confirm a guess. At worst, clients get the next one whole.
+    pub(crate) fn erase_digests(&self, event: &ObjectUuid, version: Option<ObjectVersion>) -> Result<(), StoreError> {
         for name in self.rows.list_names(&attributes_key(event, ""))? {
             let key = attributes_key(event, &name);
-            if self.rows.get(&key)?.as_deref().and_then(decode) == Some([version.0]) {
+            let stored = self.rows.get(&key)?.as_deref().and_then(decode);
+            if version.is_none() {
+                self.attributes.invalidate(&key);
+            }
+            if version.is_none_or(|version| stored == Some([version.0])) {
                 self.rows.commit_changes([(key, None)])?;
             }
         }
