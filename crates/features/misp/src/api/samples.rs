@@ -9,6 +9,8 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, X_CON
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::{Caller, sanitise_file_name};
 use cresset_interop::misp::server::{ElementKind, EventName, Fields, ServedEvent, is_true};
+use cresset_interop::signs::{AttachmentScanner, RestrictionSigns};
+use cresset_protocol::object::marking::{Pap, Tlp};
 use data_encoding::{BASE64, BASE64_MIME_PERMISSIVE, HEXLOWER};
 use md5::{Digest, Md5};
 use serde_json::{Value, json};
@@ -61,17 +63,18 @@ fn build_file_objects(request: &Fields) -> Result<Vec<u8>> {
         return Err(ApiError::bad_request(format!("Send 1 to {FILES_MAX} samples in `files`.")));
     }
 
+    let mut scanner = AttachmentScanner::default();
     let mut objects = Vec::new();
     for (index, file) in list_items(request, "files").enumerate() {
         let invalid = || ApiError::bad_request(format!("File {} needs a `filename`, and `data` in Base64.", index + 1));
         let name = file["filename"].as_str().filter(|name| !name.trim().is_empty()).ok_or_else(invalid)?;
         let content = decode_data(file.get("data")).ok_or_else(invalid)?;
-        objects.push(build_file_object(request, name, &content)?);
+        objects.push(build_file_object(request, name, &content, scanner.find_signs(&content))?);
     }
     Ok(Value::Array(objects).to_string().into_bytes())
 }
 
-fn build_file_object(request: &Fields, name: &str, content: &[u8]) -> Result<Value> {
+fn build_file_object(request: &Fields, name: &str, content: &[u8], signs: RestrictionSigns) -> Result<Value> {
     let md5 = HEXLOWER.encode(&Md5::digest(content));
     let sha1 = HEXLOWER.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, content).as_ref());
     let sha256 = HEXLOWER.encode(digest(&SHA256, content).as_ref());
@@ -83,8 +86,15 @@ fn build_file_object(request: &Fields, name: &str, content: &[u8]) -> Result<Val
         // In this template, each attribute's relation is named after its type.
         json!({ "type": kind, "object_relation": kind, "value": value, "category": category, "to_ids": to_ids })
     };
-    let mut sample = attribute("malware-sample", &format!("{name}|{md5}"), category, to_ids);
-    sample["data"] = BASE64.encode(&archive).into();
+    let sample = json!({
+        "type": "malware-sample",
+        "object_relation": "malware-sample",
+        "value": format!("{name}|{md5}"),
+        "category": category,
+        "to_ids": to_ids,
+        "data": BASE64.encode(&archive),
+        "Tag": convert_signs_to_tags(signs),
+    });
 
     let mut object = json!({
         "name": "file",
@@ -101,10 +111,21 @@ fn build_file_object(request: &Fields, name: &str, content: &[u8]) -> Result<Val
             attribute("size-in-bytes", &content.len().to_string(), "Other", false),
         ],
     });
-    for (key, value) in pick_fields(request, &["comment", "distribution", "sharing_group_id"]) {
-        object[key] = value;
+    if let Some(fields) = object.as_object_mut() {
+        fields.extend(pick_fields(request, &["comment", "distribution", "sharing_group_id"]));
     }
     Ok(object)
+}
+
+/// The archive hides a file's text from the checks before a release, so its restrictions must become tags.
+fn convert_signs_to_tags(signs: RestrictionSigns) -> Value {
+    let mut tags = Vec::new();
+    tags.extend(signs.tlp.filter(|tlp| *tlp > Tlp::Clear).map(|tlp| tlp.label().to_lowercase()));
+    tags.extend(signs.pap.filter(|pap| *pap > Pap::Green).map(|pap| pap.label().to_owned()));
+    if signs.holds(None) || signs.victim || signs.chatham_house {
+        tags.push("tlp:unclear".to_owned());
+    }
+    tags.iter().map(|name| json!({ "name": name })).collect()
 }
 
 /// Builds the archive that MISP's clients expect: the sample under its MD5, and its name in a second member.

@@ -129,7 +129,7 @@ pub(super) struct RestrictionScanner<'f> {
     keys: HashMap<String, KeyClassification>,
     /// For each position in a unit, the last short text there that had no hint. Neighbouring units repeat most texts.
     plain_texts: [String; REMEMBERED_FIELDS],
-    attachments: AttachmentExtractor,
+    attachments: AttachmentScanner,
 }
 
 impl Drop for RestrictionScanner<'_> {
@@ -147,7 +147,7 @@ impl<'f> RestrictionScanner<'f> {
             schema: format.schema(),
             keys: KEYS.take(),
             plain_texts: Default::default(),
-            attachments: AttachmentExtractor::default(),
+            attachments: AttachmentScanner::default(),
         }
     }
 
@@ -295,7 +295,7 @@ impl<'f> RestrictionScanner<'f> {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
         {
-            signs = self.find_signs_in_attachment(&file);
+            signs = self.attachments.find_signs(&file);
         }
 
         // "Confidential" in an attacker's file name or mail is part of the lure, not a restriction.
@@ -311,19 +311,25 @@ impl<'f> RestrictionScanner<'f> {
         }
     }
 
-    /// Searches the text of an attached file for restrictions.
-    fn find_signs_in_attachment(&mut self, file: &[u8]) -> RestrictionSigns {
-        match self.attachments.extract_text(file) {
-            Some(text) => in_text(&text),
-            // It was not read, so it could have any label.
-            None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
-        }
-    }
-
     /// Whether a unit's value is a subject line or the name of a file.
     fn is_subject_or_file_name(&self, unit: &Unit) -> bool {
         unit.type_name.ends_with("subject")
             || self.schema.value_type(unit).is_some_and(|value_type| value_type.kind == ValueKind::FileName)
+    }
+}
+
+/// Searches the attached files of one object for restrictions, within a budget that they share.
+#[derive(Default)]
+pub struct AttachmentScanner(AttachmentExtractor);
+
+impl AttachmentScanner {
+    /// The signs in the text of the next file.
+    pub fn find_signs(&mut self, file: &[u8]) -> RestrictionSigns {
+        match self.0.extract_text(file) {
+            Some(text) => in_text(&text),
+            // It was not read, so it could have any label.
+            None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
+        }
     }
 }
 

@@ -21,6 +21,7 @@ mod words;
 
 use cresset_protocol::object::marking::{Pap, Tlp};
 
+pub use findings::AttachmentScanner;
 pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;
 pub use pass::{Fingerprint, SignVerdict, fingerprint, restrict};

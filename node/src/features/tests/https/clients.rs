@@ -136,3 +136,23 @@ async fn zeek_and_downloads_get_only_what_labels_allow() {
     assert_eq!(bench.ask(&key, "GET", &file(8), &Value::Null).await.1, "abc");
     assert!(bench.get(&key, &file(9)).await.is_none() && bench.get(&key, &file(0)).await.is_none());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sample_keeps_the_restriction_in_its_text() {
+    let bench = Bench::open().await;
+    let key = bench.account(AccountKind::Organisation, &["publishes"]);
+    bench.call(&key, "POST", "/events", event(SECRET, "Files", "tlp:green")).await;
+
+    // "abc", "TLP:RED" and "Do not share this document."
+    let files = [("open", "YWJj"), ("red", "VExQOlJFRA=="), ("unclear", "RG8gbm90IHNoYXJlIHRoaXMgZG9jdW1lbnQu")];
+    let files = json!({ "files": files.map(|(name, data)| json!({ "filename": name, "data": data })) });
+    for (route, body) in [("upload_sample", files), ("publish", Value::Null)] {
+        let (status, answer) = bench.call(&key, "POST", &format!("/events/{route}/{SECRET}"), body).await;
+        assert_eq!(status, StatusCode::OK, "{answer}");
+    }
+
+    let reader = bench.account(AccountKind::Constituent, &[]);
+    let found = bench.get(&reader, "/attributes/restSearch/type:malware-sample").await.unwrap();
+    let values = Vec::from_iter(found["response"]["Attribute"].as_array().unwrap().iter().map(|one| &one["value"]));
+    assert_eq!(values, ["open|900150983cd24fb0d6963f7d28e17f72"]);
+}
