@@ -98,13 +98,16 @@ fn may_send_patch(snapshot: &MembershipSnapshot, planned: &PlannedPublish, view:
     is_allowed && !view.hubs.iter().any(|hub| superseded.was_given_to(hub))
 }
 
+/// What a patch builds on, with its payload.
+type BaseView<'p> = (PatchBase, Cow<'p, [u8]>);
+
 /// The view of the preceding version that went to exactly these hubs, with its payload.
 fn find_patch_base_view<'p>(
     service: &Publisher,
     object: &CtiObject,
     hubs: &[HubId],
     preloaded: Option<&'p BaseVersion>,
-) -> Result<Option<(PatchBase, Cow<'p, [u8]>)>, PublishError> {
+) -> Result<Option<BaseView<'p>>, PublishError> {
     let copies = load_own_versions(&service.catalog, &object.uuid)?;
     let (Some(first), Some(last)) = (copies.first(), copies.last()) else { return Ok(None) };
 
