@@ -1,7 +1,7 @@
 //! Tells the banner of a feed from a heading. "Report false positives to …" does not call the values below it harmless.
 
 use super::entry::ListValue;
-use super::hint::{TypeHint, has_any_word, split_words, states_benign_verdict};
+use super::hint::{TypeHint, has_any_word, has_word, split_words, states_benign_verdict};
 use super::prose::split_key_value;
 
 /// Words for harmless values that feeds also use about themselves.
@@ -29,7 +29,8 @@ pub(super) fn is_about_upkeep(line: &str) -> bool {
         return is_request && has_contact(outside_brackets);
     }
     let is_count = split_key_value(line).is_some_and(|(_, value)| value.replace([',', '.'], "").parse::<u64>().is_ok());
-    let is_claim = has_any_word(&words, CLAIMS) && !line.ends_with(':');
+    let is_title = words.len() <= 3 && words.first().is_some_and(|first| first == "false" || has_word(UPKEEP, first));
+    let is_claim = has_any_word(&words, CLAIMS) && !line.ends_with(':') && !is_title;
     // Mailboxes are disguised in many ways, but end in their domain.
     let last = text.last().and_then(|word| ListValue::from_word(word, TypeHint::Any));
     let ends_in_domain = last.is_some_and(|value| value.is_host()) && line.ends_with(char::is_alphabetic);
@@ -49,6 +50,8 @@ fn is_contact(word: &str) -> bool {
 
 /// Whether a comment explains a column of counts, as `# Targets: number of hosts that were scanned` does.
 pub(super) fn explains_count(line: &str) -> bool {
-    let Some((_, value)) = split_key_value(line) else { return false };
-    line.starts_with('#') && value.to_ascii_lowercase().starts_with("number of ")
+    let Some((key, value)) = split_key_value(line) else { return false };
+    line.starts_with('#')
+        && has_any_word(&split_words(key), "target targets")
+        && value.to_ascii_lowercase().starts_with("number of ")
 }

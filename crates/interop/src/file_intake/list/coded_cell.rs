@@ -2,11 +2,9 @@
 
 use super::column::{Column, ColumnMeaning};
 use super::details::RowState;
-use super::hint::{has_word, split_words};
+use super::flag::parse_flag;
 
 pub(super) const UNLIMITED_DISTRIBUTIONS: [&str; 4] = ["3", "5", "all communities", "inherit event"];
-const YES: &str = "1 1.0 true yes y x ja j oui sí si wahr vrai tak";
-const NO: &str = "0 0.0 false no n nein non nee nie falsch faux";
 
 pub(super) fn parse_state(column: &Column, cell: &str) -> Option<RowState> {
     let flag = parse_flag(cell);
@@ -19,11 +17,6 @@ pub(super) fn parse_state(column: &Column, cell: &str) -> Option<RowState> {
         .iter()
         .any(|start| cell.starts_with(start));
     Some(if is_unset || flag == Some(false) { RowState::Listed } else { RowState::Removed })
-}
-
-pub(super) fn parse_flag(cell: &str) -> Option<bool> {
-    let word = Some(split_words(cell).join(".")).filter(|word| !word.is_empty())?;
-    if has_word(YES, &word) { Some(true) } else { has_word(NO, &word).then_some(false) }
 }
 
 pub(super) fn is_sharing_group_id_header(header: &str) -> bool {

@@ -6,6 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::column::{ChoiceOrigin, Column, ColumnChoice, ColumnMeaning};
 use super::decode::DecodedFile;
+use super::handling::find_restricting_flag_value;
 use super::hint::{has_word, split_words};
 use super::line::is_comment;
 use crate::formats::feed::{ColumnEffect, FEED_COLUMNS_MAX, FeedColumn, FeedHeader, FeedOptions};
@@ -16,7 +17,7 @@ const UNCLEAR_LINES_MAX: usize = 1_000;
 const HEADER_WORDS_MAX: usize = 3;
 const DATE_WORDS: &str = "mon tue wed thu fri sat sun jan feb mar apr may jun jul aug sep oct nov dec am pm";
 /// The meanings that can keep a row from being shared or blocked.
-const RESTRICTING_MEANINGS: &str = "label distribution victim category detection benign valid-until state removed";
+const RESTRICTING_MEANINGS: &str = "label distribution victim category detection benign valid-until state removed flag";
 
 /// Begins the header of an edition.
 pub(super) fn begin_header(feed: &FeedOptions, file: &[u8]) -> FeedHeader {
@@ -48,11 +49,12 @@ pub(super) fn merge_choices(feed: Option<&FeedOptions>, choices: &[ColumnChoice]
 pub(super) fn record_columns(header: &mut FeedHeader, columns: &[Column], is_abuse_report: bool) {
     for (at, column) in columns.iter().enumerate() {
         let is_chosen = column.decided_by == "option";
-        if !is_chosen && (column.header.is_empty() || column.meaning == ColumnMeaning::Ignore) {
+        let is_flag = column.meaning == ColumnMeaning::Ignore && find_restricting_flag_value(&column.header).is_some();
+        if !is_chosen && !is_flag && (column.header.is_empty() || column.meaning == ColumnMeaning::Ignore) {
             continue;
         }
 
-        let meaning = column.meaning.name();
+        let meaning = if is_flag { "flag" } else { column.meaning.name() };
         let effect = match column.meaning {
             ColumnMeaning::Values(_) if is_abuse_report => ColumnEffect::ReportedHosts,
             ColumnMeaning::Values(_) => ColumnEffect::Indicators,

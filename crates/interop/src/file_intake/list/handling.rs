@@ -3,6 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::category;
+use super::flag::parse_flag;
 use super::hint::{self, has_any_word, has_word, split_words};
 use crate::formats::signs::{self, FieldKind, RestrictionSigns};
 
@@ -69,14 +70,18 @@ pub(super) fn find_restrictions_in_json_field(key: &str, text: &str, is_label_fi
             .fold(RestrictionSigns::default(), RestrictionSigns::and);
     }
 
-    let restricting_keys = match text {
-        "true" | "1" => ["private", "isprivate"],
-        "false" | "0" => ["public", "ispublic"],
-        _ => return signs::in_field(key, text),
-    };
-    let name = split_words(key.rsplit('.').next().unwrap_or(key)).concat();
-    let suspected = restricting_keys.contains(&name.as_str()).then_some(Tlp::Amber);
+    let restricts = find_restricting_flag_value(key).is_some_and(|value| parse_flag(text) == Some(value));
+    let suspected = restricts.then_some(Tlp::Amber);
     signs::in_field(key, text).and(RestrictionSigns { suspected, ..RestrictionSigns::default() })
+}
+
+/// The value with which a flag such as `private` holds its record; `None` for any other key.
+pub(super) fn find_restricting_flag_value(key: &str) -> Option<bool> {
+    match split_words(key.rsplit('.').next().unwrap_or(key)).concat().as_str() {
+        "private" | "isprivate" | "compromised" | "infected" | "isinfected" => Some(true),
+        "public" | "ispublic" => Some(false),
+        _ => None,
+    }
 }
 
 fn is_unrestricted(header: &[String], cell: &str) -> bool {

@@ -16,6 +16,7 @@ mod edition;
 mod entry;
 mod event;
 mod file_walker;
+mod flag;
 mod handling;
 mod hint;
 mod known;

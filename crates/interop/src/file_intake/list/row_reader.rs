@@ -3,12 +3,11 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::cell::{self, is_blank_or_placeholder};
-use super::coded_cell::{
-    UNLIMITED_DISTRIBUTIONS, is_sharing_group_id_header, parse_distribution, parse_flag, parse_state,
-};
+use super::coded_cell::{UNLIMITED_DISTRIBUTIONS, is_sharing_group_id_header, parse_distribution, parse_state};
 use super::column::{Column, ColumnMeaning};
 use super::details::RowState;
 use super::entry::ListValue;
+use super::flag::parse_flag;
 use super::hint::{self, TypeHint, split_words};
 use super::labels::find_restrictions_in_remark;
 use super::line::{self, ROLE_WORDS_MAX};

@@ -94,7 +94,10 @@ fn is_remark(text: &str) -> bool {
         return true;
     }
     if ends_like_path(text) {
-        return false;
+        // `seen at bank.example` ends like a file name too.
+        let last = text.rsplit(' ').next().and_then(|word| ListValue::from_word(word, TypeHint::Any));
+        let names_party = last.is_some_and(|value| value.is_host_url_or_mailbox() && !value.value.contains('='));
+        return names_party || text.split(' ').any(signs::names_victim);
     }
     !text.starts_with(char::is_alphanumeric)
         || text.split([' ', ',', ';', '|']).any(|word| signs::colour(word).is_some())

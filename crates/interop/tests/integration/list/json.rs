@@ -62,6 +62,8 @@ fn labels_restrict_wherever_they_stand() {
         r#"[{"domain":"a.example","TLP:RED":{}}]"#,
         r#"[{"domain":"a.example","confidential":true}]"#,
         r#"[{"domain":"a.example","private":true}]"#,
+        r#"[{"domain":"a.example","private":"Yes"}]"#,
+        r#"[{"domain":"a.example","compromised":true}]"#,
         r#"[{"domain":"a.example","public":false}]"#,
         r#"{"public":0,"data":["a.example"]}"#,
         r#"{"data":[{"domain":"a.example","tlp":"green"}],"tlp":"red"}"#,

@@ -205,7 +205,12 @@ fn a_banner_about_false_positives_is_no_heading() {
     ] {
         check(&[(&format!("# Example list\n{banner}\na.example\n"), "domain a.example")]);
     }
-    for heading in ["# False positives:", "# Whitelist", "# Benign hosts that the sample may contact"] {
+    for heading in [
+        "# False positives:",
+        "# Whitelist",
+        "# False positives (removed)",
+        "# Benign hosts that the sample may contact",
+    ] {
         let (_, attributes, notes) = listed(format!("{heading}\na.example\n").as_bytes());
         assert_eq!(attributes, [format!("~domain a.example {HARMLESS}")]);
         assert!(notes.iter().any(|note| note.contains("calls them harmless")), "{notes:?}");
@@ -224,4 +229,20 @@ fn a_label_in_one_comment_leaves_the_list_open_to_the_publishers_label() {
     };
     assert!(takes_green("[TLP:AMBER] Heron"));
     assert!(!takes_green("This document is TLP:AMBER"));
+}
+
+#[test]
+fn no_syntax_hides_a_victim_or_a_request() {
+    for list in [
+        "url,type\nhttp://a.example/x victim bank.example,url\n",
+        "||a.example^\n||b.example^\n##Victims\n||bank.example^\n",
+        "# Victims: number of infected hosts is 1\n192.0.2.1\n",
+        r#"[{"description":"Infected hosts of our customers"},{"ip":"192.0.2.1"}]"#,
+    ] {
+        assert!(event(list).contains("target-"), "{list}: {}", event(list));
+    }
+    assert!(!event("url\nhttp://a.example/x sent to ann@bank.example\n").contains("%20"));
+
+    let (_, _, notes) = listed(b"$TTL 300\n@ TXT \"For your eyes, keep within the team please\"\na.example CNAME .\n");
+    assert!(notes.iter().any(|note| note.contains("not understood")), "{notes:?}");
 }

@@ -121,7 +121,10 @@ impl ListReader<'_> {
         if parsed.row.distribution.is_some() {
             signs.suspected = Some(Tlp::Red);
         }
-        if signs::names_victim(cursor.line.trim()) {
+        let describes_victims = |cell: &String| {
+            hint::mentions_victim_machines(&hint::split_words(cell)) || category::is_victim_category(cell)
+        };
+        if signs::names_victim(cursor.line.trim()) || parsed.unread.is_none() && cells.iter().any(describes_victims) {
             self.section.begin_victim_section();
         }
 

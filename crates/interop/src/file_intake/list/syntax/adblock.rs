@@ -43,8 +43,10 @@ fn is_cosmetic_rule(line: &str) -> bool {
     let Some((sites, rest)) = line.split_once('#') else { return false };
     let Some(selector) = rest.trim_start_matches(['@', '?', '$', '%']).strip_prefix('#') else { return false };
     if sites.is_empty() {
-        // Unlike the heading `## Hosts`.
-        return selector.trim_start_matches('#').starts_with(|c: char| !c.is_whitespace());
+        // Unlike the heading `## Hosts` or `##Victims`.
+        let selector = selector.trim_end_matches(':');
+        let has_punctuation = selector.contains(['.', '[', '>', '-', '_', '(']);
+        return has_punctuation && selector.trim_start_matches('#').starts_with(|c: char| !c.is_whitespace());
     }
     sites.contains('.') && sites.contains(char::is_alphabetic) && !sites.contains([' ', '\t', '/'])
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::statement::{Action, NameScope, Statement};
+use crate::file_intake::list::prose::remark_needs_review;
 
 const RECORD_TYPES: [&str; 9] = ["CNAME", "A", "AAAA", "SOA", "NS", "TXT", "MX", "DNAME", "ZONEMD"];
 /// Longest name (RFC 1035 2.3.4). It limits what an origin adds to every record.
@@ -33,6 +34,8 @@ impl ZoneParser {
 
         let fields: Vec<&str> = code.split_whitespace().take(FIELDS_MAX).collect();
         let statement = match self.parse_directive(&fields).or_else(|| self.parse_record(&fields)) {
+            // A TXT record may say who can have the zone.
+            Some(_) if code.split('"').nth(1).is_some_and(remark_needs_review) => Statement::unsupported(),
             Some(statement) => statement,
             None if self.is_in_brackets && fields.iter().all(|field| is_soa_field(field)) => Statement::directive(),
             None => return None,
