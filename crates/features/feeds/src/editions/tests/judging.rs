@@ -95,6 +95,7 @@ async fn a_stricter_label_takes_effect_even_in_a_doubtful_edition() {
         (format!("# PAP:RED\n{}", list(0..10)), 0, false),
         (format!("# Do not share\n{}", list(0..10)), 0, false),
         (format!("# TLP:RED\n{}", list(0..2)), 0, true),
+        (format!("# Do not share\n{}", list(0..2)), 0, true),
         (format!("# PAP:AMBER\n{}", list(0..2)), 0, true),
         (format!("# TLP:AMBER\n# TLP:PURPLE\n{}", list(0..2)), 0, true),
         ("# TLP:RED\n".to_owned(), 0, true),
@@ -126,4 +127,23 @@ async fn an_operator_can_trust_the_networks_of_one_feed() {
     assert_eq!(Vec::from_iter(bench.blocked().await), ["9.9.8.0/22"]);
     benign.remove(&feed).unwrap();
     assert!(bench.blocked().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_flag_needs_confirmation_and_a_refused_restriction_cancels_held_editions() {
+    let bench = Bench::start().await;
+    let flagged = |host: u8| format!(r#"[{{"domain":"a.example","private":true}},{{"domain":"{host}.example"}}]"#);
+    bench.send(flagged(1), query()).await.unwrap();
+    bench.send(flagged(2), PublishQuery { hold_s: Some(600), ..query() }).await.unwrap();
+    let count_holds = || bench.hub.context.publisher.list_held_publishes().unwrap().len();
+
+    let unflagged = r#"[{"domain":"a.example"},{"domain":"1.example"}]"#;
+    let error = bench.send(unflagged.to_owned(), query()).await.unwrap_err();
+    assert!(error.message.contains("lacks the flag column `private`"), "{error}");
+    assert_eq!(count_holds(), 1);
+
+    let stricter = format!(r#"{{"tlp":"amber","data":{unflagged}}}"#);
+    let error = bench.send(stricter, PublishQuery { to: Some("LU".into()), ..query() }).await.unwrap_err();
+    assert!(error.message.contains("cancelled") && error.message.contains("withdrawn"), "{error}");
+    assert_eq!(count_holds(), 0);
 }

@@ -114,6 +114,14 @@ impl<'a> Comparison<'a> {
         (has_stricter_options && !self.before.has_unknown_recipients)
             || self.before.marking.as_ref().is_some_and(|list| self.edition.label > Some(list.tlp))
             || self.list_changed_markings().any(|(before, now)| self.states_restriction(before, now))
+            || self.holds_released_values()
+    }
+
+    /// Whether words such as "do not share" now cover all shared values that are still listed. A cut-off row covers only itself.
+    fn holds_released_values(&self) -> bool {
+        let released = self.before.values.iter().filter(|(_, value)| value.is_released);
+        let mut still_listed = released.filter_map(|(uuid, _)| self.now.values.get(uuid)).peekable();
+        still_listed.peek().is_some() && still_listed.all(|value| has_unclear_label(&value.marking))
     }
 
     /// The earlier and the new marking of the list and of each released value, where they differ.

@@ -9,6 +9,7 @@ use std::thread;
 
 use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRecord;
 
@@ -242,15 +243,31 @@ impl Submission {
         }
 
         service.store.cursors.change_cursors([(assigned_version_key(&self.edition.uuid), self.numbering.take())])?;
-        if is_stricter
-            && !self.query.dry_run
-            && let Some(last) = &self.last.record
-        {
-            schedule_outdated_withdrawal(service, &self.edition.uuid, last.object.version.0)?;
-            message.push_str("; it also restricts the last edition, which is therefore withdrawn");
+        if !self.query.dry_run {
+            message += &self.take_back_wider_editions(service, is_stricter)?;
         }
         let hint = format!("if the list is right, publish it with `--feed {name} --confirm-edition`");
         Err(ServiceError::usage_error(message).with_hint(hint))
+    }
+
+    /// Applies the restriction of a refused edition to the earlier ones, and returns the words for the error message.
+    fn take_back_wider_editions(&self, service: &Publisher, is_stricter: bool) -> Result<String, ServiceError> {
+        let feed = self.edition.uuid;
+        let mut effects = String::new();
+
+        // While the first edition is on hold, there is none to compare with.
+        let may_restrict_first = self.last.record.is_none() && self.edition.label > Some(Tlp::Green);
+        let is_on_hold = queue::list(service)?.iter().any(|(_, held)| held.objects.iter().any(|held| held.0 == feed));
+        if is_on_hold && (is_stricter || may_restrict_first) {
+            queue::cancel_or_refuse_matching_holds(service, |held| held.0 == feed)?;
+            effects += "; the editions on hold are cancelled, because it may restrict them";
+        }
+
+        if is_stricter && let Some(last) = &self.last.record {
+            schedule_outdated_withdrawal(service, &feed, last.object.version.0)?;
+            effects += "; it also restricts the last edition, which is therefore withdrawn";
+        }
+        Ok(effects)
     }
 
     /// Stores what the next edition is read and compared with.
