@@ -69,7 +69,7 @@ impl AttributeTimes {
         list_members(event, "Object").for_each(|object| self.apply_to_parent(object, time));
     }
 
-    pub(super) fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         size_of_val(self.entries.as_slice())
     }
 

@@ -115,6 +115,7 @@ impl EventReader<'_> {
             }
         }
         if !changes.is_empty() || timeline.compared == 0 {
+            self.events.endings.check_room_for_rows(changes.len())?;
             store.commit_changes(&name, timeline, &changes)?;
         }
         timeline.checkpoint = Some(checkpoint);

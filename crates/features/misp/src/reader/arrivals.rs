@@ -129,6 +129,9 @@ impl EventReader<'_> {
         // A version that came during this request has no time of its own yet. The next request dates it.
         let is_dated = self.find_arrival(uuid).is_some_and(|arrival| arrival.state == Some(state));
         if is_dated && times.time >= earlier.time {
+            // One row with many attributes takes the space of many small ones.
+            const SMALL_ROW_BYTES: usize = 256;
+            self.events.endings.check_room_for_rows(1 + times.heap_bytes() / SMALL_ROW_BYTES)?;
             self.events.arrivals.save_attributes(&self.timeline_name(), uuid, times.clone())?;
         }
         Ok(Some(times))
