@@ -50,6 +50,7 @@ impl TestNode {
             exploited: Vec::new(),
             reference: Vec::new(),
             list: Vec::new(),
+            known_feed: Vec::new(),
             matching: None,
             siem: Vec::new(),
             lake: Vec::new(),

@@ -32,7 +32,7 @@ struct ReleasedPage {
 
 enum PendingItemAction {
     Decide(QueueDecision, String),
-    Plan(DocumentSource, ReleaseOptions),
+    Plan(Box<DocumentSource>, ReleaseOptions),
     /// Contains the plan digest that the person confirmed.
     Approve(String),
     Release {
@@ -181,13 +181,13 @@ impl PendingItemAction {
             ("plan", PendingKind::Review) => {
                 let source =
                     DocumentSource::Review { id, role: form.optional_text("role"), signs: form.optional_text("signs") };
-                Self::Plan(source, options_form::parse_release_options(form))
+                Self::Plan(Box::new(source), options_form::parse_release_options(form))
             }
             ("plan", PendingKind::Contribution) => {
-                Self::Plan(DocumentSource::Contribution(id), options_form::parse_release_options(form))
+                Self::Plan(Box::new(DocumentSource::Contribution(id)), options_form::parse_release_options(form))
             }
             ("plan", PendingKind::Plan) => {
-                Self::Plan(DocumentSource::Plan(id), options_form::parse_release_options(form))
+                Self::Plan(Box::new(DocumentSource::Plan(id)), options_form::parse_release_options(form))
             }
 
             // The digest ties an approval or a release to the exact plan that the operator saw.
@@ -222,7 +222,7 @@ impl PendingItemAction {
             }
             Self::Plan(source, options) => {
                 // Nothing is sent yet: the operator first reads the new plan.
-                let plan_id = releases.create_and_store_plan(reader, source, options)?;
+                let plan_id = releases.create_and_store_plan(reader, *source, options)?;
                 ActionResult::Redirect(PendingKind::Plan.path(plan_id))
             }
 
