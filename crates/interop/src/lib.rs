@@ -53,7 +53,7 @@ pub use formats::{
     alert, annotation, attachment, benign, blocklist, convert, csaf, extract, feed, files, indicator, intake, intelmq,
     labels, matching, misp, sightings, signs, stix,
 };
-pub use values::timestamps::typed_time;
+pub use values::timestamps::{in_seconds, typed_time};
 pub use values::{
     background, dates, feature, fields, fingerprint, headline, iep, json, observable, parser, passage, sector,
     spreadsheet, topic, words,

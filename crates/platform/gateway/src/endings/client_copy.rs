@@ -260,7 +260,7 @@ impl ClientCopy<'_> {
         let prefix = self.rows.element_prefix(document);
         let by_digest = BTreeMap::from_iter(elements.iter().map(|element| (head.digest_id(&element.id), element)));
         let keys = by_digest.keys().flat_map(|digest| [format!("{prefix}{digest}"), self.rows.latest_key(digest)]);
-        let _prefetch = self.rows.store.prefetch(keys);
+        let _prefetch = self.rows.dataset.prefetch(keys);
 
         for (digest, element) in by_digest {
             let key = format!("{prefix}{digest}");

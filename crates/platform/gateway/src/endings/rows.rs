@@ -80,16 +80,16 @@ pub(super) struct ElementRow {
 }
 
 pub(super) struct CopyRows {
-    pub(super) store: KeyValueStore,
+    pub(super) dataset: KeyValueStore,
     pub(super) budget: Arc<RowBudget>,
     pub(super) head_key: String,
     pub(super) prefix: String,
 }
 
 impl CopyRows {
-    pub(super) fn new(store: &KeyValueStore, budget: &Arc<RowBudget>, name: &str) -> Self {
+    pub(super) fn new(dataset: &KeyValueStore, budget: &Arc<RowBudget>, name: &str) -> Self {
         Self {
-            store: store.clone(),
+            dataset: dataset.clone(),
             budget: budget.clone(),
             head_key: format!("{HEADS}{name}"),
             prefix: format!("copy/{name}/"),
@@ -113,7 +113,7 @@ impl CopyRows {
     }
 
     pub(super) fn load<T: for<'b> Decode<'b, ()>>(&self, key: &str) -> Result<Option<T>, StoreError> {
-        self.store.get(key)?.as_deref().map(decode).transpose()
+        self.dataset.get(key)?.as_deref().map(decode).transpose()
     }
 
     pub(super) fn load_head(&self) -> Result<Option<CopyHead>, StoreError> {
@@ -121,7 +121,7 @@ impl CopyRows {
     }
 
     pub(super) fn list_documents(&self) -> Result<Vec<ObjectUuid>, StoreError> {
-        let names = self.store.list_names(&format!("{}document/", self.prefix))?;
+        let names = self.dataset.list_names(&format!("{}document/", self.prefix))?;
         Ok(names.iter().filter_map(|name| ObjectUuid::parse_hyphenated(name).ok()).collect())
     }
 
@@ -132,7 +132,7 @@ impl CopyRows {
 
     pub(super) fn load_notices_after(&self, time: u64, limit: usize) -> Result<Vec<Notice>, StoreError> {
         let from = format!("{:016x}", time.saturating_add(1));
-        let rows = self.store.read_range(&format!("{}notice/", self.prefix), &from, limit)?;
+        let rows = self.dataset.read_range(&format!("{}notice/", self.prefix), &from, limit)?;
         rows.iter().map(|(_, row)| decode(row)).collect()
     }
 
@@ -142,7 +142,7 @@ impl CopyRows {
             return Ok(());
         }
         self.budget.charge(writes.len())?;
-        self.store.commit_changes(writes)
+        self.dataset.commit_changes(writes)
     }
 }
 
