@@ -34,6 +34,8 @@ const CONVERTED_PER_UNIT: u64 = 4;
 const SPARE_MICROS: u64 = 32;
 /// Upper bound of the random gap before each document's `date_added` range.
 const GAP_MICROS: u64 = 256;
+/// A clock that goes back by more than this was wrong. The clocks of a hub's processes differ by less.
+const CLOCK_STEP_MICROS_MAX: u64 = 60_000_000;
 
 /// The range of `date_added` values assigned to a document.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
@@ -96,6 +98,9 @@ struct TimelinePosition {
     /// The digest of the quarantines under which the slots were assigned.
     #[n(2)]
     quarantines: Option<u64>,
+    /// What the clock said at the last update.
+    #[n(3)]
+    updated: Option<UnixMicros>,
 }
 
 type TimelineWrites = Vec<(String, Option<Vec<u8>>)>;
@@ -140,6 +145,13 @@ impl Timeline {
         let _writing = self.writing.lock();
         let mut position: TimelinePosition = self.load_row(POSITION)?.unwrap_or_default();
 
+        let now = UnixMicros::now();
+        if position.updated.replace(now) > Some(now.saturating_add(CLOCK_STEP_MICROS_MAX)) {
+            let mut writes = self.schedule_slots_again(now)?;
+            writes.push((POSITION.to_owned(), Some(codec::encode(&position))));
+            self.rows.commit_changes(writes)?;
+        }
+
         // The feed does not report what a quarantine sets aside or brings back, so read it again. Other documents keep their slots.
         let quarantines = self.access.quarantine_digest();
         if position.quarantines != quarantines {
@@ -175,6 +187,20 @@ impl Timeline {
         writes.push((POSITION.to_owned(), Some(codec::encode(&position))));
         self.rows.commit_changes(writes)?;
         Ok(page.more || !released.is_empty())
+    }
+
+    /// Makes the documents dated after a time due for a new slot, like those whose embargo has ended. A clock that was ahead
+    /// has hidden some as expired, and ended embargoes early, while clients' cursors moved on.
+    fn schedule_slots_again(&self, mut after: UnixMicros) -> Result<TimelineWrites, StoreError> {
+        let mut writes = TimelineWrites::new();
+        loop {
+            let slots = self.load_slots_after(after)?;
+            let Some(last) = slots.last() else { return Ok(writes) };
+            after = last.last;
+            for slot in &slots {
+                queue_move(&slot.document, 0, &mut writes);
+            }
+        }
     }
 
     /// Documents whose embargo has ended. They get a new slot, or polling clients would never see the released objects.
@@ -225,9 +251,9 @@ impl Timeline {
         *end = new_slot.last;
         queue_slot_writes(document, &new_slot, writes);
 
-        // Schedule another move for when the embargo ends. Fixed-width hex makes these keys sort by time.
+        // Schedule another move for when the embargo ends.
         if let Some(ends) = live.embargo_ends {
-            writes.push((format!("{EMBARGOES}{:016x}/{}", ends.0, document.hyphenated()), Some(document.0.to_vec())));
+            queue_move(document, ends.0, writes);
         }
         Ok(())
     }
@@ -309,6 +335,11 @@ fn queue_slot_writes(document: &ObjectUuid, slot: &TimelineSlot, writes: &mut Ti
     let row = codec::encode(slot);
     writes.push((slot_by_date_row_key(slot), Some(row.clone())));
     writes.push((slot_by_document_row_key(document), Some(row)));
+}
+
+/// Adds to `writes` the row that gives a document a new slot at a time. Fixed-width hex makes these keys sort by time.
+fn queue_move(document: &ObjectUuid, seconds: u64, writes: &mut TimelineWrites) {
+    writes.push((format!("{EMBARGOES}{seconds:016x}/{}", document.hyphenated()), Some(document.0.to_vec())));
 }
 
 fn slot_by_date_row_key(slot: &TimelineSlot) -> String {
