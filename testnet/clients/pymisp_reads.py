@@ -107,7 +107,7 @@ class Account:
         self.check(len(self.misp.search("objects", object_name="file", uuid=uuid)), 0, "objects by another's uuid")
         self.check(len(self.misp.search("objects", object_name="file")), 1, "objects by name")
         self.check(len(self.misp.search("events", metadata=True, eventid=uuid)[0]["Event"].get("Attribute", [])), 0, "metadata")
-        self.check(self.misp.search("events", include_correlations=True)["errors"][0], 400, "an option that is unknown here")
+        self.check(self.misp.search("events", sharinggroup=1)["errors"][0], 400, "a filter that is unknown here")
         scored = self.misp.search("attributes", eventid=uuid, include_decay_score=True, pythonify=True)
         self.check({one.decay_score[0]["DecayingModel"]["id"] for one in scored}, {"1"}, "decay scores")
         self.check(self.misp.search("attributes", eventid=uuid, exclude_decayed=True, score=100)["Attribute"], [], "decayed attributes")
