@@ -14,10 +14,9 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use crate::formats::intake::IntakeError;
+pub use crate::values::dates::FEED_TAG;
 use crate::values::warning::Fingerprint;
 
-/// The tag of every edition. It is outside the namespace `cresset:`, where earlier releases hold objects with unknown tags.
-pub const FEED_TAG: &str = "cresset-feed";
 /// The format in which editions are published.
 pub const EDITION_MEDIA_TYPE: &str = crate::formats::misp::MISP_MEDIA_TYPE;
 

@@ -11,13 +11,19 @@ use crate::values::json::{is_derived, keys};
 /// The start of 1990. Programs write earlier dates, mostly of 1970, where they have none.
 pub const EARLIEST_DATE: u64 = 631_152_000;
 
+/// The tag of every edition. It is outside the namespace `cresset:`, where earlier releases hold objects with unknown tags.
+pub const FEED_TAG: &str = "cresset-feed";
+
 // How well a date says when the whole object was reported. These values are stored.
-/// The creation of any STIX object or rule, or the collection of an event.
+/// The creation of any STIX object or rule, the collection of an event, or the last sighting of a list's value.
 const OF_PART: u8 = 0;
 /// The creation of a STIX report, grouping or incident.
 const OF_HEADING: u8 = 1;
 /// The author's own date for the object.
 const OF_OBJECT: u8 = 2;
+
+/// In place of a time: the object counts as reported when it arrives, whatever its parts say.
+const ON_ARRIVAL: u64 = 0;
 
 /// STIX types whose times are those of the activity. An actor's or a malware's span its whole life.
 const STIX_OBSERVATIONS: [&str; 5] = ["sighting", "observed-data", "campaign", "incident", "infrastructure"];
@@ -64,9 +70,14 @@ impl StatedDates {
     }
 
     /// The author's date: MISP's `date`, STIX's `published` or else `created`, CSAF's first release, the date of the newest rule,
-    /// or when IntelMQ collected the newest event.
+    /// when IntelMQ collected the newest event, or a list's newest sighting.
     pub fn reported(&self) -> Option<u64> {
-        self.reported.map(|(_, time)| time)
+        self.reported.map(|(_, time)| time).filter(|time| *time != ON_ARRIVAL)
+    }
+
+    /// Whether these dates can change what [`Self::reported`] says of the whole object.
+    pub fn affects_report_time(&self) -> bool {
+        self.reported.is_some()
     }
 
     /// The first and the last time at which the activity was seen.
@@ -79,10 +90,16 @@ impl StatedDates {
     fn from_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> Option<Self> {
         let reported = match keys(field).next_back()? {
             // Times of the activity itself are kept as a period, here of a single instant.
-            "first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting" | "time.source"
-            | "aware_at" => {
+            key @ ("first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting"
+            | "time.source" | "aware_at") => {
                 let time = parse_stated_time(field).filter(|time| is_observation_time(unit, field, *time))?;
-                return Some(Self { reported: None, observed: Some((time, time)) });
+                // A list has no date of its own.
+                let reported = (key == "last_seen" && !is_stix_property(field)).then_some((OF_PART, time));
+                return Some(Self { reported, observed: Some((time, time)) });
+            }
+            // A feed vouches for its values now. Only those that it calls offline have sightings, which are old.
+            "name" if unit.kind == UnitKind::Tag && text(field).is_some_and(|name| name == FEED_TAG) => {
+                (OF_OBJECT, ON_ARRIVAL)
             }
             "text" if matches!(unit.type_name.as_str(), "sigma" | "yara") => (OF_PART, parse_rule_date(&text(field)?)?),
             key => (rank_reporting_date(schema, unit, field, key)?, parse_stated_time(field)?),

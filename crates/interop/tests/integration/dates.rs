@@ -50,6 +50,18 @@ fn a_misp_event_has_its_date_and_the_times_of_its_attributes() {
 }
 
 #[test]
+fn a_list_is_reported_on_its_newest_sighting_and_a_feed_on_arrival() {
+    let list = |tags: Value| {
+        json!({ "Event": { "uuid": format!("{UUID}1"), "timestamp": "1790000000", "info": "x", "Tag": tags, "Attribute": [
+            { "type": "domain", "value": "a.example", "last_seen": "2023-04-26T00:00:00Z" },
+            { "type": "domain", "value": "b.example", "last_seen": "2023-01-02T00:00:00Z" },
+        ]}})
+    };
+    check(MISP_MEDIA_TYPE, &list(json!([])), "2023-04-26 2023-01-02 2023-04-26");
+    check(MISP_MEDIA_TYPE, &list(json!([{ "name": "cresset-feed" }])), "- 2023-01-02 2023-04-26");
+}
+
+#[test]
 fn a_stix_bundle_has_the_date_of_its_report_or_else_of_its_newest_object() {
     let report = |published: &str| {
         let more = json!({ "name": "x", "published": published, "object_refs": [format!("malware--{UUID}1")] });

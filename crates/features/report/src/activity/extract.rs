@@ -189,7 +189,7 @@ fn add_unit_rows(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut Row
     rows.push_distinct(number, &ActivityRow::Part(label, sectors.to_bits()));
 
     let dates = StatedDates::of_unit_in(schema, unit);
-    if dates.reported().is_some() {
+    if dates.affects_report_time() {
         rows.push_distinct(number, &ActivityRow::Dates(label, dates));
     }
 
