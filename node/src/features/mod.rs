@@ -36,6 +36,7 @@ use cresset_report::ReportService;
 use cresset_siem::SiemGateway;
 use cresset_taxii::TaxiiGateway;
 use cresset_transfer::TransferService;
+use cresset_ui::DraftStore;
 use thiserror::Error;
 use utoipa::openapi::OpenApi;
 
@@ -120,6 +121,7 @@ impl Features {
             node.pending.clone(),
             reports.clone(),
             Arc::new(SavedSearches::new(&context)),
+            Arc::new(DraftStore::new(&context)),
             notifier.clone(),
         ];
 

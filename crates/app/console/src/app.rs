@@ -12,7 +12,7 @@ use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::error::ServiceError;
 use cresset_matching::MatchingService;
 use cresset_report::{ReportPlanner, ReportService};
-use cresset_ui::{ConsoleSite, Layout};
+use cresset_ui::{ConsoleSite, DraftStore, Layout};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -93,7 +93,7 @@ impl Console {
         let Some(listener) = listener else { return stop.cancelled().await };
         tracing::info!(url = self.sign_in.url, "the console runs");
         let background = async {
-            stop.run_until_cancelled(self.delete_invalid_sessions_periodically()).await;
+            stop.run_until_cancelled(self.delete_expired_rows_periodically()).await;
             self.closing.cancel();
             std::future::pending::<()>().await;
         };
@@ -150,13 +150,16 @@ impl Console {
             .layer(Extension(planner))
     }
 
-    async fn delete_invalid_sessions_periodically(&self) {
+    async fn delete_expired_rows_periodically(&self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             if let Err(error) =
                 cresset_tasks::block_in_place(|| self.site.sessions.delete_expired_or_disabled_secrets())
             {
                 tracing::debug!(%error, "cannot delete expired sessions; they remain invalid");
+            }
+            if let Err(error) = cresset_tasks::block_in_place(|| DraftStore::new(&self.site.context).delete_expired()) {
+                tracing::debug!(%error, "cannot delete expired drafts; they remain closed");
             }
         }
     }

@@ -61,6 +61,8 @@ datasets! {
         Absent("holds only ids, types, labels and times; an id that its producer derived from a value outlives an erasure for a while"),
         RolledBack("a client that polled after the backup may miss endings, and should replace its copy by a full read"),
         Shared;
+    ConsoleDrafts = "drafts and pasted lists in the console" at "console-drafts/":
+        ErasedByFeature, Rebuilt, Shared;
     ConsoleLinks = "the key of the console's links" at "console-links/":
         Absent("holds only a key"), Rebuilt, Shared;
     ConsolePlans = "plans in the console" at "":
@@ -151,6 +153,8 @@ datasets! {
         Absent("a key"), RolledBack("if created or replaced after the backup, replace it and send partners the new key"), Shared;
     TransferMembers = "suspensions of partners' hubs" at "transfer-members/":
         RowsReported("the value is in a suspension that a partner's officer has signed"), Replayed, Shared;
+    WorkNotes = "owners and notes in the inbox" at "work/":
+        ErasedByFeature, RolledBack("repeat the changes made since the backup"), Shared;
     WriterAddresses = "the writer's addresses" at "writer/":
         Absent("holds only addresses and credentials of listeners"), Rebuilt, Shared;
 }

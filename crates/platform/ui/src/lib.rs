@@ -21,7 +21,7 @@ pub mod text;
 
 pub use components::{BarChartTable, ColumnChart, CountryShade, EuropeMap, Pager, Sparkline, StatusTone};
 pub use frame::{
-    CSV, ConsoleSite, Form, FormFields, Layout, Page, PageError, PageResult, Pivot, PivotLinkCodec, Role,
+    CSV, ConsoleSite, DraftStore, Form, FormFields, Layout, Page, PageError, PageResult, Pivot, PivotLinkCodec, Role,
     SecretPurpose, SessionSecret, Sessions, Upload, Viewer, build_download_response, build_session_protected_router,
     parse_object_id, render, render_with_status,
 };

@@ -14,6 +14,8 @@ const DIRECTION: &[(&str, &[&str])] = &[
     ("crates/pinning", &[]),
     ("crates/sandbox", &[]),
     ("crates/tasks", &[]),
+    ("crates/logscan", &[]),
+    ("crates/messages", &[]),
     ("crates/provenance", &["pinning", "protocol", "crypto", "token"]),
     ("crates/policy", &["protocol"]),
     ("crates/suffixes", &[]),

@@ -3,8 +3,10 @@
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 
+use cresset_suffixes::PublicSuffixes;
 use idna::AsciiDenyList;
 use idna::uts46::{DnsLength, Hyphens, Uts46};
+use psl::Psl;
 
 use super::{address, refang};
 
@@ -54,6 +56,15 @@ impl DomainName {
     /// Whether this name is a subdomain of `other`.
     pub fn is_below(&self, other: &Self) -> bool {
         self.0.strip_suffix(&other.0).is_some_and(|below| below.ends_with('.'))
+    }
+
+    /// Its parents, the nearest first, down to the registered domain. Below a public suffix such as `github.io`, each name has
+    /// another owner.
+    pub fn registered_parents(&self) -> impl Iterator<Item = Self> {
+        // The extra label lets a rule such as `*.kawasaki.jp` match `kawasaki.jp`.
+        let suffix_len = PublicSuffixes.find(self.0.rsplit('.').chain(["_"]).map(str::as_bytes)).len;
+        let names = std::iter::successors(Some(self.as_str()), |name| Some(name.split_once('.')?.1));
+        names.skip(1).take_while(move |name| name.len() > suffix_len).filter_map(Self::new)
     }
 
     /// The labels in reverse order, so that a domain's subdomains sort together.

@@ -61,6 +61,11 @@ impl FormFields {
         self
     }
 
+    /// All fields with their values, in order.
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
     /// The first value of a field as it was typed; empty if there is none.
     pub fn raw(&self, name: &str) -> &str {
         self.values.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)

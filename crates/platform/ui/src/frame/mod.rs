@@ -1,5 +1,6 @@
 //! What every page is built on: who is signed in, the layout, forms and errors.
 
+mod drafts;
 mod error;
 mod form;
 mod guard;
@@ -12,6 +13,7 @@ mod sessions;
 mod site;
 mod viewer;
 
+pub use drafts::DraftStore;
 pub use error::{PageError, PageResult};
 pub use form::{Form, FormFields, Upload};
 pub use guard::build_session_protected_router;

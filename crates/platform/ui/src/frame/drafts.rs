@@ -1,0 +1,101 @@
+//! Keeps submitted forms, so that a pasted list or an unfinished event has an address and survives Back and Reload.
+//!
+//! A form belongs to one account and is stored encrypted. Its id begins with its time, so expiry reads no content.
+
+use cresset_gateway::GatewayContext;
+use cresset_gateway::storage::KeyValueStore;
+use cresset_hub::access::AccountId;
+use cresset_hub::datasets::Dataset;
+use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_provenance::StoreError;
+use data_encoding::HEXLOWER;
+
+use super::form::FormFields;
+
+/// How long a form is kept.
+const LIFETIME_S: u64 = 24 * 60 * 60;
+/// Forms of one account. Another one replaces the oldest.
+const DRAFTS_MAX: usize = 50;
+
+/// The forms that people have submitted. All calls block.
+#[derive(Clone)]
+pub struct DraftStore {
+    rows: KeyValueStore,
+    context: GatewayContext,
+}
+
+impl DraftStore {
+    /// Opens the hub's store.
+    pub fn new(context: &GatewayContext) -> Self {
+        Self { rows: context.storage.key_value_store(Dataset::ConsoleDrafts).to_encrypted(), context: context.clone() }
+    }
+
+    /// Stores a form without its CSRF token, and returns the id for its address.
+    pub fn save(&self, account: &AccountId, fields: &FormFields) -> Result<String, StoreError> {
+        let unavailable = || StoreError::Inconsistent { what: "draft" };
+        let random = cresset_crypto::random_bytes::<12>().map_err(|_| unavailable())?;
+        let id = format!("{:010}-{}", self.context.hub.now().0, HEXLOWER.encode(&random));
+        let pairs = Vec::from_iter(fields.pairs().filter(|(name, _)| *name != "token"));
+        let row = serde_json::to_vec(&pairs).map_err(|_| unavailable())?;
+
+        let rows = self.rows.with_prefix(&format!("{account}/"));
+        let mut oldest = rows.list_names("")?;
+        oldest.sort_unstable();
+        oldest.truncate((oldest.len() + 1).saturating_sub(DRAFTS_MAX));
+        rows.commit_changes(oldest.into_iter().map(|name| (name, None)).chain([(id.clone(), Some(row))]))?;
+        Ok(id)
+    }
+
+    /// A form of this account; `None` if it has expired or was erased.
+    pub fn load(&self, account: &AccountId, id: &str) -> Result<Option<FormFields>, StoreError> {
+        if self.has_expired(id) {
+            return Ok(None);
+        }
+
+        let pairs: Option<Vec<(String, String)>> = self.rows.get_json(&format!("{account}/{id}"))?;
+        let add = |fields: FormFields, (name, value): (String, String)| fields.with_value(&name, value);
+        Ok(pairs.map(|pairs| pairs.into_iter().fold(FormFields::default(), add)))
+    }
+
+    /// Deletes a form, such as one whose event was released.
+    pub fn delete(&self, account: &AccountId, id: &str) -> Result<(), StoreError> {
+        self.rows.commit_changes([(format!("{account}/{id}"), None)])
+    }
+
+    /// Deletes the expired forms of all accounts.
+    pub fn delete_expired(&self) -> Result<(), StoreError> {
+        let mut expired = self.rows.list_names("")?;
+        expired.retain(|name| name.split_once('/').is_none_or(|(_, id)| self.has_expired(id)));
+        if expired.is_empty() {
+            return Ok(());
+        }
+
+        self.rows.commit_changes(expired.into_iter().map(|name| (name, None)))
+    }
+
+    fn has_expired(&self, id: &str) -> bool {
+        let saved_at = id.split_once('-').and_then(|(time, _)| time.parse::<u64>().ok());
+        saved_at.is_none_or(|time| time.abs_diff(self.context.hub.now().0) >= LIFETIME_S)
+    }
+}
+
+impl GatewayData for DraftStore {
+    fn datasets(&self) -> &'static [Dataset] {
+        &[Dataset::ConsoleDrafts]
+    }
+
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
+        for name in self.rows.list_names("")? {
+            let has_value = self.rows.get(&name)?.is_some_and(|row| needle.is_in_document(&row));
+            if has_value && visit(SubjectDataItem::new("draft in the console", &name, None))? {
+                self.rows.commit_changes([(name, None)])?;
+            }
+        }
+        Ok(())
+    }
+}
