@@ -3,6 +3,7 @@
 mod activity;
 mod browser;
 mod connections;
+mod inbox;
 mod lists;
 mod objects;
 mod provider;

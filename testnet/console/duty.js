@@ -19,17 +19,28 @@ export async function aWarningRingsAndIsAcknowledged({ browser, at, ee }) {
   assert.equal(await estonia.getByLabel("Title").inputValue(), "Floods of requests against border control");
 
   await austria.goto("/inbox");
+  const count = austria.locator('#menu a[href="/inbox"] .work-count');
+  const waiting = Number(await count.innerText());
   const rows = () => austria.locator("main li").evaluateAll((rows) => rows.map((row) => row.getBoundingClientRect().top));
   const before = await rows();
   await estonia.getByLabel("Affected countries").fill("EE, LV");
   await press(estonia, "Send the alert");
-  await austria.getByRole("status").getByText("1 new").waitFor();
+  await austria.getByRole("status").getByText("New in the inbox").waitFor();
   assert.deepEqual(await rows(), before);
-  assert.match(await austria.title(), /^\(1 new\) Inbox/);
+  assert.ok((await austria.title()).startsWith(`(${waiting + 1}) Inbox`));
 
-  await press(austria, "1 new", "link");
+  // The count stays on other pages until somebody acknowledges.
+  await austria.goto("/cases");
+  await count.getByText(String(waiting + 1), { exact: true }).waitFor();
+  await austria.goto("/inbox");
   await press(austria, "Acknowledge Floods of requests");
-  assert.doesNotMatch(await text(austria), /Floods of requests/);
+  await count.getByText(String(waiting), { exact: true }).waitFor();
+  await press(austria, "Add a note to Floods of requests", "link");
+  await austria.getByLabel("Note for the next shift").fill("Border police know.");
+  await press(austria, "Leave the note");
+  assert.deepEqual(await inspect(austria, "inbox-item"), []);
+  await austria.goto("/inbox");
+  assert.match(await text(austria), /In hand[^]*Floods of requests[^]*Border police know[^]*Owner: duty-officer/);
   await shows(estonia, /1 of 2 acknowledged/);
 
   await press(estonia, "Update or clear", "link");
@@ -47,7 +58,7 @@ export async function aWarningRingsAndIsAcknowledged({ browser, at, ee }) {
 export async function anOverdueAlertShowsWhomToCall({ browser, at }) {
   const page = await signIn(browser, at, "duty-officer", BARE);
   await page.goto("/inbox");
-  await shows(page, /Hubs to call[^]*Luxembourg\s+Duty desk.*\+352/);
+  await shows(page, /Hubs to call[^]*Luxembourg: Duty desk.*\+352/);
   await close(page);
 }
 
@@ -116,6 +127,6 @@ export async function anUnreachableHubIsNamedWithTheCause({ browser, at, ee }) {
   await shows(page, /EE \S+ is not connected: \S+, last tried \S+: \w/);
   await shows(page, /agrees with 1 other hub/);
   await page.goto("/consortium");
-  await shows(page, /Estonia[^]*last tried/);
+  await shows(page, /Estonia[^]*Away since[^]*last tried/);
   await close(page);
 }

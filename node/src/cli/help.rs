@@ -32,7 +32,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Share", &["publish", "attachment", "plan", "marking", "policy", "transfer"]),
     ("Withdraw and erase", &["withdraw", "withdrawals", "legal-hold", "subject"]),
     ("Find", &["list", "search", "lookup", "related", "match", "show", "exploited", "reference", "report", "log"]),
-    ("Review", &["review", "held", "contribution", "benign", "sites", "blocklist"]),
+    ("Review", &["inbox", "review", "held", "contribution", "benign", "sites", "blocklist"]),
     ("Connect your tools", &["account", "misp", "taxii", "csaf", "siem", "lake", "openapi"]),
     ("Monitor", &["console", "status", "peers", "doctor", "notify"]),
     ("Respond to an incident", &["alert", "case", "note", "release", "peer", "impact", "concerns", "contacts"]),

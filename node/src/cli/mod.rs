@@ -128,6 +128,8 @@ pub(crate) enum Command {
     Signer,
     /// Share events, advisories, indicator lists, rules or any file with other hubs.
     Publish(publish::commands::PublishArguments),
+    /// List everything that waits for a person, take an item, or leave a note for the next shift.
+    Inbox(cresset_control::inbox::commands::InboxArguments),
     /// Warn other hubs, acknowledge their alerts, and ask for information.
     #[command(subcommand)]
     Alert(cresset_alerts::commands::AlertCommand),
@@ -348,6 +350,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         }
         Command::Plan(command) => plans::commands::show_or_approve_plan(&new_control_client(config)?, command, output),
         Command::Review(command) => review::commands::run_review_command(&new_control_client(config)?, command, output),
+        Command::Inbox(arguments) => {
+            cresset_control::inbox::commands::run_inbox_command(&new_control_client(config)?, arguments, output)
+        }
         Command::Held => review::commands::show_held_content(&new_control_client(config)?, output),
         Command::Marking(arguments) => marking::show_file_markings(arguments, output),
 

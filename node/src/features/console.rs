@@ -37,7 +37,7 @@ impl Features {
         ConsoleServices {
             features: self.all.clone(),
             alerts: self.alerts.clone(),
-            matching: self.matching.clone(),
+            work: self.work.clone(),
             reports: self.reports.clone(),
             attachments: Some(node.attachments.clone()),
             operations: Some(operations),

@@ -13,8 +13,11 @@ use cresset_analysis::exploited::ExploitedGateway;
 use cresset_analysis::reference::ReferenceGateway;
 use cresset_analysis::saved::SavedSearches;
 use cresset_attachments::AttachmentRoutes;
+use cresset_console::operations::build_decision_source;
 use cresset_constituents::ConcernService;
 use cresset_control::export::scheduled::ScheduledExport;
+use cresset_control::inbox::WorkQueue;
+use cresset_control::status::absent_hubs::AbsentHubs;
 use cresset_control::status::conditions::HubConditions;
 use cresset_csaf::CsafGateway;
 use cresset_feeds::{BlockLists, FeedsGateway};
@@ -53,7 +56,7 @@ pub(crate) struct Features {
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) block_lists: Arc<BlockLists>,
     alerts: Arc<AlertService>,
-    matching: Arc<MatchingService>,
+    pub(crate) work: Arc<WorkQueue>,
     reports: Arc<ReportService>,
 }
 
@@ -111,7 +114,7 @@ impl Features {
         status.csaf_key.register(csaf.provider_key());
 
         // A search for a person's data, and its erasure, must reach everything in this list.
-        let data: Vec<Arc<dyn GatewayData>> = vec![
+        let mut data: Vec<Arc<dyn GatewayData>> = vec![
             misp.clone(),
             node.submissions.clone(),
             intelmq.clone(),
@@ -155,7 +158,15 @@ impl Features {
             all.push(Arc::new(export));
         }
 
-        Ok(Self { context, all, data, misp, block_lists, alerts, matching, reports })
+        // The inbox has the work of every feature, the hub's own decisions, and absent hubs.
+        let mut sources = Vec::from_iter(all.iter().flat_map(|feature| feature.clone().work_sources()));
+        sources.push(build_decision_source(services, &node.control, &context, node.pending.clone()));
+        sources.push(Arc::new(AbsentHubs(status.clone())));
+        let work = Arc::new(WorkQueue::new(&context, sources));
+        data.push(work.store.clone());
+        all.push(work.clone());
+
+        Ok(Self { context, all, data, misp, block_lists, alerts, work, reports })
     }
 
     pub(crate) fn build_router(&self, tokens: Option<TokenVerifier>) -> Router {

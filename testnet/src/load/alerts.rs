@@ -205,7 +205,7 @@ impl Console {
         Ok(Self { http, url: url.to_owned(), cookie: cookies.collect::<Vec<_>>().join("; ") })
     }
 
-    /// Opens a new event stream. Each alert needs one, because a page's counter is capped.
+    /// Opens a new event stream, as a page does when it is loaded.
     async fn open_event_stream(&self) -> Result<ConsoleEventStream> {
         let events = self.http.get(format!("{}/events", self.url)).header(COOKIE, &self.cookie).send().await?;
         ensure!(events.status().is_success(), "the console responds with {}", events.status());

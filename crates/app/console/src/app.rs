@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::middleware::from_fn_with_state;
 use axum::{Extension, Router};
 use cresset_alerts::AlertService;
 use cresset_attachments::AttachmentService;
 use cresset_control::console::types::{LinkRequest, SignInLink};
+use cresset_control::inbox::WorkQueue;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::error::ServiceError;
-use cresset_matching::MatchingService;
 use cresset_report::{ReportPlanner, ReportService};
 use cresset_ui::{ConsoleSite, DraftStore, Layout};
 use parking_lot::Mutex;
@@ -28,10 +29,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 pub struct ConsoleServices {
     /// All features of the hub. The console mounts their pages.
     pub features: Vec<Arc<dyn HubFeature>>,
-    /// Shown on the alert pages, in the inbox and on the situation page.
+    /// Shown on the alert pages and on the situation page.
     pub alerts: Arc<AlertService>,
-    /// Provides the pending private matching queries for the inbox.
-    pub matching: Arc<MatchingService>,
+    /// Everything that waits for a person.
+    pub work: Arc<WorkQueue>,
     /// Provides the counts of the situation page.
     pub reports: Arc<ReportService>,
     /// If `None`, alerts list no attachments.
@@ -121,20 +122,19 @@ impl Console {
             pages = pages.layer(Extension(attachments.clone()));
         }
 
-        pages
+        pages.layer(Extension(services.work.clone()))
     }
 
     /// Builds the routes of the pages that every console has.
     fn build_core_routes(&self) -> Router {
         let services = &self.services;
-        let queue = services.operations.as_ref().map(|operations| operations.queue.clone());
-        let sources =
-            inbox::InboxSources { alerts: services.alerts.clone(), matching: services.matching.clone(), queue };
+        let with_news = alerts::routes(services.alerts.clone())
+            .merge(cases::routes(services.alerts.clone()))
+            .route_layer(from_fn_with_state(services.work.clone(), inbox::mark_shown_news_as_read));
 
         situation::routes(services.alerts.clone(), services.reports.activity.clone())
-            .merge(inbox::routes(sources))
-            .merge(alerts::routes(services.alerts.clone(), self.closing.clone()))
-            .merge(cases::routes(services.alerts.clone()))
+            .merge(inbox::routes(services.work.clone(), services.alerts.clone(), self.closing.clone()))
+            .merge(with_news)
             .merge(objects::routes(&self.site.context))
             .merge(accounts::routes())
     }

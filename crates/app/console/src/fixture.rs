@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cresset_alerts::AlertService;
 use cresset_analysis::AnalysisGateway;
+use cresset_control::inbox::WorkQueue;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_matching::MatchingService;
 use cresset_report::ReportService;
@@ -16,7 +17,8 @@ pub(crate) fn services(context: &GatewayContext) -> ConsoleServices {
     let matching = Arc::new(MatchingService::new(context, alerts.clone(), None));
     let reports = Arc::new(ReportService::new(context, alerts.clone()));
     let features: Vec<Arc<dyn HubFeature>> = vec![reports.clone(), Arc::new(AnalysisGateway::new(context))];
-    ConsoleServices { features, alerts, matching, reports, attachments: None, operations: None }
+    let work = Arc::new(WorkQueue::new(context, [alerts.clone().work_sources(), matching.work_sources()].concat()));
+    ConsoleServices { features, alerts, work, reports, attachments: None, operations: None }
 }
 
 pub(crate) fn console(context: &GatewayContext) -> Console {

@@ -20,6 +20,7 @@ mod fixture;
 pub mod help;
 pub mod history;
 pub mod impact;
+pub mod inbox;
 pub mod leaving;
 pub mod legal_holds;
 mod limits;
@@ -185,6 +186,7 @@ impl ControlServices {
                 replication: services.replication.clone(),
                 sign_us: services.sign_us.clone(),
                 token_probe_failure: Arc::default(),
+                absences: Arc::default(),
                 listening: Arc::default(),
                 timestamps: Arc::default(),
                 targets: Arc::default(),

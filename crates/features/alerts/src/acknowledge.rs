@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, Message, MessageKind};
@@ -22,6 +23,12 @@ impl AlertService {
         author.check_alert_role()?;
         let author = author.clone();
         Ok(self.run_blocking_with_service(move |alerts| alerts.acknowledge_alert_idempotently(&author, &id)).await?)
+    }
+
+    /// The account that has acknowledged an alert. `None` if nobody has, or if a release up to 0.4 recorded it.
+    pub fn find_acknowledger(&self, entry: &AlertEntry) -> Result<Option<AccountId>, ServiceError> {
+        let stored = if entry.acknowledged.is_some() { self.acknowledgers.get(&entry.id)? } else { None };
+        Ok(stored.and_then(|account| AccountId::parse(std::str::from_utf8(&account).ok()?)))
     }
 
     /// Sends this hub's receipt for an alert. Returns `false` if none was due.
@@ -60,6 +67,8 @@ impl AlertService {
             self.check_has_recipients(&release)?;
         }
 
+        // Stored first, so that no acknowledgement is ever shown under an earlier person's name.
+        self.acknowledgers.commit_changes([(entry.id, Some(author.principal().account.to_string().into_bytes()))])?;
         self.publish_release(author, release)?;
         self.find_entry(&reader, id)?.ok_or_else(alert_not_found_error)
     }

@@ -50,6 +50,8 @@ pub(crate) struct AlertIndex {
     pub(crate) quarantines: Option<u64>,
     /// Incremented on every change.
     pub(crate) generation: u64,
+    /// Incremented when an event changes that may be a joint case, or an addition to one.
+    pub(crate) case_changes: u64,
     /// Alerts whose lifecycle steps may not all be in the hub's log yet.
     pub(crate) unlogged: BTreeSet<ObjectUuid>,
     /// Alerts that may need this hub's receipt.
@@ -75,7 +77,8 @@ impl MessageRow {
 impl AlertIndex {
     /// Forgets all rows, so that they are read again under these quarantines.
     pub(crate) fn reset_for_quarantines(&mut self, quarantines: Option<u64>) {
-        *self = Self { quarantines, generation: self.generation, ..Self::default() };
+        *self =
+            Self { quarantines, generation: self.generation, case_changes: self.case_changes + 1, ..Self::default() };
     }
 
     pub(crate) fn add_alert(&mut self, row: AlertRow) {

@@ -11,6 +11,7 @@
 mod acknowledge;
 mod author;
 mod background;
+mod case_identity;
 pub mod cases;
 pub mod commands;
 mod compose;
@@ -33,6 +34,8 @@ mod service;
 mod tests;
 mod threads;
 mod views;
+mod wording;
+mod work;
 
 pub use author::AlertAuthor;
 pub use cresset_interop::alert::{
@@ -48,3 +51,5 @@ pub use views::{
     AlertDetail, AlertEntry, AlertFilter, AlertRecipientStatus, AlertSendResult, DutyContact, EarlyWarningChannel,
     EarlyWarningDelivery, EarlyWarningDraft, Escalation, HubName, LIMIT_MAX, MessageEntry,
 };
+pub use wording::name_alert_kind;
+pub use work::alert_work_id;

@@ -17,7 +17,7 @@ use crate::views::{
 };
 
 /// Maximum number of routine sensor reports in a list of open alerts. They are never cleared and would crowd out other alerts.
-const OPEN_REPORTS_MAX: usize = 50;
+pub(crate) const OPEN_REPORTS_MAX: usize = 50;
 
 struct CachedAlert(Alert);
 

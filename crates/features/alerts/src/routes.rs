@@ -10,6 +10,7 @@ use axum::{Json, Router};
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, search_with_padded_latency};
+use cresset_gateway::work::WorkSource;
 use cresset_gateway::{Caller, HttpError, HubFeature, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
 use cresset_hub::error::ServiceError;
@@ -26,12 +27,13 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::author::AlertAuthor;
-use crate::cases::CaseFilter;
+use crate::cases::{CaseFilter, CaseWork};
 use crate::control;
 use crate::error::{AlertError, alert_not_found_error, case_not_found_error, object_not_found_error};
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, parse_json_form};
 use crate::service::{AlertService, FORMATS};
 use crate::views::AlertFilter;
+use crate::work::{AlertWork, MessageWork};
 
 type Service = State<Arc<AlertService>>;
 type Reply = Result<Response, HttpError>;
@@ -56,6 +58,10 @@ impl HubFeature for AlertService {
 
     fn control_routes(self: Arc<Self>) -> Router {
         control::build_router(self)
+    }
+
+    fn work_sources(self: Arc<Self>) -> Vec<Arc<dyn WorkSource>> {
+        vec![Arc::new(AlertWork(self.clone())), Arc::new(MessageWork(self.clone())), Arc::new(CaseWork(self))]
     }
 
     fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

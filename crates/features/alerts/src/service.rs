@@ -12,11 +12,13 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::SightingService;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
+use cresset_interop::misp::server::is_annotation_event;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::author::AlertAuthor;
+use crate::case_identity::is_case;
 use crate::index::{AlertIndex, AlertRow, MessageRow};
 use crate::views::{EarlyWarningChannel, HubName};
 
@@ -36,6 +38,8 @@ pub struct AlertService {
     pub(crate) deliveries: KeyValueStore,
     /// The sending account of each alert from this hub, by UUID.
     pub(crate) senders: KeyValueStore,
+    /// The account that last acknowledged each alert of another hub, by UUID.
+    pub(crate) acknowledgers: KeyValueStore,
     pub(crate) channels: Mutex<Vec<EarlyWarningChannel>>,
     /// Held between reading an alert and publishing an update or reply that depends on it.
     pub(crate) writing: Mutex<()>,
@@ -57,6 +61,7 @@ impl AlertService {
             withdrawals: context.withdrawals.clone(),
             deliveries: context.storage.key_value_store(Dataset::AlertDeliveries).to_encrypted(),
             senders: context.storage.key_value_store(Dataset::AlertSenders),
+            acknowledgers: context.storage.key_value_store(Dataset::AlertSenders).with_prefix("acknowledged/"),
             channels: Mutex::default(),
             writing: Mutex::default(),
             logging: Mutex::default(),
@@ -139,6 +144,7 @@ impl AlertService {
             for id in page.objects_in_formats(&FORMATS) {
                 self.reindex_object(&reader, &mut index, &id)?;
             }
+            index.case_changes += u64::from(page.objects().iter().any(|id| is_case(id) || is_annotation_event(id)));
             index.position = Some((self.access.encode_cursor(page.next)?, rules.clone()));
         }
         Ok(index)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use cresset_gateway::connector::{self, Connector, ConnectorFailure, StepProgress, StepTrigger};
+use cresset_gateway::work::WorkSource;
 use cresset_gateway::{HubFeature, NavEntry, TargetStatus};
 use cresset_hub::access::Query;
 use cresset_hub::datasets::Dataset;
@@ -79,6 +80,10 @@ impl HubFeature for MatchingService {
 
     fn control_routes(self: Arc<Self>) -> Router {
         control::routes(self)
+    }
+
+    fn work_sources(self: Arc<Self>) -> Vec<Arc<dyn WorkSource>> {
+        vec![self]
     }
 
     fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -31,6 +31,7 @@ mod sources;
 mod tests;
 mod values;
 mod views;
+mod work;
 
 pub use config::{ApprovalMode, MatchingConfig};
 pub use reveal::find_local_matches;

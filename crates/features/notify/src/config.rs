@@ -85,6 +85,8 @@ cresset_hub::states! {
         EarlyWarning = "early-warning",
         /// Other hubs' requests for information, answers and false-positive reports.
         Requests = "requests",
+        /// Joint cases that other hubs open or add to.
+        Cases = "cases",
         /// Objects with a watched value.
         Watch = "watch",
         /// Reviews that are overdue.

@@ -16,13 +16,14 @@ const QUEUE: &str = "queue/";
 /// Entries that the server rejected, stored separately so that they do not block the queue.
 const DEFERRED: &str = "deferred/";
 
-/// What to report. Identifiers are hyphenated UUIDs.
+/// What to report. Identifiers are hyphenated UUIDs, but a case has the id of its work item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum OutboxItem {
     Alert { id: String, version: u64 },
     Overdue { id: String },
     Message { id: String, stored: u64 },
+    Case { id: String },
     Watched { objects: Vec<String> },
     Digest { account: String, objects: Vec<String>, since: u64 },
     Conditions { topic: NotificationTopic, keys: Vec<String> },

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_alerts::cases::CaseWork;
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService, MessageEntry};
 use cresset_api::reading::internal_principal;
 use cresset_constituents::ConcernService;
@@ -27,6 +28,7 @@ pub(crate) struct ChannelSources {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<AccessService>,
     pub(crate) alerts: Arc<AlertService>,
+    pub(crate) cases: CaseWork,
     pub(crate) concerns: ConcernService,
     pub(crate) conditions: Arc<dyn ConditionSource>,
     /// How often overdue alerts and the hub's conditions are checked.
@@ -57,6 +59,7 @@ impl ChannelSourcesFactory {
             hub: self.context.hub.clone(),
             access: self.context.access.clone(),
             alerts: self.alerts.clone(),
+            cases: CaseWork(self.alerts.clone()),
             concerns: ConcernService::new(&self.context),
             conditions: self.conditions.clone(),
             state_period: self.state_period,

@@ -53,8 +53,16 @@ pub enum SubscribeError {
 
 impl NotificationTopic {
     /// The topics that can be toggled at run time. The others send data outside the hub's organisation.
-    pub const ADJUSTABLE: [Self; 7] =
-        [Self::Alerts, Self::Overdue, Self::Requests, Self::Watch, Self::Reviews, Self::Expiry, Self::Peers];
+    pub const ADJUSTABLE: [Self; 8] = [
+        Self::Alerts,
+        Self::Overdue,
+        Self::Requests,
+        Self::Cases,
+        Self::Watch,
+        Self::Reviews,
+        Self::Expiry,
+        Self::Peers,
+    ];
 }
 
 impl Subscription {

@@ -14,6 +14,7 @@ use crate::accounts::Account;
 use crate::error::ErrorFormat;
 use crate::navigation::NavEntry;
 use crate::targets::TargetStatus;
+use crate::work::WorkSource;
 
 /// A feature of the hub, with the routes and background work that it adds to the node.
 pub trait HubFeature: Send + Sync {
@@ -65,6 +66,11 @@ pub trait HubFeature: Send + Sync {
 
     /// The status of the feature's [connectors](crate::connector). Must not block.
     fn connector_statuses(&self) -> Vec<TargetStatus> {
+        Vec::new()
+    }
+
+    /// What it adds to the inbox.
+    fn work_sources(self: Arc<Self>) -> Vec<Arc<dyn WorkSource>> {
         Vec::new()
     }
 

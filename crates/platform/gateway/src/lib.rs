@@ -40,6 +40,7 @@ mod services;
 pub mod storage;
 pub mod submissions;
 mod targets;
+pub mod work;
 
 pub use auth::RouteScopes;
 pub use base_url::BaseUrl;

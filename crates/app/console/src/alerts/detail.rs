@@ -3,16 +3,22 @@
 use std::sync::Arc;
 
 use askama::Template;
+use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
-use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport};
+use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport, alert_work_id};
 use cresset_attachments::pages::AttachmentRow;
+use cresset_control::inbox::WorkQueue;
+use cresset_control::inbox::types::InboxChange;
 use cresset_hub::access::Reader;
+use cresset_hub::log::two_person::derive_user_number;
+use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
 
 use super::forms::{Alerts, to_page_error};
 use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, AttachmentsExtension};
+use crate::inbox::{HandoverCard, Queue};
 use crate::navigation;
 
 const ATTACHED_MAX: usize = 10;
@@ -28,11 +34,15 @@ struct DetailPage {
     /// Paths and titles of the related objects that the viewer sees.
     related: Vec<(String, String)>,
     attached: Vec<AttachmentRow>,
+    /// Who has acknowledged the alert for this hub.
+    acknowledger: Option<String>,
+    handover: Option<HandoverCard>,
 }
 
 pub(super) async fn show_alert(
     State(alerts): Alerts,
     files: AttachmentsExtension,
+    Extension(queue): Queue,
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> PageResult {
@@ -43,24 +53,38 @@ pub(super) async fn show_alert(
         .await?;
     if entry.alert.is_none() {
         let page = viewer.new_page(navigation::ALERTS, entry.title());
-        return render(&DetailPage { page, entry, detail: None, map: None, related: Vec::new(), attached: Vec::new() });
+        let acknowledger = name_acknowledger(&alerts, &viewer, &entry).await?;
+        let (related, attached) = Default::default();
+        return render(&DetailPage {
+            page,
+            entry,
+            detail: None,
+            map: None,
+            related,
+            attached,
+            acknowledger,
+            handover: None,
+        });
     }
-    render_alert_including_tlp_red(alerts, files, &viewer, &entry.id).await
+    render_alert_including_tlp_red(alerts, files, queue, &viewer, &entry.id).await
 }
 
 /// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
 pub(super) async fn open_red_alert(
     State(alerts): Alerts,
     files: AttachmentsExtension,
+    Extension(queue): Queue,
     viewer: Viewer,
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    render_alert_including_tlp_red(alerts, files, &viewer, &id).await
+    render_alert_including_tlp_red(alerts, files, queue, &viewer, &id).await
 }
 
+/// Acknowledges an alert, and gives it to the viewer unless it has an owner, so that it stays in the inbox.
 pub(super) async fn acknowledge_alert(
     State(alerts): Alerts,
+    Extension(queue): Queue,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { fields, .. }: Form,
@@ -70,6 +94,22 @@ pub(super) async fn acknowledge_alert(
         .acknowledge(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?)
         .await
         .map_err(to_page_error)?;
+
+    let item = alert_work_id(&entry.id);
+    let account = viewer.account.clone();
+    let taking = viewer.run_blocking_for_page(move || {
+        Ok(queue.read_as(account.principal(), |reader| match queue.find(reader, &item)? {
+            Some(found) if found.owner.is_none() => {
+                queue.change(reader, derive_user_number(&account.id), &item, InboxChange::Take).map(drop)
+            }
+            _ => Ok(()),
+        })?)
+    });
+    // The acknowledgement has been sent, so this is no reason for an error page.
+    if let Err(error) = taking.await {
+        tracing::warn!(error = error.message, "cannot store the owner of an acknowledged alert");
+    }
+
     let next = if fields.has("from", "inbox") { "/inbox".to_owned() } else { entry.path() };
     Ok(Redirect::to(&next).into_response())
 }
@@ -78,23 +118,55 @@ pub(super) async fn acknowledge_alert(
 async fn render_alert_including_tlp_red(
     alerts: Arc<AlertService>,
     files: AttachmentsExtension,
+    queue: Arc<WorkQueue>,
     viewer: &Viewer,
     id: &str,
 ) -> PageResult {
     let id = parse_object_id(id)?;
     let mut page = viewer.new_page(navigation::ALERTS, "");
 
+    let service = alerts.clone();
     let reading = viewer.read(move |reader| {
-        let detail = alerts.read_detail(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
+        let detail = service.read_detail(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
         let related = resolve_related_objects(reader, &detail.entry)?;
         let attached = attachments::list_attachments_about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;
-        Ok((detail, related, attached))
+
+        // Only the page of a TLP:RED alert was opened on request.
+        let item = alert_work_id(&detail.entry.id);
+        let is_red = detail.entry.tlp == Tlp::Red;
+        let work = if is_red { queue.find_with_red_notes(reader, &item)? } else { queue.find(reader, &item)? };
+        Ok((detail, related, attached, work))
     });
-    let (detail, related, attached) = reading.await?;
+    let (detail, related, attached, work) = reading.await?;
+    let acknowledger = name_acknowledger(&alerts, viewer, &detail.entry).await?;
+    let handover = work.map(|entry| HandoverCard::new(viewer, entry));
 
     let map = draw_sensor_map(&detail.entry);
     detail.entry.title().clone_into(&mut page.title);
-    render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map, related, attached })
+    render(&DetailPage {
+        page,
+        entry: detail.entry.clone(),
+        detail: Some(detail),
+        map,
+        related,
+        attached,
+        acknowledger,
+        handover,
+    })
+}
+
+async fn name_acknowledger(
+    alerts: &Arc<AlertService>,
+    viewer: &Viewer,
+    entry: &AlertEntry,
+) -> Result<Option<String>, PageError> {
+    let (alerts, entry) = (alerts.clone(), entry.clone());
+    let account = viewer.run_blocking_for_page(move || Ok(alerts.find_acknowledger(&entry)?)).await?;
+    Ok(account.map(|id| match viewer.context().accounts.snapshot().get(&id) {
+        Some(account) => account.name.clone(),
+        None if id == AlertAuthor::operator().principal().account => "an operator, at the command line".to_owned(),
+        None => "an account that has been removed".to_owned(),
+    }))
 }
 
 /// Returns a link to each object that the alert refers to and the reader may see.

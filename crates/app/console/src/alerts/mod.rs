@@ -1,9 +1,8 @@
-//! The pages about alerts, early warnings and requests, and the stream that announces them.
+//! The pages about alerts, early warnings and requests.
 
 mod compose;
 mod detail;
 mod early_warning;
-mod events;
 pub(crate) mod forms;
 mod list;
 pub(crate) mod present;
@@ -16,11 +15,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{get, post};
 use cresset_alerts::AlertService;
-use tokio_util::sync::CancellationToken;
 
-/// Cancelling `closing` ends the event streams.
-pub(crate) fn routes(alerts: Arc<AlertService>, closing: CancellationToken) -> Router {
-    let events = Router::new().route("/events", get(events::stream_alert_counts)).with_state((alerts.clone(), closing));
+pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
         .route("/alerts", get(list::show_alerts))
         .route("/alerts/new", get(compose::show_new_alert_form).post(compose::send_alert))
@@ -33,5 +29,4 @@ pub(crate) fn routes(alerts: Arc<AlertService>, closing: CancellationToken) -> R
         .route("/alerts/{id}/clear", post(compose::send_all_clear))
         .route("/alerts/{id}/early-warning", get(early_warning::show_draft).post(early_warning::send_early_warning))
         .with_state(alerts)
-        .merge(events)
 }

@@ -1,20 +1,16 @@
 //! Formats alerts and messages for display in lists.
 
-use cresset_alerts::{AlertEntry, AlertKind, MessageEntry, MessageKind, Severity};
-use cresset_api::output::join_abridged;
+pub(crate) use cresset_alerts::name_alert_kind as kind_name;
+use cresset_alerts::{AlertEntry, MessageEntry, MessageKind, Severity};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::title_with_exercise_marker;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_matching::LocalMatches;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_ui::text::{self, humanise_sector_name};
 use cresset_ui::{EuropeMap, StatusTone};
-
-const EXCERPT_CHARS: usize = 140;
 
 pub(crate) trait ShowAlert {
     fn path(&self) -> String;
@@ -34,11 +30,7 @@ impl ShowAlert for AlertEntry {
     }
 
     fn title(&self) -> &str {
-        match &self.alert {
-            None => "TLP:RED alert",
-            Some(alert) if alert.title.trim().is_empty() => "Alert with a withheld title",
-            Some(alert) => &alert.title,
-        }
+        self.title_or_placeholder()
     }
 
     fn severity(&self) -> Option<Severity> {
@@ -54,14 +46,7 @@ impl ShowAlert for AlertEntry {
     }
 
     fn format_summary(&self) -> String {
-        let mut parts = vec![self.from.country_name()];
-        if let Some(alert) = &self.alert {
-            parts.push(kind_name(alert.kind));
-            parts.extend(
-                (!alert.sectors.is_empty()).then(|| join_abridged(alert.sectors.iter().map(humanise_sector_name), 3)),
-            );
-        }
-        parts.join(" · ")
+        self.describe_origin()
     }
 
     fn status_badge(&self) -> (StatusTone, &'static str) {
@@ -87,8 +72,7 @@ pub(crate) trait ShowMessage {
 
 impl ShowMessage for MessageEntry {
     fn path(&self) -> String {
-        let request = if self.kind == MessageKind::Answer { self.about.as_ref() } else { None };
-        format!("/alerts/requests/{}", request.unwrap_or(&self.id))
+        format!("/alerts/requests/{}", self.thread_id())
     }
 
     fn kind_name(&self) -> &'static str {
@@ -102,23 +86,7 @@ impl ShowMessage for MessageEntry {
     }
 
     fn format_excerpt(&self) -> String {
-        let text = match &self.message {
-            None => "Open TLP:RED message (logged)".to_owned(),
-            Some(message) if message.text.trim().is_empty() => "Message with a withheld text".to_owned(),
-            Some(message) => match message.text.char_indices().nth(EXCERPT_CHARS) {
-                Some((end, _)) => format!("{}…", message.text.get(..end).unwrap_or_default()),
-                None => message.text.clone(),
-            },
-        };
-        title_with_exercise_marker(&text, self.message.as_ref().is_some_and(|message| message.exercise))
-    }
-}
-
-pub(crate) fn kind_name(kind: AlertKind) -> String {
-    match kind {
-        AlertKind::LargeScale => "Large-scale incident".to_owned(),
-        AlertKind::Sensor => "Sensor report".to_owned(),
-        other => text::humanise_identifier(other),
+        self.excerpt_or_placeholder()
     }
 }
 

@@ -58,7 +58,7 @@ mod slow {
         let response = browser.open(Request::get("/events").body(Body::empty()).unwrap()).await;
         let mut events = response.into_body().into_data_stream();
         let first = events.next().await.unwrap().unwrap();
-        assert!(String::from_utf8_lossy(&first).contains(r#"{"new":0,"overdue":0,"text":""}"#));
+        assert!(String::from_utf8_lossy(&first).contains(r#"{"new":0,"overdue":0,"away":0,"text":""}"#));
         for account in hub.context.accounts.snapshot().all() {
             hub.context
                 .accounts

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use cresset_api::caller::Caller;
+pub(super) use cresset_control::inbox::find_user_name;
 use cresset_gateway::accounts::Accounts;
+use cresset_gateway::work::CLOSED_TITLE;
 use cresset_hub::access::{AccessService, AuthorisedView, Memo, ObjectHandle, Reader};
 use cresset_hub::catalog::extract_short_title;
 use cresset_hub::error::ServiceError;
 pub use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::publish::Publisher;
+use cresset_interop::Correction;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{HeldReason, Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 use tokio::runtime::Handle;
 
 use super::queue_types::PendingKind;
-
-/// Placeholder for a TLP:RED title, which cannot be shown without logging the read.
-pub(super) const CLOSED_TITLE: &str = "Opens on request";
 
 #[derive(Clone)]
 pub(super) struct PendingDocumentReader {
@@ -64,6 +64,20 @@ impl PendingDocumentReader {
         self.publisher.parse_draft_views(media_type, document).ok()?.into_iter().next()
     }
 
+    /// Parses the document of a review case. Policy shows a part with an unclear label to nobody until a person has looked, so
+    /// this copy gets the strictest answer that a reviewer could give, TLP:RED. Policy decides on the result, and nothing is stored.
+    pub(super) fn parse_for_reviewer(&self, media_type: Option<&str>, document: &[u8]) -> Option<VerifiedView> {
+        let view = self.parse_first_object(media_type, document)?;
+        if !view.units().markings().any(has_unclear_label) {
+            return Some(view);
+        }
+
+        match self.publisher.find_format(media_type).correct(document, &Correction::Label(Tlp::Red)) {
+            Ok(corrected) => self.parse_first_object(media_type, &corrected.native),
+            Err(_) => Some(view),
+        }
+    }
+
     /// Summarises an object; `None` unless the reader may see all of it. The result is cached unless it contains TLP:RED.
     pub(super) fn summarise_object(
         &self,
@@ -99,6 +113,10 @@ impl PendingDocumentReader {
 }
 
 impl UnpublishedObject {
+    pub(super) fn uuid(&self) -> ObjectUuid {
+        self.handle.object.uuid
+    }
+
     /// Returns the strictest TLP, if the reader may see everything as the author or with clearance for TLP:RED.
     fn find_tlp_if_fully_readable(&self, reader: &Reader<'_>, load: impl Fn() -> Option<VerifiedView>) -> Option<Tlp> {
         let is_author = self.is_authored_by(reader);
@@ -136,11 +154,9 @@ pub(super) fn identify_caller(reader: &Reader<'_>) -> Caller {
     Caller { uid: Some(derive_reader_user_number(reader)) }
 }
 
-/// Returns the name of the account with this user number, or `user N` if there is none.
-pub(super) fn find_user_name(accounts: &Accounts, user: u32) -> String {
-    let accounts = accounts.snapshot();
-    let account = accounts.all().find(|account| derive_user_number(&account.id) == user);
-    account.map_or_else(|| format!("user {user}"), |account| account.name.clone())
+/// Whether a part is held because its label is unknown, or only looks like a TLP label.
+pub(super) fn has_unclear_label(marking: &Marking) -> bool {
+    matches!(marking.held, Some(HeldReason::UnknownLabel | HeldReason::LookAlikeLabel))
 }
 
 /// The error for both missing and hidden items, so that callers cannot tell them apart.

@@ -17,6 +17,7 @@ mod queue_types;
 mod release;
 mod status;
 mod withdrawal;
+mod work;
 
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ use cresset_control::ControlServices;
 use cresset_control::sites::DeclaredSites;
 use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
+use cresset_gateway::work::WorkSource;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
@@ -79,20 +81,9 @@ impl OperatorServices {
         let _ = control.policies.list_changes();
 
         // The decision queues and the release planner share their readers of unpublished documents and plans.
-        let documents = PendingDocumentReader {
-            access: context.access.clone(),
-            accounts: context.accounts.clone(),
-            publisher: services.publisher.clone(),
-        };
-        let plans =
-            PendingPlanReader { documents: documents.clone(), pending, withdrawals: services.withdrawals.clone() };
-        let queues = Arc::new(DecisionQueues {
-            documents: documents.clone(),
-            plans: plans.clone(),
-            reviews: control.reviews.clone(),
-            submissions: control.submissions.clone(),
-            holds: control.holds.clone(),
-        });
+        let queues = Arc::new(build_decision_queues(services, control, context, pending));
+        let documents = queues.documents.clone();
+        let plans = queues.plans.clone();
 
         Self {
             releases: Arc::new(ConsoleReleasePlanner {
@@ -128,6 +119,36 @@ impl OperatorServices {
                 logs: control.logs.clone(),
             }),
         }
+    }
+}
+
+/// The part of the inbox that waits for a decision on a release. It works without a console.
+pub fn build_decision_source(
+    services: &HubServices,
+    control: &ControlServices,
+    context: &GatewayContext,
+    pending: Arc<PendingPlans>,
+) -> Arc<dyn WorkSource> {
+    Arc::new(build_decision_queues(services, control, context, pending))
+}
+
+fn build_decision_queues(
+    services: &HubServices,
+    control: &ControlServices,
+    context: &GatewayContext,
+    pending: Arc<PendingPlans>,
+) -> DecisionQueues {
+    let documents = PendingDocumentReader {
+        access: context.access.clone(),
+        accounts: context.accounts.clone(),
+        publisher: services.publisher.clone(),
+    };
+    DecisionQueues {
+        plans: PendingPlanReader { documents: documents.clone(), pending, withdrawals: services.withdrawals.clone() },
+        documents,
+        reviews: control.reviews.clone(),
+        submissions: control.submissions.clone(),
+        holds: control.holds.clone(),
     }
 }
 

@@ -88,6 +88,7 @@ impl NodeMonitor {
             is_local: hub.id == self.log.me,
             verdict,
             status: status.to_owned(),
+            away_since: peer.and_then(|peer| peer.away_since),
             cause: peer.and_then(checks::describe_connection_problem),
             lag: peer.map_or(0, |peer| peer.lag),
             last_checkpoint: peer.and_then(|peer| peer.head_time).map(UnixSeconds),

@@ -16,7 +16,7 @@ use cresset_interop::feed::refuse_feed_header;
 use cresset_policy::Engine;
 use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::documents::{
     PendingDocumentReader, block_on, derive_reader_user_number, derive_user_number, find_user_name, identify_caller,
@@ -56,7 +56,7 @@ impl ConsoleReleasePlanner {
             self.load_plan_input(reader, source)?,
             options,
         )?;
-        self.check_replaced_objects_fully_visible(reader, &plan.plan)?;
+        self.check_replaced_objects_fully_visible(reader, &plan)?;
         if self.plans.summarise_plan(reader, &plan)?.is_none() {
             return Err(ServiceError::usage_error("with these options your account may not see all of the document"));
         }
@@ -182,7 +182,7 @@ impl ConsoleReleasePlanner {
         }
 
         // The operator must be able to see all that the plan replaces, and the two-person rule must be met.
-        self.check_replaced_objects_fully_visible(reader, &plan.plan)?;
+        self.check_replaced_objects_fully_visible(reader, &plan)?;
         self.enforce_two_person_rule(method, &plan.plan)?;
 
         // Remove the plan first, so that a double click releases it only once.
@@ -290,9 +290,18 @@ impl ConsoleReleasePlanner {
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
-    fn check_replaced_objects_fully_visible(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
-        for object in &plan.objects {
+    fn check_replaced_objects_fully_visible(
+        &self,
+        reader: &Reader<'_>,
+        plan: &PendingPlan,
+    ) -> Result<(), ServiceError> {
+        let reviewed = self.find_reviewed_version(reader, plan)?;
+        for object in &plan.plan.objects {
             let Some(stored) = reader.current_handle(&object.table.object)? else { continue };
+            let is_own = stored.origin == self.documents.publisher.log().me;
+            if is_own && reviewed == Some((stored.object.uuid, stored.object.version)) {
+                continue;
+            }
             if !matches!(reader.with_red().resolve_visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all_unchanged())
             {
                 let uuid = object.table.object.hyphenated();
@@ -303,6 +312,21 @@ impl ConsoleReleasePlanner {
             }
         }
         Ok(())
+    }
+
+    /// The version that the plan's review case holds, if the reader sees all of that case. Its stored copy hides the held parts.
+    fn find_reviewed_version(
+        &self,
+        reader: &Reader<'_>,
+        plan: &PendingPlan,
+    ) -> Result<Option<(ObjectUuid, ObjectVersion)>, ServiceError> {
+        let PlanOrigin::Review(id) = plan.input.origin else { return Ok(None) };
+        if self.queues.find_summary(reader, PendingKind::Review, id)?.is_none() {
+            return Ok(None);
+        }
+
+        let (_, ReviewQueueCase::Own(case)) = self.queues.reviews.find_case(id)? else { return Ok(None) };
+        Ok(Some((case.uuid, case.version)))
     }
 
     /// Enforces the two-person rule. The person who releases a plan counts as one of the two.

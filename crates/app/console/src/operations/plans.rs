@@ -70,6 +70,7 @@ impl PendingPlanReader {
         Ok(Some(PendingSummary {
             kind: PendingKind::Plan,
             id: plan.id,
+            object: plan.objects.first().map(|object| object.view.share().uuid),
             title: first.title.clone(),
             tlp,
             source: find_user_name(&self.documents.accounts, plan.maker),

@@ -7,6 +7,7 @@ use cresset_control::publish::holds::HeldPublishService;
 use cresset_control::publish::types::CancelPublishRequest;
 use cresset_control::review::ReviewService;
 use cresset_control::review::types::ReviewDecisionRequest;
+use cresset_gateway::work::{CLOSED_TITLE, derive_version};
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
@@ -18,7 +19,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 
 use super::documents::{
-    CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, find_user_name, identify_caller, not_found_error,
+    PendingDocumentReader, UnpublishedObject, find_user_name, has_unclear_label, identify_caller, not_found_error,
 };
 use super::pending::PendingPlan;
 use super::plans::PendingPlanReader;
@@ -99,6 +100,12 @@ impl DecisionQueues {
         items.sort_by_key(|item| (item.due.is_none(), item.due, item.since));
         let items = items.iter().take_while(|_| !reader.is_cancelled());
         items.filter_map(|item| self.summarise_item(reader, item).transpose()).take(limit).collect()
+    }
+
+    /// A number that changes when an item comes or goes.
+    pub(super) fn derive_state_version(&self) -> Result<u64, ServiceError> {
+        let items = self.load_items(&PendingKind::ALL)?;
+        Ok(derive_version(Vec::from_iter(items.iter().map(|item| (item.kind.name(), item.id, item.since.0)))))
     }
 
     /// Summarises one item; `None` if it is absent or hidden. Never reads TLP:RED.
@@ -299,7 +306,18 @@ impl DecisionQueues {
         // A review case's source comes from its document, so hide it along with a TLP:RED title.
         let source = if content.title == CLOSED_TITLE { String::new() } else { source };
         let QueueItem { kind, id, since, due, .. } = *item;
-        Ok(Some(PendingSummary { kind, id, title: content.title, tlp: content.tlp, source, reason, since, due }))
+        let object = Some(object.uuid());
+        Ok(Some(PendingSummary {
+            kind,
+            id,
+            object,
+            title: content.title,
+            tlp: content.tlp,
+            source,
+            reason,
+            since,
+            due,
+        }))
     }
 
     /// Builds the row in the operator's list of pending decisions for another hub's object that was stopped on
@@ -334,7 +352,8 @@ impl DecisionQueues {
         // The detailed reason may count or quote units that the reader may not see.
         let reason = if grant.is_unrestricted() { case.words.clone() } else { case.reason.code().replace('-', " ") };
         let QueueItem { kind, id, since, due, .. } = *item;
-        Ok(Some(PendingSummary { kind, id, title, tlp: grant.strictest_tlp(), source, reason, since, due }))
+        let object = Some(handle.object.uuid);
+        Ok(Some(PendingSummary { kind, id, object, title, tlp: grant.strictest_tlp(), source, reason, since, due }))
     }
 
     /// Identifies the first object of the item's unpublished document. Plans and other hubs' objects are read differently: `None`.
@@ -355,7 +374,10 @@ impl DecisionQueues {
     fn load_content(&self, item: &QueueItem) -> Option<VerifiedView> {
         let number = QueueNumber(item.id);
         let (media_type, document) = match &item.payload {
-            QueuePayload::Review(case) => (case.order.media_type.clone(), self.reviews.load_document(number).ok()?),
+            QueuePayload::Review(case) => {
+                let document = self.reviews.load_document(number).ok()?;
+                return self.documents.parse_for_reviewer(case.order.media_type.as_deref(), &document);
+            }
             QueuePayload::Contribution(contribution) => (
                 contribution.media_type.clone(),
                 self.submissions.load_summary_and_document(&self.documents.accounts, item.id).ok()?.1,
@@ -377,6 +399,7 @@ impl DecisionQueues {
         let object = &parsed.object;
         let open = [
             (OpenQuestionKind::Label, object.units.markings().any(|marking| marking.tlp_is_default)),
+            (OpenQuestionKind::UnclearLabel, object.units.markings().any(has_unclear_label)),
             (OpenQuestionKind::Role, !case.units_of_unknown_role(object).is_empty()),
             (OpenQuestionKind::Signs, !cresset_hub::review::unresolved_restriction_fingerprints(&parsed).is_empty()),
             (OpenQuestionKind::Distribution, case.has_distribution_question()),

@@ -1,7 +1,7 @@
 //! Items that await a person's decision: review cases, contributions, release plans and delayed publishes.
 
 use cresset_hub::access::AuthorisedView;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
 use super::release::ReleaseOptions;
@@ -43,6 +43,8 @@ pub(crate) struct PendingSummary {
     pub(crate) kind: PendingKind,
     /// The item's number in its queue.
     pub(crate) id: u64,
+    /// The UUID of its first object.
+    pub(crate) object: Option<ObjectUuid>,
     /// The title of its first object; a placeholder if that is TLP:RED.
     pub(crate) title: String,
     /// The strictest TLP on the item's page.
@@ -81,6 +83,8 @@ pub(crate) struct PendingDetails {
 pub(crate) enum OpenQuestionKind {
     /// Which TLP applies to the object.
     Label,
+    /// Which TLP is meant by a label that is unknown, or only looks like one.
+    UnclearLabel,
     /// Whether identifiers belong to an attacker, a victim or a bystander.
     Role,
     /// Whether text such as "do not share" in the object really restricts it.

@@ -32,6 +32,7 @@ pub(crate) struct MemberHubRow {
     pub(crate) verdict: HealthLevel,
     /// A short status text, such as `connected`.
     pub(crate) status: String,
+    pub(crate) away_since: Option<u64>,
     /// Why it is not connected, or not directly.
     pub(crate) cause: Option<String>,
     /// Number of known leaves of the hub's log that are not mirrored here yet.

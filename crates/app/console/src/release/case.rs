@@ -21,6 +21,14 @@ const SIGNS: [(&str, &str); 6] = [
     ("amber+strict", "TLP:AMBER+STRICT"),
     ("red", "TLP:RED"),
 ];
+const MEANT_LABELS: [(&str, &str); 6] = [
+    ("", "Not answered"),
+    ("clear", "TLP:CLEAR"),
+    ("green", "TLP:GREEN"),
+    ("amber", "TLP:AMBER"),
+    ("amber+strict", "TLP:AMBER+STRICT"),
+    ("red", "TLP:RED"),
+];
 
 #[derive(Template)]
 #[template(path = "release/case.html")]
@@ -37,6 +45,8 @@ struct CasePage {
     roles: &'static [(&'static str, &'static str)],
     /// Options for what text such as "do not share" means; empty if the document has no such text.
     signs: &'static [(&'static str, &'static str)],
+    /// Options for what an unclear label means; empty if there is none. The answer is given like that on `signs`.
+    meant_labels: &'static [(&'static str, &'static str)],
 }
 
 /// Renders a queued item's content, with the form on which an operator decides about it.
@@ -57,6 +67,7 @@ pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormField
         choices,
         roles: if questions.contains(&OpenQuestionKind::Role) { &ROLES } else { &[] },
         signs: if questions.contains(&OpenQuestionKind::Signs) { &SIGNS } else { &[] },
+        meant_labels: if questions.contains(&OpenQuestionKind::UnclearLabel) { &MEANT_LABELS } else { &[] },
     };
     render_with_status(page.form.status(), &page)
 }

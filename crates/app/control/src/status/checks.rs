@@ -58,7 +58,8 @@ pub(super) fn describe_disconnected_peer(peer: &PeerResponse) -> Option<String> 
     }
 
     let cause = describe_connection_problem(peer)?;
-    Some(format!("{} {} is not connected: {cause}", peer.country, peer.domain))
+    let since = peer.away_since.map(|since| format!("; away since {}", format_utc_time(since))).unwrap_or_default();
+    Some(format!("{} {} is not connected: {cause}{since}", peer.country, peer.domain))
 }
 
 /// Why an active hub has no full, direct session; `None` if it has one.

@@ -1,5 +1,7 @@
 //! The status of this hub and its peers.
 
+mod absences;
+pub mod absent_hubs;
 pub mod backups;
 pub mod checks;
 pub mod commands;
@@ -85,6 +87,7 @@ pub struct StatusService {
     pub(super) sign_us: Arc<AtomicU64>,
     /// Why the last probe of the token failed. Before the first one, the start has used the token.
     pub(super) token_probe_failure: Arc<Mutex<Option<String>>>,
+    pub(super) absences: Arc<absences::Absences>,
     /// The addresses that this process has bound for other hubs and for the metrics.
     pub listening: Arc<Mutex<Vec<SocketAddr>>>,
     pub timestamps: Arc<targets::TimestampStatus>,
@@ -159,11 +162,15 @@ impl StatusService {
         // A session that is not direct is carried by a third hub.
         let carrier = self.sync.network.carrier(&hub.id).and_then(|carrier| snapshot.roster.hub(&carrier));
 
+        let standing = determine_peer_status(snapshot, hub);
+        let is_away = standing == PeerStatus::Active && connection == PeerConnectionState::Away;
+
         PeerResponse {
             country: hub.country.to_string(),
             domain: hub.domain.clone(),
             hub: hub.id.to_string(),
-            standing: determine_peer_status(snapshot, hub),
+            standing,
+            away_since: self.absences.observe(hub.id, is_away, || self.estimate_start_of_absence(hub)),
             quarantined_since: snapshot.quarantine_of(&hub.id).map(|quarantine| quarantine.since.0),
             connection,
             mirrored,
@@ -178,6 +185,18 @@ impl StatusService {
             carrier: carrier.map(|carrier| carrier.country.to_string()),
             clock_offset_s: self.sync.network.clock_offset(&hub.id),
         }
+    }
+
+    /// A hub that has had a session since this process started has only just left. Any other was last heard of when it reported
+    /// the head of this hub's log.
+    fn estimate_start_of_absence(&self, hub: &HubEntry) -> u64 {
+        if self.sync.network.wire_version(&hub.id).is_some() {
+            return self.log.now().0;
+        }
+
+        let observations = self.log.logs().observed_heads(&self.log.id).unwrap_or_default();
+        let heard = observations.iter().find(|(observer, _)| *observer == hub.id).map(|(_, report)| report.heard);
+        heard.unwrap_or(self.started).0
     }
 
     /// Compares the local copy of a hub's log with the newest checkpoint of that log.

@@ -63,6 +63,9 @@ pub struct PeerResponse {
     pub quarantined_since: Option<u64>,
     /// Whether it is connected.
     pub connection: PeerConnectionState,
+    /// Since when an active hub has had no session, in POSIX seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub away_since: Option<u64>,
     /// Size of this hub's mirror of its log.
     pub mirrored: u64,
     /// Number of known leaves of the peer's log that are not mirrored here yet.

@@ -17,10 +17,10 @@ use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, 
 use serde_json::{Map, Value, json};
 
 use super::forms::NoteForm;
-use super::identity::{ADDITION_TITLE, NOTE_TITLE, derive_element_id, is_case, new_note_id};
 use super::labels::build_tag_and_distribution_fields;
 use super::notes::read_timeline_entries;
 use super::views::TimelineEntry;
+use crate::case_identity::{ADDITION_TITLE, NOTE_TITLE, derive_element_id, is_case, new_note_id};
 use crate::compose::AlertFormParser;
 use crate::error::AlertError;
 use crate::service::AlertService;

@@ -6,17 +6,18 @@
 
 mod draft;
 mod forms;
-mod identity;
 mod labels;
 mod new_case;
 mod notes;
 mod read;
 mod views;
+mod work;
 
+pub use crate::case_identity::{DESCRIPTION_REPORT, is_case};
 pub use draft::PublishDraft;
 pub use forms::{CaseForm, NoteForm};
-pub use identity::{DESCRIPTION_REPORT, is_case};
 pub use labels::{HUBS_TAG_PREFIX, format_hubs_tag};
 pub use notes::{find_annotated_object, has_red_notes, list_object_notes};
 pub use read::CaseFilter;
 pub use views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
+pub use work::CaseWork;

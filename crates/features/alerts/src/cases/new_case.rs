@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::draft::{PublishDraft, validate_text_field};
 use super::forms::CaseForm;
-use super::identity::{DESCRIPTION_REPORT, new_case_id};
 use super::labels::format_hubs_tag;
+use crate::case_identity::{DESCRIPTION_REPORT, new_case_id};
 use crate::compose::AlertFormParser;
 use crate::error::AlertError;
 use crate::service::AlertService;

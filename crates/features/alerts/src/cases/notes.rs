@@ -14,8 +14,8 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 
-use super::identity::{ADDITION_TITLE, NOTE_TITLE, is_case};
 use super::views::{LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
+use crate::case_identity::{ADDITION_TITLE, NOTE_TITLE, is_case};
 use crate::service::is_imported_from_other_consortium;
 use crate::views::HubName;
 

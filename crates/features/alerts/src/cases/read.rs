@@ -11,12 +11,12 @@ use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::identity::{DESCRIPTION_REPORT, case_id_range, is_case};
 use super::notes::{
     find_visible_publisher_name, get_text, iter_undeleted_elements, list_annotations, list_object_notes,
     rebuild_visible_misp_event, sort_and_trim_timeline,
 };
 use super::views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
+use crate::case_identity::{DESCRIPTION_REPORT, case_id_range, is_case};
 use crate::service::AlertService;
 use crate::views::MessageEntry;
 
@@ -148,7 +148,7 @@ impl AlertService {
         list_object_notes(&self.hub, reader, about)
     }
 
-    fn build_case_entry(
+    pub(super) fn build_case_entry(
         &self,
         VisibleObject { handle, grant }: &VisibleObject,
         event: &Value,

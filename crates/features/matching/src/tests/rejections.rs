@@ -21,6 +21,9 @@ async fn a_person_approves_or_declines_within_the_quota() {
     assert_eq!(summary(&net.result(approved).await), (Verdict::Unknown, HolderState::Waiting, None));
     assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
     assert_eq!(net.at.list_pending_approvals().unwrap().len(), 2);
+    let reader = net.at.alerts.reader(&cresset_alerts::AlertAuthor::operator());
+    let work = cresset_gateway::work::WorkSource::list_work(&*net.at.matching, &reader).unwrap();
+    assert!(work.len() == 2 && work.iter().all(|item| item.due.is_some() && item.id.starts_with("query-")));
     assert_eq!(
         net.at.approve_or_refuse_pending_query("bert".into(), approved, true).await.unwrap().state,
         ReceivedState::Answered

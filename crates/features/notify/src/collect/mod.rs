@@ -1,6 +1,7 @@
 //! Collects the events that a channel must report. Each collector is a separate task, so that none delays an alert.
 
 mod arrivals;
+mod cases;
 mod concerns;
 mod feed;
 mod states;
@@ -9,8 +10,10 @@ mod watched;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_gateway::work::WorkSource;
 use cresset_hub::error::ServiceError;
 use cresset_tasks::{JoinSetExt, block_in_place};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -37,6 +40,7 @@ async fn run_collectors_until_channel_replaced(channel: Arc<Channel>, stop: &Can
     tasks.spawn_boxed(poll_change_feed(channel.clone(), watched::enqueue_watch_notices));
     tasks.spawn_boxed(poll_change_feed(channel.clone(), concerns::enqueue_digests_if_due));
     tasks.spawn_boxed(poll_overdue_alerts(channel.clone()));
+    tasks.spawn_boxed(poll_cases(channel.clone()));
     for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
         tasks.spawn_boxed(poll_conditions(channel.clone(), topic));
     }
@@ -89,6 +93,28 @@ async fn poll_overdue_alerts(channel: Arc<Channel>) {
         // Each check scans all alerts, so coalesce bursts of changes.
         sleep(FEED_PERIOD).await;
         let _ = timeout(channel.sources.state_period, changes.changed()).await;
+    }
+}
+
+/// Lists the cases again only after one of them has changed.
+async fn poll_cases(channel: Arc<Channel>) {
+    if !channel.config.is_subscribed_to(NotificationTopic::Cases) {
+        run_collector_step(&channel, |channel| feed::delete_topic_state(channel, cases::REPORTED)).await;
+        return;
+    }
+
+    let collected = Mutex::new(None);
+    let collect = |channel: &Channel| {
+        let version = Some(channel.sources.cases.version()?);
+        if *collected.lock() != version {
+            cases::enqueue_case_notices(channel)?;
+            *collected.lock() = version;
+        }
+        Ok(false)
+    };
+    loop {
+        run_collector_step(&channel, &collect).await;
+        sleep(channel.sources.state_period).await;
     }
 }
 

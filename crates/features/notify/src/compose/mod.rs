@@ -5,6 +5,7 @@ mod digest;
 mod watched;
 
 use cresset_alerts::{MessageEntry, MessageKind};
+use cresset_gateway::work::{WorkItem, WorkSource};
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
@@ -45,6 +46,12 @@ pub(crate) fn compose_notice(
         OutboxItem::Message { id, stored } => {
             let Some(entry) = sources.load_message(id, *stored)? else { return Ok(None) };
             Ok(Some(compose_message_notice(config, &hub, &entry)))
+        }
+
+        // A joint case with news, unless those have been withdrawn.
+        OutboxItem::Case { id } => {
+            let item = sources.cases.find_work(&sources.create_listing_reader_with_red(), id)?;
+            Ok(item.filter(WorkItem::is_open).map(|item| compose_case_notice(config, &hub, &item)))
         }
 
         // Objects that contain a value on the channel's watch list.
@@ -106,6 +113,24 @@ fn compose_message_notice(config: &ChannelConfig, hub: &str, entry: &MessageEntr
     }
 
     notice.add_paragraph(format!("Read it in the console, or with: cresset alert messages {}", entry.id));
+    notice
+}
+
+/// Composes the notice for a joint case. Its title and the hub that wrote are left out above the channel's TLP ceiling.
+fn compose_case_notice(config: &ChannelConfig, hub: &str, item: &WorkItem) -> Notice {
+    let mut notice = Notice::new(hub, NotificationTopic::Cases, item.tlp, "News in a joint case");
+    notice.id = item.object.map(|case| case.hyphenated());
+    notice.is_exercise = item.exercise;
+
+    if item.tlp <= config.ceiling && item.tlp < Tlp::Red {
+        notice.set_title(&item.title);
+        notice.add_paragraph(format!("{}.", item.summary));
+        notice.content = json!({ "case": { "title": item.title, "summary": item.summary } });
+    } else {
+        notice.mark_content_withheld();
+    }
+
+    notice.add_paragraph(format!("Read it in the console, or with: {}", item.command));
     notice
 }
 

@@ -179,6 +179,7 @@ fn topic_name(topic: NotificationTopic) -> String {
     match topic {
         NotificationTopic::Overdue => "Overdue acknowledgements".to_owned(),
         NotificationTopic::Requests => "Requests and answers".to_owned(),
+        NotificationTopic::Cases => "Joint cases".to_owned(),
         NotificationTopic::Watch => "Watched values".to_owned(),
         NotificationTopic::Reviews => "Overdue reviews".to_owned(),
         NotificationTopic::Expiry => "Expiring keys and certificates".to_owned(),

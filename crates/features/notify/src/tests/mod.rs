@@ -1,6 +1,7 @@
 //! A notifier on a real hub, with a webhook receiver.
 
 mod alerts;
+mod cases;
 mod changes;
 mod concerns;
 mod config;

@@ -8,10 +8,10 @@ use uuid::Uuid;
 
 /// The name of the event report that holds the description of a case, or of an event that was written in the console.
 pub const DESCRIPTION_REPORT: &str = "Description";
-/// The titles of the annotation events that [`NoteForm`](super::forms::NoteForm) makes. They repeat nothing of the text, because
+/// The titles of the annotation events that [`NoteForm`](crate::cases::NoteForm) makes. They repeat nothing of the text, because
 /// policy decides on a title and a text separately.
-pub(super) const NOTE_TITLE: &str = "Note";
-pub(super) const ADDITION_TITLE: &str = "Addition to a joint case";
+pub(crate) const NOTE_TITLE: &str = "Note";
+pub(crate) const ADDITION_TITLE: &str = "Addition to a joint case";
 
 const CASE_PREFIX: [u8; 4] = [0xca, 0x5e, 0xf1, 0x1e];
 /// Version 4 and the variant of RFC 9562 are part of these bytes.
@@ -23,23 +23,23 @@ pub fn is_case(uuid: &ObjectUuid) -> bool {
     matches!(uuid.0, [a, b, c, d, _, _, VERSION_BYTE, _, VARIANT_BYTE, ..] if [a, b, c, d] == CASE_PREFIX)
 }
 
-pub(super) fn case_id_range() -> RangeInclusive<ObjectUuid> {
+pub(crate) fn case_id_range() -> RangeInclusive<ObjectUuid> {
     build_case_id([0; 16])..=build_case_id([u8::MAX; 16])
 }
 
-pub(super) fn new_case_id() -> ObjectUuid {
+pub(crate) fn new_case_id() -> ObjectUuid {
     build_case_id(Uuid::new_v4().into_bytes())
 }
 
 /// Each note has an annotation event of its own, so that it can be changed and withdrawn alone.
-pub(super) fn new_note_id(about: &ObjectUuid) -> ObjectUuid {
+pub(crate) fn new_note_id(about: &ObjectUuid) -> ObjectUuid {
     let random = ObjectUuid(Uuid::new_v4().into_bytes());
     annotation_event_uuid(about, &random, &random)
 }
 
 /// The UUID of an element in a note's event, which is the same in every version. MISP numbers elements by their first bytes, so
 /// these are the random ones.
-pub(super) fn derive_element_id(note: &ObjectUuid, number: u8) -> ObjectUuid {
+pub(crate) fn derive_element_id(note: &ObjectUuid, number: u8) -> ObjectUuid {
     let [a, b, c, d, e, f, g, h, i, j, _, l, m, n, o, p] = note.0;
     ObjectUuid([l, m, n, o, p, number, g, h, i, j, a, b, c, d, e, f])
 }

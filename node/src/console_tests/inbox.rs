@@ -1,0 +1,56 @@
+//! The hub's own items in the inbox: held content and absent hubs.
+
+use axum::http::StatusCode;
+use cresset_gateway::fixture::TestPermission::{Cleared, Publishes};
+use serde_json::json;
+
+use super::browser::Bench;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unclear_label_is_listed_by_its_event_and_answered_by_a_cleared_operator() {
+    let bench = Bench::start().await;
+    let cleared = bench.person(&[Publishes, Cleared]).await;
+    let other = bench.person(&[Publishes]).await;
+    let event = json!({ "Event": {
+        "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-000000000001", "info": "Heron", "timestamp": "1790000000", "distribution": "3",
+        "Tag": [{ "name": "tlp:green" }],
+        "Attribute": [{
+            "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-000000000002", "type": "domain", "category": "Network activity",
+            "value": "held.example.org", "Tag": [{ "name": "tlp:unclear" }],
+        }],
+    }});
+    bench.publish(event.to_string(), 0).await;
+    let reviews = &bench.hub.node.control.reviews;
+    let case = format!("/release/reviews/{}", reviews.list_cases().unwrap().cases[0].id);
+
+    let inbox = cleared.get("/inbox").await.text();
+    assert!(inbox.contains("Heron") && inbox.contains(&case), "{inbox}");
+    assert!(!other.get("/inbox").await.text().contains("Heron"));
+    assert_eq!(other.post(&case, &[("open", "yes")]).await.status, StatusCode::NOT_FOUND);
+    let closed = cleared.get(&case).await;
+    assert!(closed.status == StatusCode::OK && !closed.text().contains("held[.]example") && bench.red_reads() == 0);
+    let opened = cleared.post(&case, &[("open", "yes")]).await.text();
+    assert!(opened.contains("held[.]example") && opened.contains("Meaning of the unclear label"), "{opened}");
+    assert_eq!(bench.red_reads(), 1);
+
+    let plan = cleared.submit(&case, &[("action", "plan"), ("signs", "green"), ("open", "yes")]).await;
+    cleared.post(&plan, &[("action", "release"), ("digest", &cleared.digest(&plan).await)]).await;
+    assert!(reviews.list_cases().unwrap().cases.is_empty());
+    assert!(cleared.get("/inbox").await.text().contains("Nothing is waiting"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_absent_hub_is_listed_with_the_start_of_its_absence() {
+    let bench = Bench::start().await;
+    let person = bench.person(&[]).await;
+    let started = bench.context.hub.now().0;
+    assert!(person.get("/inbox").await.text().contains("Nothing is waiting"));
+    bench.hub.pass(300);
+
+    let since = cresset_hub::text::format_utc_time(started);
+    let inbox = person.get("/inbox").await.text();
+    assert!(inbox.contains("LU lu.hub.example is not connected"), "{inbox}");
+    assert!(inbox.contains(&format!(r#"away since <time datetime="{since}""#)));
+    assert!(person.get("/health").await.text().contains(&format!("away since {since}")));
+    assert!(person.get("/consortium").await.text().contains(&format!(r#"Away since <time datetime="{since}""#)));
+}
