@@ -137,7 +137,7 @@ fn describe_whom_to_call(recipient: &AlertRecipientStatus) -> Vec<String> {
     for contact in &recipient.contacts {
         let hours = if contact.hours.is_empty() { String::new() } else { format!(", {}", contact.hours) };
         let name = format!("{country}: {} ({}{hours})", contact.name, humanise_identifier(&contact.role));
-        lines.push([&[name], contact.phones.as_slice(), &contact.emails].concat().join(" · "));
+        lines.push([std::slice::from_ref(&name), contact.phones.as_slice(), &contact.emails].concat().join(" · "));
     }
     lines
 }

@@ -27,6 +27,8 @@ pub const NOTE_CHARS_MAX: usize = 2_000;
 const NOTES_MAX: usize = 20;
 /// Items of one kind in the inbox, so that a flood of one kind hides no other.
 const ITEMS_PER_KIND_MAX: usize = 100;
+/// The sources whose news are read by opening a page. An alert's page must not wait for a count of the others.
+const NEWS_PREFIXES: [&str; 3] = ["alert", "message", "case"];
 /// How long owner and notes are kept after their item has ended. A hub may be back for a moment only.
 const ENDED_KEPT_S: u64 = SECONDS_PER_DAY;
 /// How long they are kept without a change, if their item neither waits nor ends.
@@ -122,7 +124,8 @@ impl WorkQueue {
         opens_red: bool,
     ) -> Result<Vec<UnreadPage>, ServiceError> {
         let mut unread = Vec::new();
-        for tallied in self.sources_for(reader) {
+        let has_news = |tallied: &&TalliedSource| NEWS_PREFIXES.iter().any(|it| tallied.source.prefixes().contains(it));
+        for tallied in self.sources_for(reader).iter().filter(has_news) {
             let items = self.tally(reader, tallied)?;
             let pages = items.iter().filter_map(|item| item.unread.as_ref());
             unread.extend(pages.filter(|page| page.path == path && (opens_red || !page.is_closed)).cloned());

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 /// The start of each current absence, in POSIX seconds. The network keeps no such time, so it is the first look that found the
 /// hub away.
 #[derive(Default)]
-pub struct Absences(Mutex<BTreeMap<HubId, u64>>);
+pub(crate) struct Absences(Mutex<BTreeMap<HubId, u64>>);
 
 impl Absences {
     /// Notes whether a hub is away, and returns since when. `start` is asked only when an absence begins.

@@ -104,7 +104,7 @@ async fn poll_cases(channel: Arc<Channel>) {
     }
 
     let collected = Mutex::new(None);
-    let collect = |channel: &Channel| {
+    let collect = |channel: &Channel| -> Result<bool, ServiceError> {
         let version = Some(channel.sources.cases.version()?);
         if *collected.lock() != version {
             cases::enqueue_case_notices(channel)?;
