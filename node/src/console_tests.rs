@@ -8,6 +8,7 @@ mod lists;
 mod objects;
 mod provider;
 mod roles;
+mod writing;
 
 use axum::http::StatusCode;
 use cresset_control::policy::types::AdoptPolicyRequest;
@@ -241,7 +242,7 @@ async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
         assert!(second.post(&plan, &release).await.text().contains("only the publisher"));
         assert!(bench.record(number).is_none());
 
-        assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
+        assert!(first.follow(&plan, &release).await.contains("<b>Released</b>"));
         let record = bench.record(number).unwrap();
         assert_eq!(record.check_approval(), Ok(()));
         let approval = record.approval.unwrap();
@@ -300,9 +301,9 @@ async fn a_version_for_nobody_is_offered_only_if_it_replaces_one() {
     let plan = operator.submit("/release", &[("text", &amber)]).await;
     assert!(operator.get(&plan).await.text().contains(r#"value="release""#));
 
-    let result = operator.post(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
-    assert!(result.text().contains("<h1>Stored at this hub only</h1>"));
-    assert!(result.text().contains(": told that it is superseded."));
+    let result = operator.follow(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
+    assert!(result.contains("<b>Stored at this hub only</b>"));
+    assert!(result.contains(": told that it is superseded."));
 }
 
 #[tokio::test(flavor = "multi_thread")]

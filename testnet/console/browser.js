@@ -44,6 +44,13 @@ export async function press(page, name, role = "button") {
   await Promise.all([page.waitForEvent("load"), page.getByRole(role, { name }).first().press("Enter")]);
 }
 
+/** Opens a page that is a tab of a menu entry. */
+export async function openTab(page, entry, tab) {
+  for (const [list, name] of [["Pages", entry], ["Section", tab]]) {
+    await Promise.all([page.waitForEvent("load"), page.getByRole("navigation", { name: list }).getByRole("link", { name }).press("Enter")]);
+  }
+}
+
 /** The text of the page, without its navigation. */
 export const text = (page) => page.locator("main").innerText();
 

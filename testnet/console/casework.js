@@ -14,16 +14,13 @@ The invoices link to hxxps://pay.harbour-dues[.]example/invoice and the loader t
 Its SHA-256 is 7d1a54127b222502f5b79b5fb0803061152a44f92b37e23c6527baf665d4da9a.
 We also looked at mirror.spring-tide[.]example during the analysis.`;
 
-/** Confirms the plan on the page, and returns the UUID of what was released. */
+/** Confirms the plan on the page, and returns the UUID of the object or case that it leads to. */
 async function release(page, recipients) {
-  assert.match(await text(page), new RegExp(`Goes to\\s+${recipients}\\s+Made by`));
-  await page.getByLabel("I have read the plan").check();
+  assert.match(await page.locator("#summary").innerText(), new RegExp(`goes to ${recipients}, marked`));
   for (const box of await page.getByLabel("does not understand allows").all()) await box.check();
   await press(page, /^Release$/);
-  const link = page.locator("main td a[href^='/objects/']");
-  const uuid = await link.innerText();
-  await page.goto(await link.getAttribute("href"));
-  return uuid;
+  assert.match(await page.locator("#outcome").innerText(), /^Released\s+It goes to/);
+  return new URL(page.url()).pathname.split("/")[2];
 }
 
 const look = async (page, name) => assert.deepEqual(await inspect(page, name), []);
@@ -39,12 +36,24 @@ export async function twoAnalystsGoFromAPastedTextThroughACaseToTheReport({ brow
   await austria.getByLabel("Pick mirror.spring-tide.example").uncheck();
   await press(austria, "Dry run");
   assert.match(await text(austria), /Title: This field is required/);
-  await austria.getByLabel("Title").fill(EVENT);
+  await austria.getByLabel("Title").fill("A tpyo");
   await austria.getByLabel("Description").fill("Port operators get invoices for harbour dues.");
   await austria.getByLabel("Threat actors").fill("Grey Heron");
   await austria.getByLabel("TLP label").selectOption("green");
   await look(austria, "write");
   await press(austria, "Dry run");
+
+  // The plan shows a typo, and that nothing would be blocked. Back and Edit both return to the filled form.
+  assert.match(await text(austria), /A tpyo goes to[^]*3 values will not be blocked/);
+  await look(austria, "plan");
+  await austria.goBack();
+  assert.equal(await austria.getByLabel("Title").inputValue(), "A tpyo");
+  await austria.goForward();
+  await press(austria, "Edit", "link");
+  await austria.getByLabel("Title").fill(EVENT);
+  await austria.getByLabel("Yes (PAP:GREEN)").check();
+  await press(austria, "Dry run");
+  assert.doesNotMatch(await text(austria), /will not be blocked/);
   const written = await release(austria, "Estonia, Luxembourg");
   await ee.receive(written);
   await estonia.goto(`/objects/${written}`);
@@ -62,7 +71,8 @@ export async function twoAnalystsGoFromAPastedTextThroughACaseToTheReport({ brow
   await look(austria, "case-new");
   await press(austria, "Dry run");
   const joint = await release(austria, "Estonia");
-  await austria.goto(`/objects/${written}`);
+  assert.match(await text(austria), /Who can read it\s+Austria, Estonia/);
+  await austria.goto(`/objects/${written}/notes`);
   await press(austria, "Add to a case", "link");
   await austria.getByLabel("Note").fill(HOSTILE[0]);
   await look(austria, "note-new");
@@ -83,8 +93,10 @@ export async function twoAnalystsGoFromAPastedTextThroughACaseToTheReport({ brow
   await press(estonia, "Change");
   await estonia.getByLabel("Note").fill("We see the same relay since Sunday.");
   await press(estonia, "Dry run");
-  const addition = await release(estonia, "Austria");
+  assert.equal(await release(estonia, "Austria"), joint);
+  const addition = await estonia.locator("[data-entry]", { hasText: "since Sunday" }).getAttribute("data-entry");
   await estonia.goto(`/objects/${written}`);
+  await press(estonia, /^Notes/, "link");
   await press(estonia, "Add a note", "link");
   await estonia.getByLabel("Note").fill("The relay is sinkholed now.");
   await press(estonia, "Dry run");
@@ -104,7 +116,7 @@ export async function twoAnalystsGoFromAPastedTextThroughACaseToTheReport({ brow
   assert.doesNotMatch(JSON.stringify(await lu.cresset("alert", "messages", written)), new RegExp(request.id));
 
   // Austria corrects its event, and both read the same case.
-  await austria.goto(`/objects/${written}`);
+  await austria.goto(`/objects/${written}/notes`);
   await look(austria, "object-with-notes");
   await press(austria, "Correct");
   await austria.getByLabel("Title").fill(`${EVENT} and terminals`);
@@ -120,6 +132,9 @@ export async function twoAnalystsGoFromAPastedTextThroughACaseToTheReport({ brow
     assert.ok((await text(page)).includes(HOSTILE[0]));
   }
   await look(austria, "case");
+  await press(austria, "Indicators", "link");
+  assert.match(await text(austria), /relay\[\.\]harbour-dues/);
+  await look(austria, "case-indicators");
   const entries = async (hub) => (await hub.cresset("case", "show", joint)).timeline.map(({ id }) => id);
   assert.deepEqual(await entries(ee), await entries(at));
   assert.deepEqual(await estonia.locator("[data-entry]").evaluateAll((all) => all.map((entry) => entry.dataset.entry)), await entries(ee));
@@ -164,7 +179,8 @@ export async function aPastedTextKeepsItsLabelAndItsVictims({ browser, at }) {
   await press(page, "Dry run");
   assert.match(await text(page), /Pick from 2 values\s+The text is marked tlp:amber[^]*A victim/, "the values are shown first");
   await press(page, "Dry run");
-  assert.match(await text(page), /Goes to\s+Estonia\s+Made by/);
+  assert.match(await text(page), /goes to Estonia, marked up to TLP:AMBER[^]*will be withheld from Estonia/);
+  await page.getByText("Who gets which of its").click();
   assert.match(await page.getByRole("row", { name: /stevedore/ }).innerText(), /^(?![^]*Released)/);
   await press(page, "Discard");
   await close(page);

@@ -22,6 +22,7 @@ import * as transfers from "./transfers.js";
 const TESTS = [
   duty.anOverdueAlertShowsWhomToCall,
   pages.everyPageIsAccessible,
+  pages.theMenuFitsAndNarrowScreensLoseNothing,
   pages.hostileTextStaysText,
   pages.theSituationPrintsOnOnePage,
   pages.hiddenObjectsChangeNoPage,
@@ -30,6 +31,7 @@ const TESTS = [
   report.whatHappenedOvernightIsOneClickAway,
   report.theWeeklyReportIsSentInFiveClicks,
   pages.theMapShowsRecognisedBorders,
+  pages.warningsAreDrawnInsideTheirCountry,
   duty.redOpensOnRequest,
   duty.aRequestIsAnswered,
   duty.aWarningRingsAndIsAcknowledged,
@@ -39,6 +41,7 @@ const TESTS = [
   search.aCampaignIsFoundByItsNameInFourClicks,
   search.aPastedListIsFiltered,
   pivot.anAddressTellsWhoSawItAndWithWhat,
+  objects.anActorsIndicatorsAreFilteredCopiedAndExported,
   matching.aValueIsMatchedApprovedAndRevealed,
   casework.twoAnalystsGoFromAPastedTextThroughACaseToTheReport,
   casework.aPastedTextKeepsItsLabelAndItsVictims,

@@ -1,6 +1,6 @@
 // Private matching, from the question to the holder's view of a revealed value.
 import assert from "node:assert/strict";
-import { close, press, shows, signIn, text } from "./browser.js";
+import { close, openTab, press, shows, signIn, text } from "./browser.js";
 import { eventually } from "./network.js";
 import { inspect } from "./pages.js";
 
@@ -12,14 +12,14 @@ export async function aValueIsMatchedApprovedAndRevealed({ browser, at, ee, chan
   await ee.cresset("match", "refresh");
 
   const asker = await signIn(browser, at, "duty-officer");
-  await press(asker, "Matching", "link");
+  await openTab(asker, "Search", "Matching");
   await asker.getByLabel("Values").fill("QUIET-relay[.]example\nunseen.example");
   await press(asker, "Ask the hubs");
   assert.doesNotMatch(asker.url(), /relay/, "asked values stay out of URLs");
   await shows(asker, /Estonia\s+Waiting\s+It requires manual approval/);
 
   const holder = await signIn(browser, ee, "duty-officer");
-  await press(holder, "Matching", "link");
+  await openTab(holder, "Search", "Matching");
   await shows(holder, /Austria\s+Up to 16 values\s+Waiting for approval/);
   assert.doesNotMatch(await text(holder), /relay|unseen/);
   assert.deepEqual(await inspect(holder, "matching-approval"), []);

@@ -16,8 +16,9 @@ export async function aValueIsSightedDownloadedAndItsCopyDestroyed({ browser, at
   const details = page.locator("details", { hasText: "Technical details" });
   await eventually("the log entry is witnessed", async () => (await page.reload()) && /Log entry witnessed by \d hub/.test(await details.textContent()));
   assert.doesNotMatch(await text(page), /Confirmed by|witnessed/);
+  await page.getByLabel("Select update[.]plotter").press("Space");
   await press(page, "Seen");
-  assert.match(await text(page), /1 sighting/);
+  assert.match(await text(page), /Recorded 1 sighting[^]*plotter[^]*1 sighting/);
   await press(page, "False positive");
   assert.match(await text(page), /Not for detection/);
   await press(page, "Undo");
@@ -39,4 +40,30 @@ export async function aValueIsSightedDownloadedAndItsCopyDestroyed({ browser, at
   assert.match(await text(page), /copy is destroyed/);
   assert.doesNotMatch(await text(page), new RegExp(title));
   await close(page, onlooker);
+}
+
+export async function anActorsIndicatorsAreFilteredCopiedAndExported({ browser, at, ids }) {
+  const page = await signIn(browser, at, "duty-officer", { permissions: ["clipboard-read", "clipboard-write"] });
+  await page.goto(`/objects/${ids.campaign}`);
+  await press(page, "Grey Heron", "link");
+  await press(page, "Indicators", "link");
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: "CSV" }).click()]);
+  assert.equal(download.suggestedFilename(), "TLP-GREEN_indicators.csv");
+  assert.match(await readFile(await download.path(), "utf8"), /198\.51\.100\.44,ip-dst,/);
+
+  await page.getByRole("searchbox", { name: "Filter" }).fill("update");
+  await press(page, "Filter");
+  assert.doesNotMatch(page.url(), /update/, "sought text stays out of URLs");
+  await page.getByRole("button", { name: "Seen" }).click();
+  assert.match(await text(page), /Tick at least one value/);
+  await page.getByLabel("All 2").check();
+  await page.getByRole("button", { name: "Copy" }).click();
+  await page.getByText("Copied 2 values").waitFor();
+  assert.deepEqual((await page.evaluate(() => navigator.clipboard.readText())).split("\n").sort(), ["cdn.heron-updates.example", "port-update.example"]);
+
+  await press(page, "Write event");
+  assert.match(await text(page), /Pick from 2 values\s+The text is marked tlp:green/);
+  await page.goBack();
+  assert.equal(await page.getByRole("searchbox", { name: "Filter" }).inputValue(), "update");
+  await close(page);
 }

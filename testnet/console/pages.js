@@ -8,7 +8,13 @@ import { HOSTILE, alert, event, publish } from "./traffic.js";
 
 /** Names and paths: the navigation's, and one of each kind behind it. */
 async function allPages(page, ids) {
-  const links = await page.locator("#menu a").evaluateAll((links) => links.map((link) => [link.textContent.toLowerCase(), link.pathname]));
+  const read = (selector) => page.locator(selector).evaluateAll((links) => links.map((link) => [link.textContent.toLowerCase(), link.pathname]));
+  const links = [];
+  for (const [name, path] of await read("#menu li a")) {
+    await page.goto(path);
+    const tabs = await read(".tabs.section a");
+    links.push(...(tabs.length > 0 ? tabs : [[name, path]]));
+  }
   return {
     ...Object.fromEntries(links),
     "situation-objects": "/situation/objects",
@@ -31,6 +37,8 @@ async function allPages(page, ids) {
     "account-new-person": "/accounts/new?kind=person",
     "account-activity": `/accounts/${ids.constituent}/activity`,
     "account-import": "/accounts/import",
+    "object-indicators": `/objects/${ids.phishing}/indicators`,
+    "object-notes": `/objects/${ids.phishing}/notes`,
     "object-parts": `/objects/${ids.phishing}/parts`,
     "object-stix": `/objects/${ids.stix}`,
     "object-advisory": `/objects/${ids.advisory}`,
@@ -74,6 +82,23 @@ export async function everyPageIsAccessible({ browser, at, ids }) {
   }
   assert.equal((await page.goto("/nowhere")).status(), 404);
   assert.deepEqual([...findings, ...(await inspect(page, "not-found"))], []);
+  await close(page);
+}
+
+export async function theMenuFitsAndNarrowScreensLoseNothing({ browser, at }) {
+  const page = await signIn(browser, at, "duty-officer");
+  const entries = await page.locator("#menu li a").allInnerTexts();
+  assert.deepEqual(entries.map((entry) => entry.match(/\w+/)[0]), ["Situation", "Inbox", "Search", "Alerts", "Cases", "Share", "Report", "Hub"]);
+  const { y, height } = await page.getByRole("button", { name: "Sign out" }).boundingBox();
+  assert.ok(y + height <= WIDE.height);
+
+  for (const viewport of [WIDE, NARROW]) {
+    await page.setViewportSize(viewport);
+    await page.goto("/alerts");
+    for (const cell of await page.locator("td.wide-only").all()) assert.ok(await cell.isVisible());
+    await page.keyboard.type("/a/b");
+    assert.equal(await page.getByLabel("Quick find").inputValue(), "a/b");
+  }
   await close(page);
 }
 
@@ -152,6 +177,22 @@ export async function theMapShowsRecognisedBorders({ browser, at }) {
     assert.deepEqual(found, [country]);
     await at.cresset("alert", "clear", id, "--note", "Done");
   }
+  await close(page);
+}
+
+export async function warningsAreDrawnInsideTheirCountry({ browser, at }) {
+  const page = await signIn(browser, at, "analyst");
+  const id = await alert(at, "Two small countries", "low", "clear", "--country", "EE", "--country", "LU");
+  await counted(page);
+  for (const country of ["EE", "LU"]) {
+    const isInside = await page.locator(`.map a[href$="country=${country}"] .count`).evaluate((badge, country) => {
+      const { e: x, f: y } = badge.transform.baseVal.consolidate().matrix;
+      return document.querySelector(`[data-country=${country}]`).isPointInFill(new DOMPoint(x, y));
+    }, country);
+    assert.ok(isInside, country);
+  }
+  assert.deepEqual(await inspect(page, "map-small-countries"), []);
+  await at.cresset("alert", "clear", id, "--note", "Done");
   await close(page);
 }
 

@@ -24,7 +24,8 @@ export async function pivotPages(page, ids) {
   await page.goto(`/objects/${ids.campaign}`);
   const value = await linkTo("198[.]51[.]100[.]44");
   await page.goto(value);
-  return { related: `/objects/${ids.campaign}`, value, actor: await linkTo("Grey Heron") };
+  const actor = await linkTo("Grey Heron");
+  return { related: `/objects/${ids.campaign}/related`, value, actor, "actor-indicators": `${actor}/indicators`, "actor-related": `${actor}/related` };
 }
 
 export async function anAddressTellsWhoSawItAndWithWhat({ browser, at }) {
@@ -44,6 +45,7 @@ export async function anAddressTellsWhoSawItAndWithWhat({ browser, at }) {
   await press(page, "Report a sighting");
   assert.match(await page.getByRole("region", { name: "Sightings by hub" }).innerText(), /This hub\s+1\s+0/);
   await press(page, "Fake updates sent to port operators", "link");
+  await press(page, "Related", "link");
   assert.match(await text(page), /Loader at a freight forwarder[^]*shares 2 values/);
   await close(page);
 }

@@ -53,8 +53,7 @@ export async function theWeeklyReportIsSentInFiveClicks({ browser, at, ee }) {
   await click(page.getByRole("link", { name: "Report", exact: true }).click());
   await click(page.getByLabel("Your assessment").fill("Phishing against the energy sector continues."));
   await click(press(page, "Share"));
-  assert.match(await text(page), /^Release\s+Dry run[^]*Situation report, /);
-  await click(page.getByLabel("I have read the plan").press("Space"));
+  assert.match(await text(page), /^Release\s+Dry run[^]*Situation report, .* goes to Estonia, Luxembourg/);
   await click(press(page, /^Release$/));
 
   const estonia = await signIn(browser, ee, "duty-officer");

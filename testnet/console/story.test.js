@@ -35,13 +35,18 @@ it("the story can be followed to its end", async (test) => {
   const alert = page.url();
 
   await press(page, EVENT, "link");
-  await look("event", /Frost Marten[^]*calls a known server/);
+  await look("event", /Frost Marten/);
+  await press(page, "Related", "link");
+  await look("related", /calls a known server/);
+  await press(page, /^Indicators/, "link");
   await press(page, "203[.]0[.]113[.]250", "link");
   await look("address", /Estonia[^]*Luxembourg/);
   await find("coldspark");
   await look("search", /Coldspark: /);
   await press(page, "Everything about this malware", "link");
-  await look("campaign", /Austria[^]*Frost Marten/);
+  await look("campaign", /Austria/);
+  await press(page, "Related", "link");
+  await look("campaign-related", /Frost Marten/);
 
   await page.goto(alert);
   await press(page, ADVISORY, "link");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { close, press, shows, signIn, text } from "./browser.js";
+import { close, openTab, shows, signIn, text } from "./browser.js";
 import { upPartner } from "./network.js";
 import { inspect } from "./pages.js";
 import { event, publish } from "./traffic.js";
@@ -27,12 +27,12 @@ export async function anImportNamesItsOriginAndARefusedFileItsCause({ browser, a
   await page.goto(`/objects/${uuid}`);
   assert.match(await text(page), /Phishing of ferry crews[^]*SE in north[^]*origin verified/);
   const findings = await inspect(page, "object-imported");
-  await press(page, "Transfers", "link");
+  await openTab(page, "Share", "Transfers");
   await shows(page, /north\s+Air gap[^]*north\s+Incoming[^]*Files set aside[^]*foreign\.transfer/);
   findings.push(...(await inspect(page, "transfers-incoming")));
 
   const sending = await signIn(browser, sender, "duty-officer");
-  await press(sending, "Transfers", "link");
+  await openTab(sending, "Share", "Transfers");
   await shows(sending, /south\s+Outgoing\s+Working[^]*as the account isolated/);
   findings.push(...(await inspect(sending, "transfers-outgoing")));
   assert.deepEqual(findings, []);

@@ -163,6 +163,11 @@ impl Browser {
         reply.header("location").to_owned()
     }
 
+    /// Submits a form that must succeed, and returns the page that it leads to.
+    pub(super) async fn follow(&self, target: &str, fields: &[(&str, &str)]) -> String {
+        self.get(&self.submit(target, fields).await).await.text()
+    }
+
     /// The digest on the page of a plan.
     pub(super) async fn digest(&self, plan: &str) -> String {
         between(&self.get(plan).await.text(), r#"<dt>Digest</dt><dd class="mono">"#, '<')

@@ -19,7 +19,7 @@ async fn unread_text_is_shown_and_confirmed_before_a_release() {
     let refused = operator.post(&plan, &[("action", "release"), ("digest", &digest)]).await;
     assert!(refused.text().contains("has text that the hub does not understand"));
     let released = operator.post(&plan, &[("action", "release"), ("digest", &digest), ("text_read", "yes")]).await;
-    assert_eq!([released.status, operator.get(&plan).await.status], [200, 404]);
+    assert_eq!([released.status, operator.get(&plan).await.status], [303, 404]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,7 +52,7 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
     assert!(first.post(&plan, &release).await.text().contains("disabled or removed"));
     admin.apply_and_log_account_change(1_001, AccountRequest::Enable { account: second.account.to_string() }).unwrap();
     assert!(bench.record(1).is_none());
-    assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
+    assert!(first.follow(&plan, &release).await.contains("<b>Released</b>"));
 
     // Unix users neither approve a plan nor lift the rule.
     let control = &bench.hub.node.control;
@@ -84,7 +84,7 @@ async fn two_people_who_signed_in_by_oidc_count_as_two() {
     assert!(first.post(&plan, &release).await.text().contains("nobody has approved it"));
 
     second.submit(&plan, &approve).await;
-    assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
+    assert!(first.follow(&plan, &release).await.contains("<b>Released</b>"));
     let approval = bench.record(1).unwrap().approval.unwrap();
     assert_eq!((approval.publisher, approval.approvers[0].user), (first.user, second.user));
 }

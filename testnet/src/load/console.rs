@@ -87,6 +87,13 @@ const PAGES: &[PageBenchCase] = &[
     (
         "object",
         |round, held| build_get_request(&format!("/objects/{}", events::derive_event_uuid(pick_event(round, held)))),
+        "Provenance",
+    ),
+    (
+        "related objects",
+        |round, held| {
+            build_get_request(&format!("/objects/{}/related", events::derive_event_uuid(pick_event(round, held))))
+        },
         "Related objects",
     ),
     ("release", |_, _| build_get_request("/release"), "Release a file"),
@@ -114,15 +121,15 @@ const LINKED: [(PageBenchCase, &str); 5] = [
         "Who saw it",
     ),
     (
-        ("actor", |round, held| text_search_request(events::actor_name(pick_event(round, held))), "Seen with"),
+        ("actor", |round, held| text_search_request(events::actor_name(pick_event(round, held))), "Who reported it"),
         "Everything about this actor",
     ),
     (
-        ("actor with an ATT&CK matrix", |_, _| text_search_request("G0007".to_owned()), "Navigator"),
+        ("actor with an ATT&CK matrix", |_, _| text_search_request("G0007".to_owned()), "What catalogues say"),
         "Everything about this actor",
     ),
     (
-        ("technique", |round, _| text_search_request(format!("T15{}6", round % 10)), "Seen with"),
+        ("technique", |round, _| text_search_request(format!("T15{}6", round % 10)), "Who reported it"),
         "Everything about this technique",
     ),
 ];

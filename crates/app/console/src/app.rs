@@ -21,7 +21,9 @@ use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::operations::OperatorServices;
 use crate::signin::{self, OidcProvider, SignInState};
-use crate::{accounts, alerts, cases, inbox, navigation, objects, operate, release, server, situation, writing};
+use crate::{
+    accounts, alerts, cases, inbox, navigation, objects, operate, release, server, situation, values, writing,
+};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -136,6 +138,7 @@ impl Console {
             .merge(inbox::routes(services.work.clone(), services.alerts.clone(), self.closing.clone()))
             .merge(with_news)
             .merge(objects::routes(&self.site.context))
+            .merge(values::routes())
             .merge(accounts::routes())
     }
 

@@ -32,6 +32,7 @@ mod signin;
 mod situation;
 #[cfg(test)]
 mod tests;
+mod values;
 mod writing;
 
 pub use app::{Console, ConsoleServices};

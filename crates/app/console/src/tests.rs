@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use axum::routing::any;
 use cresset_gateway::accounts::AccountKind;
-use cresset_gateway::fixture::TestGateway;
+use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_gateway::{HubFeature, NavEntry, NavGroup};
 use cresset_ui::fixture::{Browser, account};
 use futures::future::BoxFuture;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Console, ConsoleConfig, fixture};
 
-const ENTRY: NavEntry = NavEntry::new(NavGroup::Watch, 25, "Example", "/example", "info");
+const ENTRY: NavEntry = NavEntry::new(NavGroup::Hub, 25, "Example", "/example", "info");
 
 /// A feature whose handler does no access checks of its own.
 struct Example;
@@ -61,7 +61,21 @@ async fn a_page_of_a_feature_is_closed_by_default_and_joins_the_layout() {
     assert_eq!(page.header("cache-control"), "no-store");
     assert!(page.header("content-security-policy").starts_with("default-src 'none';"));
     let inbox = analyst.get("/inbox").await.text();
-    let paths = ["/inbox", "/example", "/alerts", "/search", "/report", "/release", "/participation", "/health"];
+    let paths = ["/", "/inbox", "/search", "/alerts", "/cases", "/release", "/report", "/health"];
     assert!(paths.map(|path| inbox.find(&format!("<li><a href=\"{path}\"")).unwrap()).is_sorted());
+    assert_eq!(inbox.split_once("</nav>").unwrap().0.matches("<li>").count(), paths.len());
+
+    // A feature's page is a tab of its menu entry.
+    let accounts = Browser::signed_in(
+        router.clone(),
+        &hub.context,
+        &account(&hub, AccountKind::Person, &[TestPermission::Publishes]),
+    );
+    let accounts = accounts.get("/accounts").await.text();
+    assert!(
+        accounts.contains(r#"<a href="/example">Example</a><a href="/accounts" aria-current="page">"#),
+        "{accounts}"
+    );
+    assert!(accounts.contains(r#"<li><a href="/health" aria-current="page">"#) && !inbox.contains("/example"));
     assert!(analyst.get("/assets/console.css").await.text().ends_with(".example {}"));
 }

@@ -21,7 +21,7 @@ use crate::https::{AttachmentDownload, AttachmentSummary, ContentState};
 use crate::service::AttachmentService;
 use crate::status::AttachmentSelection;
 
-pub(crate) const ATTACHMENTS: NavEntry = NavEntry::new(NavGroup::Watch, 40, "Attachments", "/attachments", "download");
+pub(crate) const ATTACHMENTS: NavEntry = NavEntry::new(NavGroup::Search, 70, "Attachments", "/attachments", "download");
 
 const PER_PAGE: usize = 50;
 

@@ -12,7 +12,7 @@ use cresset_ui::{Page, PageResult, Viewer, render};
 use crate::overview::ProposalOverview;
 use crate::service::ProposalService;
 
-pub(crate) const PROPOSALS: NavEntry = NavEntry::new(NavGroup::Operate, 55, "Proposals", "/proposals", "key-round");
+pub(crate) const PROPOSALS: NavEntry = NavEntry::new(NavGroup::Hub, 55, "Proposals", "/proposals", "key-round");
 
 #[derive(Template)]
 #[template(path = "proposals.html")]

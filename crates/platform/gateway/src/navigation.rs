@@ -1,20 +1,44 @@
 //! The entries that features add to the console's navigation.
 
-/// A heading of the navigation.
+/// An entry of the menu. The set is fixed: a feature adds its page as a tab of one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NavGroup {
-    /// Reading and analysing what the hub has received.
-    Watch,
+    /// What is happening.
+    Situation,
+    /// What waits for a person.
+    Inbox,
+    /// Finding and reading what the hub has.
+    Search,
+    /// Warnings and requests.
+    Alerts,
+    /// Joint cases.
+    Cases,
     /// Exchanging data with other hubs.
     Share,
+    /// The situation report.
+    Report,
     /// Running this hub.
-    Operate,
+    Hub,
 }
 
-/// A link in the navigation.
+impl NavGroup {
+    /// Each group with its label, in the order of the menu.
+    pub const MENU: [(Self, &'static str); 8] = [
+        (Self::Situation, "Situation"),
+        (Self::Inbox, "Inbox"),
+        (Self::Search, "Search"),
+        (Self::Alerts, "Alerts"),
+        (Self::Cases, "Cases"),
+        (Self::Share, "Share"),
+        (Self::Report, "Report"),
+        (Self::Hub, "Hub"),
+    ];
+}
+
+/// A page in the navigation. The menu leads to the first page of each group, and shows its icon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NavEntry {
-    /// The heading above the link.
+    /// The menu entry of which it is a tab.
     pub group: NavGroup,
     /// Links with a lower position come first in their group.
     pub position: u8,

@@ -1,4 +1,5 @@
 // Shows how much waits in the inbox: in the menu and in the tab's title. New work is also announced in a corner.
+// The rest adds conveniences: pages work without it.
 
 const live = document.getElementById("live");
 const title = document.title;
@@ -80,3 +81,72 @@ void navigator.locks.request("events", () => {
   return new Promise(() => {});
 });
 adjust();
+
+// "/" leads to the search box, unless it is being typed.
+document.addEventListener("keydown", (event) => {
+  const isTyping = event.target instanceof Element && event.target.matches("textarea, select, input:not([type=checkbox], [type=radio])");
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey || isTyping) return;
+  const box = document.querySelector("#menu .find [type=search]");
+  if (!(box instanceof HTMLElement)) return;
+  event.preventDefault();
+  // On a narrow screen the menu is closed.
+  if (!box.checkVisibility()) document.getElementById("menu")?.showPopover();
+  box.focus();
+});
+
+// Narrow screens stack the cells of these tables, so each cell repeats its heading.
+for (const table of document.querySelectorAll("table")) {
+  if (table.matches(".matrix") || !table.querySelector(".wide-only")) continue;
+  const headings = table.tHead?.rows[0]?.cells;
+  for (const cell of table.querySelectorAll("td")) {
+    const heading = headings?.[cell.cellIndex];
+    if (heading && cell.matches(".wide-only, .num")) cell.dataset.label = heading.textContent ?? "";
+  }
+}
+
+/** @param {HTMLFormElement} form */
+const valueBoxes = (form) => [...form.querySelectorAll("input")].filter((box) => box.type === "checkbox" && box.name === "values");
+
+/**
+ * Says what became of a selection, beside the button that was pressed.
+ * @param {HTMLButtonElement} button
+ * @param {string} text
+ */
+function tell(button, text) {
+  const output = button.form?.querySelector("[aria-live], output") ?? button.insertAdjacentElement("afterend", document.createElement("output"));
+  if (output) output.textContent = text;
+}
+
+/**
+ * @param {HTMLButtonElement} button
+ * @param {string[]} values
+ */
+async function copy(button, values) {
+  try {
+    await navigator.clipboard.writeText(values.join("\n"));
+    tell(button, `Copied ${values.length} ${values.length === 1 ? "value" : "values"}.`);
+  } catch {
+    tell(button, "The browser refused to copy. Use CSV.");
+  }
+}
+
+document.addEventListener("click", ({ target }) => {
+  if (!(target instanceof HTMLInputElement) || !target.form || !target.matches("[data-select-values]")) return;
+  for (const box of valueBoxes(target.form)) box.checked = target.checked;
+});
+
+document.addEventListener("click", (event) => {
+  const button = event.target instanceof Element && event.target.closest("button");
+  if (!button || !button.form || !button.matches("[data-copy-values], [data-needs-values]")) return;
+  const ticked = valueBoxes(button.form).filter((box) => box.checked);
+  const values = [...new Set(ticked.flatMap((box) => box.value.split(/\r?\n/)))].filter(Boolean);
+  if (values.length === 0) {
+    event.preventDefault();
+    tell(button, "Tick at least one value.");
+  } else if (button.matches("[data-copy-values]")) {
+    void copy(button, values);
+  }
+});
+
+// These controls do nothing without this script.
+for (const control of document.querySelectorAll("[data-needs-script]")) control.removeAttribute("hidden");

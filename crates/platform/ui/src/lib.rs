@@ -19,9 +19,11 @@ pub mod fixture;
 mod frame;
 pub mod text;
 
-pub use components::{BarChartTable, ColumnChart, CountryShade, EuropeMap, Pager, Sparkline, StatusTone};
+pub use components::{
+    BarChartTable, ColumnChart, CountryShade, EuropeMap, PageTabs, Pager, Sparkline, StatusTone, Tab,
+};
 pub use frame::{
-    CSV, ConsoleSite, DraftStore, Form, FormFields, Layout, Page, PageError, PageResult, Pivot, PivotLinkCodec, Role,
-    SecretPurpose, SessionSecret, Sessions, Upload, Viewer, build_download_response, build_session_protected_router,
-    parse_object_id, render, render_with_status,
+    CSV, ConsoleSite, DraftStore, Form, FormFields, Layout, NavLink, Notice, Page, PageError, PageResult, Pivot,
+    PivotLinkCodec, Role, SecretPurpose, SessionSecret, Sessions, Upload, Viewer, build_download_response,
+    build_session_protected_router, parse_local_path, parse_object_id, render, render_with_status,
 };

@@ -8,7 +8,8 @@ use cresset_alerts::{AlertAuthor, AlertEntry, AlertError, AlertForm, AlertServic
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status};
 
 use super::forms::{
-    self, Alerts, SelectOptions, add_form_error, read_text_area, redirect_or_show_warnings, split_form_field_into_words,
+    self, Alerts, SelectOptions, add_form_error, extract_object_id, read_text_area, redirect_or_show_warnings,
+    split_form_field_into_words,
 };
 use super::present::ShowAlert;
 use crate::navigation;
@@ -68,12 +69,16 @@ fn read_alert_form(fields: &FormFields) -> AlertForm {
         countries: split_form_field_into_words(fields, "countries"),
         aware_at: text("aware_at"),
         acknowledge_by: text("acknowledge_by"),
-        related: split_form_field_into_words(fields, "related"),
+        related: read_related_objects(fields),
         exercise: fields.has("exercise", "yes"),
         to: fields.get_all("to"),
         groups: fields.get_all("groups"),
         sensor: None,
     }
+}
+
+fn read_related_objects(fields: &FormFields) -> Vec<String> {
+    split_form_field_into_words(fields, "related").iter().map(|word| extract_object_id(word)).collect()
 }
 
 pub(super) async fn show_update_form(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
@@ -108,7 +113,7 @@ fn read_update_form(fields: &FormFields) -> UpdateForm {
         severity: fields.text("severity").to_owned(),
         sectors: fields.get_all("sectors"),
         countries: split_form_field_into_words(fields, "countries"),
-        related: split_form_field_into_words(fields, "related"),
+        related: read_related_objects(fields),
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()
     }

@@ -2,45 +2,39 @@
 
 use std::sync::Arc;
 
-use askama::Template;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertError, AlertKind, AlertSendResult, AlertService, SECTORS, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::publish::queued;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{self, humanise_sector_name};
-use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
+use cresset_ui::{FormFields, Notice, PageError, PageResult, Viewer};
 
 use super::present::kind_name;
-use crate::navigation;
 
 pub(super) type Alerts = State<Arc<AlertService>>;
 
 /// Select options as `(value, label)`.
 pub(crate) type SelectOptions = Vec<(String, String)>;
 
-#[derive(Template)]
-#[template(path = "alerts/sent.html")]
-struct AlertSentPage {
-    page: Page,
-    sent: AlertSendResult,
-    next: String,
-}
-
-/// Redirects to `next`, or first shows the warnings if there are any.
-pub(super) fn redirect_or_show_warnings(viewer: &Viewer, mut sent: AlertSendResult, next: String) -> PageResult {
-    sent.warnings = [queued::describe_recipients(&sent.queued), sent.warnings].concat();
-    if sent.warnings.is_empty() {
+/// Redirects to `next`, whose page shows the warnings if there are any.
+pub(super) fn redirect_or_show_warnings(viewer: &Viewer, sent: AlertSendResult, next: String) -> PageResult {
+    let warnings = [queued::describe_recipients(&sent.queued), sent.warnings].concat();
+    if warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());
     }
-    let title = match sent.queued.len() {
+
+    let heading = match sent.queued.len() {
         0 => "Sent",
         all if all == sent.recipients.len() => "Queued",
         _ => "Partly sent",
     };
-    render(&AlertSentPage { page: viewer.new_page(navigation::ALERTS, title), sent, next })
+    let recipients = format!("It goes to {}.", text::format_count_with_noun(sent.recipients.len(), "hub"));
+    let lines = std::iter::once(recipients).chain(warnings.iter().map(text::capitalise_first_letter)).collect();
+    viewer.redirect_with_notice(&next, &Notice { heading: heading.to_owned(), lines, is_warning: true })
 }
 
 /// Adds an error to the form, so that the form can be shown again with the user's input.
@@ -76,6 +70,11 @@ pub(super) fn split_form_field_into_words(form: &FormFields, name: &str) -> Vec<
     form.text(name).split(separators).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
+/// The UUID in the address of a page, which people copy from the browser. Any other text is returned as it is.
+pub(crate) fn extract_object_id(text: &str) -> String {
+    text.split(['/', '?', '#']).find(|part| ObjectUuid::parse_hyphenated(part).is_ok()).unwrap_or(text).to_owned()
+}
+
 /// Returns a text area's content, with CR LF normalised to LF.
 pub(crate) fn read_text_area(form: &FormFields, name: &str) -> String {
     form.text(name).replace("\r\n", "\n")
@@ -97,8 +96,13 @@ pub(crate) fn sector_options() -> SelectOptions {
 
 /// The TLP options. The first is empty and displays the text `none`, so that no label is preselected.
 pub(crate) fn tlp_options(none: &str) -> SelectOptions {
-    let option = |tlp: Tlp| (tlp.label().trim_start_matches("TLP:").to_lowercase(), tlp.label().to_owned());
+    let option = |tlp: Tlp| (format_tlp_option(tlp), tlp.label().to_owned());
     std::iter::once((String::new(), none.to_owned())).chain(Tlp::ALL.map(option)).collect()
+}
+
+/// The value of a label among the [`tlp_options`].
+pub(crate) fn format_tlp_option(tlp: Tlp) -> String {
+    tlp.label().trim_start_matches("TLP:").to_lowercase()
 }
 
 pub(super) fn deadline_options(default: &str) -> SelectOptions {

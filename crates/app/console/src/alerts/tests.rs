@@ -34,7 +34,7 @@ async fn a_red_alert_is_opened_on_request_and_absent_for_others() {
     let id = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
     let form = [("id", id), ("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];
     for _double_click in 0..2 {
-        let page = cleared.post("/alerts/new", &form).await.text();
+        let page = cleared.get(cleared.post("/alerts/new", &form).await.header("location")).await.text();
         assert!(page.contains("Queued for LU, which is not connected"), "{page}");
     }
     let path = format!("/alerts/{id}");

@@ -45,6 +45,10 @@ impl NotesCard {
             is_correctable: viewer.may_make_changes() && can_editor_create_next_version(hub, object),
         })
     }
+
+    pub(crate) fn count_notes(&self) -> usize {
+        self.list.notes.len()
+    }
 }
 
 /// Whether the editor can make the next version of an object, which replaces all of it.

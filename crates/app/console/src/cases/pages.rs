@@ -7,13 +7,16 @@ use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::AlertService;
 use cresset_alerts::cases::{CaseDetail, CaseFilter, CaseList, LinkedObject, NoteList, has_red_notes, is_case};
+use cresset_analysis::pages::indicators::IndicatorTable;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render};
+use cresset_ui::text::look_up_country_name;
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, PageTabs, Tab, Viewer, parse_object_id, render};
 use tokio::time::Instant;
 
+use super::indicators;
 use crate::alerts::present::find_object_path_and_title;
 use crate::navigation;
 
@@ -43,6 +46,13 @@ struct CasePage {
     /// `None` if the case itself is unopened TLP:RED.
     detail: Option<CaseDetail>,
     has_closed_red: bool,
+    /// The path of the tab that is shown.
+    path: String,
+    tabs: PageTabs,
+    /// `None` on the overview.
+    indicators: Option<IndicatorTable>,
+    /// The countries of the hubs that may have the case; empty if it does not name them.
+    readers: String,
 }
 
 #[derive(Template)]
@@ -63,21 +73,26 @@ pub(super) async fn show_cases(State(alerts): Alerts, viewer: Viewer, query: For
     render(&ListPage { page: viewer.new_page(navigation::CASES, "Cases"), list, shows_closed })
 }
 
-pub(super) async fn show_case(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Closed, render_case).await
+pub(super) async fn show_case(
+    State(alerts): Alerts,
+    viewer: Viewer,
+    Path(path): Path<Vec<String>>,
+    query: FormFields,
+) -> PageResult {
+    serve_case(alerts, viewer, &path, query, RedContent::Closed).await
 }
 
 pub(super) async fn show_case_including_tlp_red(
     State(alerts): Alerts,
     viewer: Viewer,
-    Path(id): Path<String>,
-    _: Form,
+    Path(path): Path<Vec<String>>,
+    form: Form,
 ) -> PageResult {
-    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Opened, render_case).await
+    serve_case(alerts, viewer, &path, form.fields, RedContent::Opened).await
 }
 
 pub(super) async fn show_notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Closed, render_notes).await
+    serve_notes(alerts, viewer, &id, RedContent::Closed).await
 }
 
 pub(super) async fn show_notes_including_tlp_red(
@@ -86,22 +101,39 @@ pub(super) async fn show_notes_including_tlp_red(
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    render_page_padding_error_latency(alerts, viewer, &id, RedContent::Opened, render_notes).await
+    serve_notes(alerts, viewer, &id, RedContent::Opened).await
 }
 
-type Draw = fn(&AlertService, &Viewer, &Reader<'_>, &ObjectUuid, RedContent) -> PageResult;
-
-async fn render_page_padding_error_latency(
+async fn serve_case(
     alerts: Arc<AlertService>,
     viewer: Viewer,
-    id: &str,
+    path: &[String],
+    fields: FormFields,
     red: RedContent,
-    draw: Draw,
+) -> PageResult {
+    let (id, tab) = Tab::parse_path(path)?;
+    render_page_padding_error_latency(viewer, id, move |viewer, reader, id| {
+        render_case(&alerts, viewer, reader, id, red, tab, &fields)
+    })
+    .await
+}
+
+async fn serve_notes(alerts: Arc<AlertService>, viewer: Viewer, id: &str, red: RedContent) -> PageResult {
+    render_page_padding_error_latency(viewer, id, move |viewer, reader, id| {
+        render_notes(&alerts, viewer, reader, id, red)
+    })
+    .await
+}
+
+async fn render_page_padding_error_latency(
+    viewer: Viewer,
+    id: &str,
+    draw: impl FnOnce(&Viewer, &Reader<'_>, &ObjectUuid) -> PageResult + Send + 'static,
 ) -> PageResult {
     let started = Instant::now();
     let id = parse_object_id(id)?;
     let person = viewer.clone();
-    let page = viewer.read(move |reader| draw(&alerts, &person, reader, &id, red)).await;
+    let page = viewer.read(move |reader| draw(&person, reader, &id)).await;
     if page.is_err() {
         // The response time must not distinguish a hidden object from an absent one.
         pad_latency(started).await;
@@ -117,11 +149,13 @@ fn render_case(
     reader: &Reader<'_>,
     id: &ObjectUuid,
     red: RedContent,
+    tab: Tab,
+    fields: &FormFields,
 ) -> PageResult {
     // Find the most restrictive label on what the viewer may see. A hidden object, a missing one and one that is not
     // a case all get the same answer.
     let tlp = find_strictest_tlp(reader, id)?.ok_or_else(PageError::not_found)?;
-    if !is_case(id) {
+    if !is_case(id) || !matches!(tab, Tab::Overview | Tab::Indicators) {
         return Err(PageError::not_found());
     }
 
@@ -141,7 +175,33 @@ fn render_case(
         None => "Opens on request",
     };
     let page = viewer.new_page(navigation::CASES, title);
-    render(&CasePage { page, about: id.hyphenated(), detail, has_closed_red })
+
+    let about = id.hyphenated();
+    let base = format!("/cases/{about}");
+    let is_opened = has_red && red == RedContent::Opened;
+    let mut tabs = PageTabs::new(&base, tab);
+    tabs.add(Tab::Indicators, None);
+    if is_opened {
+        tabs.keep_red_open(&page);
+    }
+
+    let (indicators, readers) = match (&detail, tab) {
+        (Some(detail), Tab::Indicators) => {
+            (Some(indicators::build_table(viewer, reader, detail, fields, is_opened)?), String::new())
+        }
+        _ => (None, format_readers(viewer, &red.enable_tlp_red_if_opened(reader), id)?),
+    };
+    render(&CasePage { page, about, detail, has_closed_red, path: tab.path(&base), tabs, indicators, readers })
+}
+
+/// The countries of the hubs to which a case's marking confines it.
+fn format_readers(viewer: &Viewer, reader: &Reader<'_>, id: &ObjectUuid) -> Result<String, PageError> {
+    let Some(case) = reader.get(id)? else { return Ok(String::new()) };
+    let hubs = case.view().units().first().and_then(|unit| unit.marking.releasable_to_hubs.clone()).unwrap_or_default();
+
+    let snapshot = viewer.context().hub.membership();
+    let countries = hubs.iter().filter_map(|hub| Some(look_up_country_name(snapshot.roster.hub(hub)?.country)));
+    Ok(Vec::from_iter(BTreeSet::from_iter(countries)).join(", "))
 }
 
 /// Whether a TLP:RED note exists on the case itself, or on one of its objects.
@@ -173,7 +233,8 @@ fn render_notes(
     render(&NotesPage { page: viewer.new_page(navigation::CASES, "Notes"), about, subject, list, has_closed_red })
 }
 
-fn find_strictest_tlp(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Tlp>, PageError> {
+/// The strictest label of what the reader may see or open of an object. It reads no content.
+pub(crate) fn find_strictest_tlp(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Tlp>, PageError> {
     let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
     Ok(reader.with_red().resolve_visibility(&handle)?.grant().map(|grant| grant.strictest_tlp()))
 }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cresset_analysis::exploited::{ExploitedListStore, VulnerabilityCatalogue};
+use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorTable, ROWS_PER_PAGE, find_citations};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, Reader};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -15,15 +16,18 @@ use cresset_interop::observable::CveId;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::{Unit, UnitKind};
-use cresset_ui::{FormFields, PageError, Pager, Viewer};
+use cresset_ui::{FormFields, PageError, Pager, Tab, Viewer};
 
 use super::advisory::{Advisory, Vulnerability};
-use super::indicators::{self as rows, IndicatorRow};
+use super::indicators as rows;
 use super::outline::{CollapsibleText, ObjectPageOutline};
 use super::rules::DetectionRuleView;
+use super::sightings::ObjectSightingCounts;
 use super::units::{self, UnitRow};
 
-const INDICATORS_PER_PAGE: usize = 50;
+/// The overview shows this many indicators, and leaves the rest to their tab.
+const INDICATORS_IN_OVERVIEW: usize = 10;
+const REFERENCES_MAX: usize = 20;
 const VULNERABILITIES_PER_PAGE: usize = 10;
 const RULES_PER_PAGE: usize = 10;
 
@@ -42,6 +46,8 @@ pub(super) enum ObjectPageKind {
 pub(super) struct ObjectOverview {
     pub(super) outline: ObjectPageOutline,
     pub(super) advisory: Option<Advisory>,
+    /// The links to articles, which are not listed as indicators.
+    pub(super) references: Vec<String>,
     /// Whether the object has indicators, and so can be converted to MISP and STIX.
     pub(super) has_indicators: bool,
 }
@@ -51,7 +57,7 @@ pub(super) struct PagedObjectContent {
     pub(super) kind: ObjectPageKind,
     pub(super) overview: Arc<ObjectOverview>,
     pub(super) pager: Pager,
-    pub(super) indicators: Vec<IndicatorRow>,
+    pub(super) indicators: Option<IndicatorTable>,
     pub(super) vulnerabilities: Vec<(Vulnerability, ExploitationNote)>,
     pub(super) rules: Vec<DetectionRuleView>,
     pub(super) parts: Vec<UnitRow>,
@@ -60,6 +66,7 @@ pub(super) struct PagedObjectContent {
 pub(super) struct ObjectRequest {
     pub(super) exploited: Arc<ExploitedListStore>,
     pub(super) fields: FormFields,
+    pub(super) tab: Tab,
     /// Whether to list all units instead of using the type-specific layout.
     pub(super) as_parts: bool,
     pub(super) opens_red: bool,
@@ -71,9 +78,17 @@ pub(super) struct ExploitationNote {
     pub(super) words: String,
 }
 
+impl ObjectRequest {
+    /// A request for a tab, with TLP:RED closed.
+    pub(super) fn new(exploited: Arc<ExploitedListStore>, fields: FormFields, tab: Tab) -> Self {
+        Self { exploited, fields, tab, as_parts: false, opens_red: false }
+    }
+}
+
 impl Memo for ObjectOverview {
     fn heap_bytes(&self) -> usize {
-        self.outline.memory_bytes() + self.advisory.as_ref().map_or(0, Advisory::memory_bytes)
+        let references: usize = self.references.iter().map(String::len).sum();
+        references + self.outline.memory_bytes() + self.advisory.as_ref().map_or(0, Advisory::memory_bytes)
     }
 }
 
@@ -113,8 +128,15 @@ impl ObjectOverview {
         let document =
             if kind == ObjectPageKind::Advisory { context.access.formats().rebuild(view).ok() } else { None };
         let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
+        let mut outline = ObjectPageOutline::new(schema, view.units(), |unit| kind.is_unit_listed(unit));
+
+        let cited = find_citations(schema, view);
+        let references: Vec<usize> = outline.listed.extract_if(.., |position| cited.contains(position)).collect();
+        let references = references.get(..REFERENCES_MAX).unwrap_or(&references);
+        let references = units::build_unit_rows_at_positions(context, object, references);
         Self {
-            outline: ObjectPageOutline::new(schema, view.units(), |unit| kind.is_unit_listed(unit)),
+            outline,
+            references: references.into_iter().filter_map(|row| row.value).collect(),
             advisory: document.as_ref().map(Advisory::new),
             has_indicators: indicators(schema, view).next().is_some(),
         }
@@ -135,9 +157,8 @@ impl ObjectOverview {
     fn create_pager(&self, kind: ObjectPageKind, unit_count: usize, request: &ObjectRequest) -> Pager {
         let listed_count = self.outline.listed.len();
         let (total, per_page) = match kind {
-            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {
-                (listed_count, INDICATORS_PER_PAGE)
-            }
+            // The table of indicators has a pager of its own.
+            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => (0, 1),
             ObjectPageKind::Advisory => (self.vulnerabilities().len(), VULNERABILITIES_PER_PAGE),
             ObjectPageKind::Rules => (listed_count, RULES_PER_PAGE),
             ObjectPageKind::Other => return Pager::new(&request.fields, unit_count, request.opens_red),
@@ -163,7 +184,7 @@ impl ObjectOverview {
     }
 
     pub(super) fn has_summary(&self) -> bool {
-        !self.descriptions().is_empty() || !self.outline.names.is_empty()
+        !self.descriptions().is_empty() || !self.outline.names.is_empty() || !self.references.is_empty()
     }
 }
 
@@ -174,6 +195,7 @@ impl PagedObjectContent {
         reader: &Reader<'_>,
         object: &AuthorisedView,
         request: &ObjectRequest,
+        sightings: &ObjectSightingCounts,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
         let (kind, _) = ObjectPageKind::from_media_type(&object.view().share().media_type);
@@ -186,8 +208,55 @@ impl PagedObjectContent {
 
         let pager = overview.create_pager(kind, all_units.len(), request);
         let mut content = Self::new_empty(kind, overview, pager);
-        content.load_rows(context, reader, object, request)?;
+        let lists_indicators = match request.tab {
+            Tab::Overview => content.count_indicators() > 0,
+            Tab::Indicators => content.has_indicator_tab(),
+            Tab::Related | Tab::Notes => return Ok(content),
+        };
+
+        if lists_indicators {
+            content.indicators = Some(content.build_indicator_table(viewer, reader, object, request, sightings)?);
+        }
+        content.load_rows(context, object, request)?;
         Ok(content)
+    }
+
+    /// Builds the requested page of the table of indicators, or for the overview its first rows.
+    fn build_indicator_table(
+        &self,
+        viewer: &Viewer,
+        reader: &Reader<'_>,
+        object: &AuthorisedView,
+        request: &ObjectRequest,
+        sightings: &ObjectSightingCounts,
+    ) -> Result<IndicatorTable, PageError> {
+        let context = viewer.context();
+        let is_preview = request.tab == Tab::Overview;
+        let no_fields = FormFields::default();
+        let (fields, per_page) =
+            if is_preview { (&no_fields, INDICATORS_IN_OVERVIEW) } else { (&request.fields, ROWS_PER_PAGE) };
+
+        let filter = IndicatorFilter::from_request(viewer, fields)?;
+        let listed = &self.overview.outline.listed;
+        let filtered = (!filter.is_empty()).then(|| rows::filter_positions(context, object, listed, &filter));
+        let positions = filtered.as_ref().unwrap_or(listed);
+        let pager = Pager::with_page_size(fields, positions.len(), per_page, request.opens_red);
+
+        let mut scored =
+            rows::build_scored_rows(context, reader, object, positions.get(pager.range()).unwrap_or_default())?;
+        if self.kind == ObjectPageKind::Events {
+            rows::add_intelmq_event_details(context, object, &mut scored);
+        }
+        let table_rows = scored.into_iter().map(|row| row.into_table_row(object.grant().strictest_tlp(), sightings));
+
+        let id = object.handle().object.uuid;
+        let path = format!("/objects/{}", id.hyphenated());
+        let mut table =
+            IndicatorTable::new(viewer, Tab::Indicators.path(&path), &[id], filter, pager, table_rows.collect());
+        table.heading = if self.kind == ObjectPageKind::Events { "Events" } else { "Indicators" };
+        table.is_preview = is_preview;
+        table.object_path = Some(path);
+        Ok(table)
     }
 
     /// Creates a page that has no rows yet.
@@ -196,20 +265,17 @@ impl PagedObjectContent {
             kind,
             overview,
             pager,
-            indicators: Vec::new(),
+            indicators: None,
             vulnerabilities: Vec::new(),
             rules: Vec::new(),
             parts: Vec::new(),
         }
     }
 
-    /// Fills in the table on an object's web page, for the current page of rows only. What is listed depends on the
-    /// kind of object: indicators for a report, vulnerabilities for an advisory, and so on. At most one of the
-    /// lists in `self` is filled, and the others stay empty.
+    /// Fills in the current page of the vulnerabilities of an advisory, the rules of a file, or the units of any other object.
     fn load_rows(
         &mut self,
         context: &GatewayContext,
-        reader: &Reader<'_>,
         object: &AuthorisedView,
         request: &ObjectRequest,
     ) -> Result<(), PageError> {
@@ -218,11 +284,6 @@ impl PagedObjectContent {
         let positions = self.overview.outline.listed.get(self.pager.range()).unwrap_or_default();
 
         match self.kind {
-            ObjectPageKind::Report => self.indicators = rows::build_scored_rows(context, reader, object, positions)?,
-            ObjectPageKind::Events => {
-                self.indicators = rows::build_scored_rows(context, reader, object, positions)?;
-                rows::add_intelmq_event_details(context, object, &mut self.indicators);
-            }
             ObjectPageKind::Advisory => {
                 // The catalogue says which vulnerabilities are known to be exploited.
                 let catalogue = request.exploited.load_catalogue()?;
@@ -233,15 +294,18 @@ impl PagedObjectContent {
                 self.rules = rules.map(|unit| DetectionRuleView::new(&unit)).collect();
             }
 
-            // A plain file has nothing to list, and any other object is listed unit by unit.
-            ObjectPageKind::File => {}
+            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {}
             ObjectPageKind::Other => self.parts = units::build_rows_in_range(context, object, range),
         }
         Ok(())
     }
 
-    pub(super) fn is_event_batch(&self) -> bool {
-        self.kind == ObjectPageKind::Events
+    pub(super) fn has_indicator_tab(&self) -> bool {
+        matches!(self.kind, ObjectPageKind::Report | ObjectPageKind::Events)
+    }
+
+    pub(super) fn count_indicators(&self) -> usize {
+        if self.has_indicator_tab() { self.overview.outline.listed.len() } else { 0 }
     }
 
     pub(super) fn is_plain_unit_list(&self) -> bool {

@@ -1,18 +1,21 @@
 //! The indicators of a report and the events of an IntelMQ batch, each with its score.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorTableRow};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
-use cresset_interop::indicator::{Indicator, indicators};
+use cresset_interop::indicator::{Indicator, indicators, located_indicators};
 use cresset_interop::observable::values_in;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 use cresset_ui::text::humanise_identifier;
 
 use super::outline::{read_field_text, shorten_to_line};
+use super::sightings::ObjectSightingCounts;
 use super::units::{self, UnitRow};
 
 /// Maximum number of units of one IntelMQ event to scan for additional values.
@@ -20,22 +23,35 @@ const EVENT_UNITS_MAX: usize = 8;
 const FIELD_CHARS_MAX: usize = 200;
 
 pub(super) struct IndicatorRow {
-    pub(super) unit: UnitRow,
-    /// `None` unless the indicator is used for detection.
-    pub(super) score: Option<u8>,
-    /// Why the indicator is not used for detection, or how many sources report it.
-    pub(super) verdict: String,
+    unit: UnitRow,
+    /// `None` unless the indicator is marked for detection.
+    decision: Option<DetectionDecision>,
     /// Whether its value is reported as a false positive, in this or another object.
-    pub(super) is_reported: bool,
-    pub(super) event: Option<IntelMqEventDetails>,
+    is_reported: bool,
+    event: Option<IntelMqEventDetails>,
 }
 
 /// The details of an IntelMQ event other than its main value.
-pub(super) struct IntelMqEventDetails {
-    pub(super) time: String,
-    pub(super) classification: String,
-    pub(super) malware: Option<String>,
-    pub(super) values: Vec<String>,
+struct IntelMqEventDetails {
+    time: String,
+    classification: String,
+    malware: Option<String>,
+    values: Vec<String>,
+}
+
+/// Narrows the positions of an object's rows to those with an indicator that the filter accepts.
+pub(super) fn filter_positions(
+    context: &GatewayContext,
+    object: &AuthorisedView,
+    positions: &[usize],
+    filter: &IndicatorFilter,
+) -> Vec<usize> {
+    // The row of an IntelMQ event stands for all values within it.
+    let accepted = located_indicators(units::find_schema(context, object), object.view())
+        .filter(|(.., indicator)| filter.accepts(indicator))
+        .flat_map(|(position, parent, _)| parent.into_iter().chain([position]));
+    let accepted = BTreeSet::from_iter(accepted);
+    positions.iter().copied().filter(|position| accepted.contains(position)).collect()
 }
 
 /// Builds one page of an object's indicator table, with a row for each unit (part of the object) at `positions`,
@@ -69,7 +85,7 @@ pub(super) fn build_scored_rows(
 
         // Flag a value that somebody has reported as a false positive.
         row.is_reported = !false_positives.find_sightings_excluding_indicator(reader, indicator).is_empty();
-        row.set_score_or_exclusion(&decision);
+        row.decision = Some(decision);
     }
     Ok(rows)
 }
@@ -77,7 +93,7 @@ pub(super) fn build_scored_rows(
 impl IndicatorRow {
     /// Creates a row that has no score yet.
     fn new(unit: UnitRow) -> Self {
-        Self { unit, score: None, verdict: String::new(), is_reported: false, event: None }
+        Self { unit, decision: None, is_reported: false, event: None }
     }
 
     /// Adds one unit of this row's IntelMQ event. The unit with a UUID has the details; the others add values.
@@ -92,20 +108,43 @@ impl IndicatorRow {
         let Some(event) = &mut self.event else { return };
         if unit.kind == UnitKind::Attribute && unit.marking.identifier_role == self.unit.role {
             event.values.extend(values_in(schema, unit).next());
+            // The values share one check box, so the row is labelled like the strictest.
+            self.unit.tlp = self.unit.tlp.max(unit.marking.tlp);
         }
     }
 
-    /// Records the indicator's score, or why it is unfit for detection.
-    fn set_score_or_exclusion(&mut self, decision: &DetectionDecision) {
-        if !decision.is_fit_for_detection() {
-            self.verdict = format!("Not for detection: {decision}");
-            return;
-        }
+    /// Converts it for the table of a page that is labelled `page_tlp`, the strictest TLP of all units.
+    pub(super) fn into_table_row(self, page_tlp: Tlp, sightings: &ObjectSightingCounts) -> IndicatorTableRow {
+        let Self { unit, decision, is_reported, event } = self;
+        let tally = unit.uuid.and_then(|uuid| sightings.by_unit.get(&uuid).copied()).unwrap_or_default();
+        let mut row = IndicatorTableRow {
+            id: unit.uuid.map(|uuid| uuid.hyphenated()),
+            kind: unit.label,
+            values: Vec::from_iter(unit.value),
+            text: unit.texts.join(" · "),
+            remarks: Vec::from_iter((!unit.remarks.is_empty()).then(|| unit.remarks.join(" · "))),
+            folded: unit.folded,
+            marking: (unit.tlp != page_tlp || !unit.limits.is_empty()).then(|| (unit.tlp, unit.limits.join(", "))),
+            is_red: unit.tlp == Tlp::Red,
+            seen: tally.seen,
+            false_positives: tally.false_positives,
+            is_disputed: is_reported || tally.is_disputed_here,
+            ..IndicatorTableRow::default()
+        };
 
-        self.score = Some(decision.score);
-        if decision.assessment.hubs > 1 {
-            self.verdict = format!("Reported by {}", decision.assessment.describe_reporters());
+        if let Some(event) = event {
+            row.kind = event.classification;
+            row.values.extend(event.values);
+            row.malware = event.malware;
+            row.remarks.insert(0, event.time);
         }
+        if let Some(decision) = &decision {
+            row.add_decision(decision);
+        }
+        if unit.is_cut {
+            row.remarks.push("Download the object to see the rest.".to_owned());
+        }
+        row
     }
 }
 

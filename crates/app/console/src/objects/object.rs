@@ -19,15 +19,17 @@ use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, parse_object_id, render};
+use cresset_ui::{
+    Form, FormFields, Page, PageError, PageResult, PageTabs, StatusTone, Tab, Viewer, parse_object_id, render,
+};
 use tokio::time::Instant;
 
 use super::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
 use super::download::list_conversion_formats;
 use super::naming::{CLOSED, TitledObject, format_origin};
 use super::outline::TopicNameList;
-use super::sightings::{ObjectSightingCounts, SightingRowCounts};
-use super::units::{self, UnitRow};
+use super::sightings::ObjectSightingCounts;
+use super::units;
 use crate::cases::{NotesCard, find_dedicated_page_path};
 
 const VERSIONS_MAX: usize = 20;
@@ -43,6 +45,8 @@ struct ObjectPage {
     has_closed_red: bool,
     /// `None` if the whole object is unopened TLP:RED.
     details: Option<ObjectPageDetails>,
+    tab: Tab,
+    tabs: Option<PageTabs>,
     related: Option<RelatedObjectsCard>,
     notes: Option<NotesCard>,
 }
@@ -83,26 +87,23 @@ type ExploitedState = State<Arc<ExploitedListStore>>;
 pub(super) async fn show_object(
     state: ExploitedState,
     viewer: Viewer,
-    id: Path<String>,
+    Path(path): Path<Vec<String>>,
     fields: FormFields,
 ) -> PageResult {
-    serve_object_page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: false, opens_red: false })
-        .await
+    let (id, tab) = Tab::parse_path(&path)?;
+    serve_object_page(viewer, id, ObjectRequest::new(state.0, fields, tab)).await
 }
 
 /// Opening TLP:RED requires a POST, so that a link or prefetch cannot cause a logged read.
 pub(super) async fn show_object_including_tlp_red(
     state: ExploitedState,
     viewer: Viewer,
-    id: Path<String>,
+    Path(path): Path<Vec<String>>,
     form: Form,
 ) -> PageResult {
-    serve_object_page(
-        viewer,
-        &id,
-        ObjectRequest { exploited: state.0, fields: form.fields, as_parts: false, opens_red: true },
-    )
-    .await
+    let (id, tab) = Tab::parse_path(&path)?;
+    serve_object_page(viewer, id, ObjectRequest { opens_red: true, ..ObjectRequest::new(state.0, form.fields, tab) })
+        .await
 }
 
 pub(super) async fn show_parts(
@@ -111,7 +112,8 @@ pub(super) async fn show_parts(
     id: Path<String>,
     fields: FormFields,
 ) -> PageResult {
-    serve_object_page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: true, opens_red: false }).await
+    let request = ObjectRequest::new(state.0, fields, Tab::Overview);
+    serve_object_page(viewer, &id, ObjectRequest { as_parts: true, ..request }).await
 }
 
 pub(super) async fn show_parts_including_tlp_red(
@@ -120,12 +122,8 @@ pub(super) async fn show_parts_including_tlp_red(
     id: Path<String>,
     form: Form,
 ) -> PageResult {
-    serve_object_page(
-        viewer,
-        &id,
-        ObjectRequest { exploited: state.0, fields: form.fields, as_parts: true, opens_red: true },
-    )
-    .await
+    let request = ObjectRequest::new(state.0, form.fields, Tab::Overview);
+    serve_object_page(viewer, &id, ObjectRequest { as_parts: true, opens_red: true, ..request }).await
 }
 
 async fn serve_object_page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult {
@@ -194,6 +192,8 @@ fn render_tlp_red_opening_prompt(viewer: &Viewer, id: &ObjectUuid, request: &Obj
         as_parts: request.as_parts,
         has_closed_red: true,
         details: None,
+        tab: request.tab,
+        tabs: None,
         related: None,
         notes: None,
     })
@@ -221,17 +221,53 @@ fn render_authorised_object_page(
         return Ok(Redirect::to(&path).into_response());
     }
 
-    // The plain list of an object's parts shows neither notes nor related objects.
-    let notes = if as_parts { None } else { Some(NotesCard::new(viewer, reader, object)?) };
-    let related = if as_parts { None } else { Some(RelatedObjectsCard::new(viewer, content_reader, object)?) };
-    let details = ObjectPageDetails::new(viewer, content_reader, object, request)?;
-
-    let page = viewer.new_page(SEARCH, &details.title);
     let uuid = object.handle().object.uuid.hyphenated();
-    render(&ObjectPage { page, uuid, as_parts, has_closed_red, details: Some(details), related, notes })
+    let path = format!("/objects/{uuid}");
+    let tab = request.tab;
+    let details = ObjectPageDetails::new(viewer, content_reader, object, request)?;
+    let content = &details.content;
+    if tab == Tab::Indicators && !content.has_indicator_tab() {
+        return Err(PageError::not_found());
+    }
+
+    // Before they had a tab, the pages of indicators were those of the object.
+    if may_redirect
+        && tab == Tab::Overview
+        && content.has_indicator_tab()
+        && let Ok(number) = request.fields.text("page").parse::<usize>()
+    {
+        return Ok(Redirect::to(&format!("{}?page={number}", Tab::Indicators.path(&path))).into_response());
+    }
+
+    // The plain list of an object's parts has no tabs.
+    let page = viewer.new_page(SEARCH, &details.title);
+    let notes = if as_parts { None } else { Some(NotesCard::new(viewer, reader, object)?) };
+    let related =
+        if tab == Tab::Related { Some(RelatedObjectsCard::new(viewer, content_reader, object)?) } else { None };
+    let tabs = notes.as_ref().map(|notes| {
+        let mut tabs = PageTabs::new(path, tab);
+        if content.has_indicator_tab() {
+            tabs.add(Tab::Indicators, Some(content.count_indicators()));
+        }
+        tabs.add(Tab::Related, None);
+        tabs.add(Tab::Notes, Some(notes.count_notes()));
+        if request.opens_red {
+            tabs.keep_red_open(&page);
+        }
+        tabs
+    });
+    render(&ObjectPage { page, uuid, as_parts, has_closed_red, details: Some(details), tab, tabs, related, notes })
 }
 
 impl ObjectPage {
+    fn is_overview(&self) -> bool {
+        self.tab == Tab::Overview
+    }
+
+    fn shows_notes(&self) -> bool {
+        self.tab == Tab::Notes
+    }
+
     /// The page of a topic or a tag.
     fn topic_or_tag_url(&self, names: &TopicNameList, name: &str) -> String {
         names.kind.map_or_else(|| self.page.tag_url(name), |kind| self.page.topic_url(kind.name(), name))
@@ -263,7 +299,8 @@ impl ObjectPageDetails {
         let schema = units::find_schema(context, object);
         let media_type = object.view().share().media_type.as_str();
         let (kind, what) = ObjectPageKind::from_media_type(media_type);
-        let content = PagedObjectContent::new(viewer, reader, object, request)?;
+        let sightings = ObjectSightingCounts::new(context, context.sightings.list_visible(reader, handle)?);
+        let content = PagedObjectContent::new(viewer, reader, object, request, &sightings)?;
         let times = object.times(schema);
 
         // Its provenance: which hubs have confirmed the log entry, and where the object came from.
@@ -297,18 +334,9 @@ impl ObjectPageDetails {
             anchoring: choose_signing_status_badge(witnessed.level),
             witnesses: witnessed.confirmed_by,
             versions,
-            sightings: ObjectSightingCounts::new(context, context.sightings.list_visible(reader, handle)?),
+            sightings,
             inputs,
         })
-    }
-
-    fn sighting_counts(&self, unit: &UnitRow) -> SightingRowCounts {
-        unit.uuid.and_then(|uuid| self.sightings.by_unit.get(&uuid).copied()).unwrap_or_default()
-    }
-
-    /// Whether a unit's marking differs from the page's, which shows the strictest TLP of all units.
-    fn unit_marking_differs_from_page(&self, unit: &UnitRow) -> bool {
-        unit.tlp != self.tlp || !unit.limits.is_empty()
     }
 }
 

@@ -53,7 +53,7 @@ async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighti
     assert!(operator.get(&actor).await.text().contains("Second wave"));
     assert_eq!(operator.get("/about/lure.example").await.status, StatusCode::NOT_FOUND);
 
-    let object = format!("/objects/{}", uuid(1));
+    let object = format!("/objects/{}/related", uuid(1));
     let related = operator.get(&object).await.text();
     assert!(related.contains("Second wave") && related.contains("shares 1 value"), "{related}");
     publish(&hub, 3, "Secret wave", "tlp:red").await;
@@ -106,6 +106,7 @@ async fn a_page_has_the_authors_date_and_neither_converters_tags_nor_edges_by_te
         assert!(page.contains(part), "no {part} in {page}");
     }
     assert!(!page.contains("MISP-STIX-Converter") && !page.contains("misp:to_ids"), "{page}");
+    let page = analyst.get(&format!("/objects/{}/related", uuid(1))).await.text();
     let graph = page.split_once(r#"<figure class="graph">"#).unwrap().1.split_once("</figure>").unwrap().0;
     assert!(graph.contains("Wave 2") && !graph.contains("T1566"), "{graph}");
 }

@@ -12,7 +12,7 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_ui::text::look_up_country_name;
-use cresset_ui::{Form, FormFields, PageError, PageResult, Viewer, parse_object_id};
+use cresset_ui::{Form, FormFields, PageError, PageResult, Tab, Viewer, parse_local_path, parse_object_id};
 
 const SOURCE: &str = "console";
 
@@ -102,8 +102,9 @@ pub(super) async fn handle_sighting_form(
     });
     recording.await?;
 
-    let page = fields.text("page").parse().unwrap_or(1usize);
-    let row_url = format!("/objects/{}?page={page}#i-{}", event.hyphenated(), attribute.hyphenated());
+    let table = parse_local_path(fields.text("back"));
+    let table = table.unwrap_or_else(|| Tab::Indicators.path(&format!("/objects/{}", event.hyphenated())));
+    let row_url = format!("{table}#i-{}", attribute.hyphenated());
     Ok(Redirect::to(&row_url).into_response())
 }
 

@@ -64,14 +64,20 @@ async fn a_report_has_its_summary_and_paged_indicators_without_what_is_hidden() 
     let first = analyst.get(&path).await.text();
     let names = [">Sandworm</a>", ">CVE-2026-1234</a>", ">phishing</a>", "It spreads by &#60;mail&#62;."];
     assert_has(&first, &names);
+    assert!(first.contains("host9[.]bad") && !first.contains("host10") && first.contains(">All 60</a>"));
+
+    let table = format!("{path}/indicators");
+    assert_eq!(analyst.get(&format!("{path}?page=2")).await.header("location"), format!("{table}?page=2"));
+    let first = analyst.get(&table).await.text();
     assert_has(&first, &["1 to 50 of 60", r#"<a class="pivot" href="/about/"#, "host49[.]bad"]);
     assert!(!first.contains("host50") && !first.contains("False positive</button>"));
     // A viewer with TLP:RED clearance loads the whole object into the cache.
-    assert_has(
-        &browser(&hub, &[TestPermission::Cleared]).post(&path, &[("page", "2")]).await.text(),
-        &["Secret Bear", "host60"],
-    );
-    for target in ["?page=2", "/parts", "/download", "/download?as=stix"] {
+    let cleared = browser(&hub, &[TestPermission::Cleared]);
+    assert_has(&cleared.post(&path, &[]).await.text(), &["Secret Bear"]);
+    let opened = cleared.post(&table, &[("page", "2")]).await.text();
+    assert_has(&opened, &["host60[.]bad", r#"name="values" value="host59.bad.example""#]);
+    assert!(!opened.contains(r#"value="host60"#), "no action may carry TLP:RED elsewhere");
+    for target in ["/indicators?page=2", "/parts", "/download", "/download?as=stix"] {
         let reply = analyst.get(&format!("{path}{target}")).await;
         assert_has(&reply.text(), &["host59"]);
         assert!(!reply.text().contains("host60") && !reply.text().contains("Secret"), "{target}");
@@ -96,7 +102,7 @@ async fn an_operator_reports_sightings_and_takes_a_false_positive_back() {
     assert_has(&operator.get(&path).await.text(), &["1 sighting", "1 false", "Not for detection", r#"name="undo""#]);
     operator.post(&form, &[("undo", &shown)]).await;
     let page = operator.get(&path).await.text();
-    assert!(page.contains("1 sighting") && page.contains("· score ") && !page.contains("Not for detection"));
+    assert!(page.contains("1 sighting") && page.contains(r#"title="Score""#) && !page.contains("Not for detection"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

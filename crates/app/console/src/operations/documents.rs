@@ -117,6 +117,10 @@ impl UnpublishedObject {
         self.handle.object.uuid
     }
 
+    pub(super) fn handle(&self) -> &ObjectHandle {
+        &self.handle
+    }
+
     /// Returns the strictest TLP, if the reader may see everything as the author or with clearance for TLP:RED.
     fn find_tlp_if_fully_readable(&self, reader: &Reader<'_>, load: impl Fn() -> Option<VerifiedView>) -> Option<Tlp> {
         let is_author = self.is_authored_by(reader);

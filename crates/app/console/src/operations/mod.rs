@@ -3,6 +3,7 @@
 //! Every method blocks. Methods that handle content take the viewer's [`Reader`] and treat hidden content as absent. The pages must
 //! check roles themselves. Actions are recorded under the person's [`derive_user_number`].
 
+mod blocking;
 mod documents;
 mod dry_run;
 mod health;
@@ -47,7 +48,7 @@ pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
 pub(crate) use self::queue::DecisionQueues;
 pub(crate) use self::queue_types::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 pub(crate) use self::release::{
-    DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, UnitGroupDecision,
+    DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm, UnitGroupDecision,
 };
 pub(crate) use self::status::{HealthCheck, HealthLevel, MemberHubRow, suggest_connection_remedy};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};

@@ -12,7 +12,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::view::VerifiedView;
 use parking_lot::Mutex;
 
-use super::release::ReleaseOptions;
+use super::release::{ReleaseOptions, SourceForm};
 
 /// Lifetime of a plan: one work shift, which leaves time to find a second approver.
 const LIFE_S: u64 = 8 * 3_600;
@@ -61,6 +61,8 @@ pub(crate) struct PlanInput {
     pub(crate) notes: Vec<String>,
     /// How each column and line of an indicator list was interpreted.
     pub(crate) layout: Option<cresset_interop::ListLayout>,
+    /// The form in which the document was written, if it was.
+    pub(crate) form: Option<SourceForm>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +75,7 @@ pub(crate) enum PlanOrigin {
 
 impl PlanInput {
     pub(crate) fn new(origin: PlanOrigin, document: Vec<u8>, query: PublishQuery) -> Self {
-        Self { origin, document, query, may_widen: false, notes: Vec::new(), layout: None }
+        Self { origin, document, query, may_widen: false, notes: Vec::new(), layout: None, form: None }
     }
 }
 
@@ -99,6 +101,15 @@ impl PendingPlans {
 
     pub(crate) fn list(&self) -> Vec<Arc<PendingPlan>> {
         self.0.lock().clone()
+    }
+
+    /// Removes the plans that an earlier state of the form behind `input` has led to.
+    pub(crate) fn remove_edited(&self, input: &PlanInput) {
+        let Some(form) = &input.form else { return };
+        let is_edited = |earlier: &PlanInput| {
+            earlier.origin == input.origin && earlier.form.as_ref().is_some_and(|other| other.draft == form.draft)
+        };
+        self.0.lock().retain(|plan| !is_edited(&plan.input));
     }
 
     /// Returns whether the plan existed.

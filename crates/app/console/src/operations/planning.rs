@@ -18,6 +18,7 @@ use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
+use super::blocking::describe_unblocked_values;
 use super::documents::{
     PendingDocumentReader, block_on, derive_reader_user_number, derive_user_number, find_user_name, identify_caller,
     not_found_error,
@@ -28,7 +29,9 @@ use super::plans::PendingPlanReader;
 use super::policy::explain_decisions;
 use super::queue::DecisionQueues;
 use super::queue_types::PendingKind;
-use super::release::{DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView};
+use super::release::{
+    DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm,
+};
 
 /// The reason recorded for operator actions taken in the console.
 const REASON: &str = "in the console";
@@ -50,7 +53,7 @@ impl ConsoleReleasePlanner {
         options: ReleaseOptions,
     ) -> Result<u64, ServiceError> {
         let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
-        let plan = plan_release(
+        let mut plan = plan_release(
             &self.documents,
             derive_reader_user_number(reader),
             self.load_plan_input(reader, source)?,
@@ -61,13 +64,33 @@ impl ConsoleReleasePlanner {
             return Err(ServiceError::usage_error("with these options your account may not see all of the document"));
         }
 
+        self.add_blocking_warnings(&mut plan)?;
+
         let id = plan.id;
         self.plans.prune_and_list_pending_plans()?;
+        self.plans.pending.remove_edited(&plan.input);
         self.plans.pending.add(Arc::new(plan))?;
         if let Some(replaced) = replaced {
             self.plans.pending.remove(replaced);
         }
         Ok(id)
+    }
+
+    fn add_blocking_warnings(&self, plan: &mut PendingPlan) -> Result<(), ServiceError> {
+        let mut warnings = Vec::new();
+        for object in &plan.objects {
+            let unpublished = self.plans.build_unpublished_object(plan, &object.view);
+            warnings.push(describe_unblocked_values(&self.documents.access, unpublished.handle(), &object.view)?);
+        }
+        for (object, warnings) in plan.objects.iter_mut().zip(warnings) {
+            object.warnings = [warnings, std::mem::take(&mut object.warnings)].concat();
+        }
+        Ok(())
+    }
+
+    /// The form in which the document of a plan was written, if it was.
+    pub(crate) fn find_source_form(&self, id: u64) -> Option<SourceForm> {
+        self.plans.pending.list().iter().find(|plan| plan.id == id)?.input.form.clone()
     }
 
     /// Whether the reader has supplied the document of a plan.
@@ -102,7 +125,8 @@ impl ConsoleReleasePlanner {
             objects.push(PlannedObject { view, hubs, not_released: object.not_released.clone(), warnings });
         }
 
-        self.build_plan_view(&plan, &engine, objects, is_author_only).map(Some)
+        let edit_address = plan.input.form.as_ref().filter(|_| self.is_author(reader, id)).map(SourceForm::address);
+        Ok(Some(ReleasePlanView { edit_address, ..self.build_plan_view(&plan, &engine, objects, is_author_only)? }))
     }
 
     /// Gathers what the console shows about a plan, which is a prepared publication that says which hub would get
@@ -128,6 +152,8 @@ impl ConsoleReleasePlanner {
             made: sign_off(plan.maker, plan.plan.made),
             options: plan.options.clone(),
             is_contribution: matches!(plan.input.origin, PlanOrigin::Contribution(_)),
+            is_written: plan.input.form.is_some(),
+            edit_address: None,
             expires: plan.expires_at(),
 
             // The policy rules that demand a second person's approval.
@@ -212,8 +238,8 @@ impl ConsoleReleasePlanner {
                 let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };
                 Ok(PlanInput::new(upload, document, query))
             }
-            DocumentSource::Written { document, query, layout } => {
-                Ok(PlanInput { layout, ..PlanInput::new(upload, document, *query) })
+            DocumentSource::Written { document, query, layout, form } => {
+                Ok(PlanInput { layout, form: Some(form), ..PlanInput::new(upload, document, *query) })
             }
             DocumentSource::Review { id, role, signs } => self.load_review_input(reader, id, role, signs),
             DocumentSource::Contribution(id) => self.load_contribution_input(reader, id),
@@ -237,7 +263,7 @@ impl ConsoleReleasePlanner {
 
         let (document, notes, layout) = block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
         refuse_feed_header(&document).map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;
-        Ok(PlanInput { origin, document, query, may_widen: true, notes, layout })
+        Ok(PlanInput { origin, document, query, may_widen: true, notes, layout, form: None })
     }
 
     /// Loads a document that an account has contributed, if the reader may see it.
@@ -269,7 +295,7 @@ impl ConsoleReleasePlanner {
 
         let query = restore_publish_query(&case);
         let may_widen = case.has_distribution_question();
-        Ok(PlanInput { origin: PlanOrigin::Review(id), document, query, may_widen, notes, layout: None })
+        Ok(PlanInput { origin: PlanOrigin::Review(id), document, query, may_widen, notes, layout: None, form: None })
     }
 
     /// Returns a review case's document with the answer applied, and notes for the operator.

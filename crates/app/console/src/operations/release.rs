@@ -26,6 +26,7 @@ pub(crate) enum DocumentSource {
         query: Box<PublishQuery>,
         /// How a pasted text was read.
         layout: Option<cresset_interop::ListLayout>,
+        form: SourceForm,
     },
     /// One of this hub's own objects that is held for review.
     Review {
@@ -38,6 +39,24 @@ pub(crate) enum DocumentSource {
     Contribution(u64),
     /// The document of the plan with this number, which the new plan replaces.
     Plan(u64),
+}
+
+/// The stored form in which a document was written.
+#[derive(Clone, Debug)]
+pub(crate) struct SourceForm {
+    /// The path of the form's page.
+    pub(crate) path: &'static str,
+    /// The id of its draft, which only its author's account can open.
+    pub(crate) draft: String,
+    /// For a note, the page on which it is read.
+    pub(crate) destination: Option<String>,
+}
+
+impl SourceForm {
+    /// The address of the filled form.
+    pub(crate) fn address(&self) -> String {
+        format!("{}?draft={}", self.path, self.draft)
+    }
 }
 
 /// The options of `cresset publish` that the console offers.
@@ -65,6 +84,10 @@ pub(crate) struct ReleasePlanView {
     pub(crate) options: ReleaseOptions,
     /// Whether the document is a contribution, for which the operator can choose only the recipients.
     pub(crate) is_contribution: bool,
+    /// Whether the document was written in a form, and not read from a file.
+    pub(crate) is_written: bool,
+    /// The address of that form, if the reader is its author.
+    pub(crate) edit_address: Option<String>,
     pub(crate) expires: UnixSeconds,
     /// Descriptions of the rules that require a second person's approval.
     pub(crate) second_person: Vec<String>,

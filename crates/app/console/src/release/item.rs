@@ -6,11 +6,10 @@ use axum::response::{IntoResponse, Redirect};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
-use cresset_hub::publish::response::PublishedObject;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with_status};
+use cresset_ui::{DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::{case, options_form, plan};
+use super::{case, options_form, outcome, plan};
 use crate::navigation;
 use crate::operations::{DocumentSource, Operations, OperatorServices, PendingKind, QueueDecision, ReleaseOptions};
 
@@ -21,13 +20,6 @@ type PendingItemPath = Path<(String, String)>;
 struct TlpRedPromptPage {
     page: Page,
     form: FormFields,
-}
-
-#[derive(Template)]
-#[template(path = "release/released.html")]
-struct ReleasedPage {
-    page: Page,
-    objects: Vec<PublishedObject>,
 }
 
 enum PendingItemAction {
@@ -44,7 +36,12 @@ enum PendingItemAction {
 enum ActionResult {
     /// The path of the page that shows the result.
     Redirect(String),
-    Released(Vec<PublishedObject>),
+    Released {
+        path: String,
+        notice: Notice,
+        /// The id of the form in which the document was written.
+        draft: Option<String>,
+    },
 }
 
 pub(super) async fn show_item(
@@ -53,12 +50,12 @@ pub(super) async fn show_item(
     address: PendingItemPath,
     query: FormFields,
 ) -> PageResult {
-    // Ignore every parameter except the page number: a link must neither open TLP:RED nor fill in recipients.
+    // Ignore every parameter except those for the layout: a link must neither open TLP:RED nor fill in recipients.
     render_item(
         operations,
         viewer,
         parse_item_path(&address)?,
-        FormFields::default().with_value("page", query.text("page")),
+        FormFields::default().with_value("page", query.text("page")).with_value("edit", query.text("edit")),
     )
     .await
 }
@@ -102,9 +99,13 @@ pub(super) async fn handle_item_action(
 fn render_action_result(viewer: &Viewer, result: ActionResult) -> PageResult {
     match result {
         ActionResult::Redirect(path) => Ok(Redirect::to(&path).into_response()),
-        ActionResult::Released(objects) => {
-            let page = viewer.new_page(navigation::RELEASE, ReleasedPage::choose_title(&objects));
-            render(&ReleasedPage { page, objects })
+        ActionResult::Released { path, notice, draft } => {
+            // Back must not lead to a form that would release the same again.
+            let delete = |id: &str| DraftStore::new(viewer.context()).delete(&viewer.account.id, id);
+            if let Some(Err(error)) = cresset_tasks::block_in_place(|| draft.as_deref().map(delete)) {
+                tracing::debug!(%error, "cannot delete the form of a release; it expires within a day");
+            }
+            viewer.redirect_with_notice(&path, &notice)
         }
     }
 }
@@ -129,13 +130,17 @@ async fn render_item(
         // Skip the TLP:RED prompt for the uploader, who already knows the content.
         let is_author = kind == PendingKind::Plan && operations.releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
-            let page = person.new_page(navigation::RELEASE, summary.title);
-            return render_with_status(form.status(), &TlpRedPromptPage { page, form });
+            return render_tlp_red_prompt(&person, &summary.title, form);
         }
 
         render_opened_item(&operations, &person, reader, (kind, id), form, is_red)
     };
     viewer.read(render_page).await
+}
+
+/// Renders a page without content, whose button posts `open` to the same address.
+pub(crate) fn render_tlp_red_prompt(viewer: &Viewer, title: &str, form: FormFields) -> PageResult {
+    render_with_status(form.status(), &TlpRedPromptPage { page: viewer.new_page(navigation::RELEASE, title), form })
 }
 
 /// Opens a pending item, and renders the page for its kind.
@@ -232,42 +237,18 @@ impl PendingItemAction {
                 ActionResult::Redirect(kind.path(id))
             }
             Self::Release { digest, is_text_read } => {
+                let form = releases.find_source_form(id);
                 let response = releases.publish_confirmed_plan(reader, method, id, &digest, is_text_read)?;
-                match response.hold {
-                    // A delayed release can still be cancelled on its own page.
-                    Some(hold) => ActionResult::Redirect(PendingKind::Hold.path(hold.id)),
-                    None => ActionResult::Released(response.objects),
+
+                // A delayed release can still be cancelled on its own page.
+                if let Some(hold) = response.hold {
+                    return Ok(ActionResult::Redirect(PendingKind::Hold.path(hold.id)));
                 }
+                let (draft, destination) = form.map(|form| (form.draft, form.destination)).unzip();
+                let path = destination.flatten().or_else(|| outcome::find_object_page(reader, &response.objects));
+                let notice = outcome::describe_release(reader, &response.objects);
+                ActionResult::Released { path: path.unwrap_or_else(|| "/release".to_owned()), notice, draft }
             }
         })
-    }
-}
-
-impl ReleasedPage {
-    fn choose_title(objects: &[PublishedObject]) -> &'static str {
-        if objects.iter().any(|object| object.release.is_some() && object.not_released.is_none()) {
-            "Released"
-        } else if objects.iter().any(|object| object.release.is_some()) {
-            "Stored at this hub only"
-        } else {
-            "Nothing was released"
-        }
-    }
-
-    /// What became of the earlier versions at other hubs. Nothing did unless the object was logged.
-    fn describe_earlier_versions(object: &PublishedObject) -> Vec<String> {
-        if object.release.is_none() {
-            return Vec::new();
-        }
-        object.earlier.iter().map(|earlier| earlier.format_summary(object)).collect()
-    }
-
-    fn refusal_reason(object: &PublishedObject) -> Option<&str> {
-        object.refused.as_deref().or(object.not_released.as_ref().map(|why| why.reason.as_str()))
-    }
-
-    fn format_recipients(object: &PublishedObject) -> String {
-        let hubs = object.hubs.iter().filter(|hub| !hub.released.is_empty());
-        Vec::from_iter(hubs.map(|hub| hub.country.as_str())).join(", ")
     }
 }

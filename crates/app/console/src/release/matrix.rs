@@ -23,8 +23,6 @@ pub(super) struct PlanMatrixSection {
     pub(super) units: usize,
     pub(super) columns: Vec<PlanMatrixColumn>,
     pub(super) rows: Vec<(UnitRow, Vec<PlanMatrixCell>)>,
-    pub(super) not_released: Option<String>,
-    pub(super) warnings: Vec<String>,
 }
 
 pub(super) struct PlanMatrixColumn {
@@ -101,8 +99,6 @@ impl PlanMatrix {
             units: object.view.view().units().len(),
             columns: object.hubs.iter().map(column).collect(),
             rows: units::build_rows_in_range(context, &object.view, part).into_iter().map(row).collect(),
-            not_released: object.not_released.clone(),
-            warnings: object.warnings.clone(),
         }
     }
 

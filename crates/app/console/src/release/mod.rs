@@ -4,12 +4,15 @@ mod case;
 mod item;
 mod matrix;
 mod options_form;
+mod outcome;
 mod plan;
 mod start;
+mod summary;
 
 use axum::Router;
 use axum::routing::get;
 
+pub(crate) use self::item::render_tlp_red_prompt;
 use crate::operations::OperatorServices;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {

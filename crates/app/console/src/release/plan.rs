@@ -5,6 +5,7 @@ use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with_status
 
 use super::matrix::PlanMatrix;
 use super::options_form::{self, ReleaseFormChoices};
+use super::summary::PlanSummary;
 use crate::navigation;
 use crate::operations::{ReleasePlanView, derive_user_number};
 
@@ -14,6 +15,7 @@ struct PlanPage {
     page: Page,
     form: FormFields,
     plan: ReleasePlanView,
+    summary: PlanSummary,
     matrix: PlanMatrix,
     pager: Pager,
     choices: ReleaseFormChoices,
@@ -45,6 +47,7 @@ pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFiel
     let page = PlanPage {
         page: viewer.new_page(navigation::RELEASE, "Dry run"),
         form: options_form::prefill_form(form, &plan.options),
+        summary: PlanSummary::new(context, &plan.objects),
         matrix,
         pager,
         choices,

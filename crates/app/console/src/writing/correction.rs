@@ -12,7 +12,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_ui::{FormFields, PageError};
 use serde_json::Value;
 
-use super::event::{EventHeader, list_tag_names};
+use super::event::{BLOCKING, EventHeader, list_tag_names};
 use crate::cases::can_editor_create_next_version;
 
 pub(super) struct StoredEvent {
@@ -53,6 +53,14 @@ impl StoredEvent {
     pub(super) fn prefill_form(&self, form: FormFields) -> FormFields {
         let mut tags = list_tag_names(&self.event);
         tags.retain(|tag| !(self.is_case && tag.starts_with(HUBS_TAG_PREFIX)));
+
+        // A PAP that the editor asks for is shown as its answer, which would otherwise be unable to replace the tag.
+        let answer =
+            BLOCKING.iter().rev().map(|(tag, _)| *tag).find(|pap| tags.iter().any(|tag| tag.eq_ignore_ascii_case(pap)));
+        let answer = answer.filter(|_| !self.is_case).unwrap_or_default();
+        tags.retain(|tag| !tag.eq_ignore_ascii_case(answer));
+        let form = form.with_value("blocking", answer);
+
         let hubs = self.query.to.iter().flat_map(|list| list.split_terminator(','));
         let form =
             hubs.fold(form, |form, hub| form.with_value("to", hub)).with_value("version", self.version.to_string());

@@ -1,4 +1,6 @@
-//! The editor of an event. It keeps no draft: each request carries the whole form.
+//! The editor of an event. Each submission carries the whole form.
+
+use std::ops::ControlFlow;
 
 use askama::Template;
 use axum::extract::State;
@@ -9,12 +11,15 @@ use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_ob
 use serde_json::{Map, Value, json};
 
 use super::correction::StoredEvent;
-use super::event::{AttributeRow, EventHeader, PROGRESS, ROWS_MAX, append_to_list};
+use super::drafts::{open_form, reopen_form, return_to_form};
+use super::event::{AttributeRow, BLOCKING, EventHeader, PROGRESS, ROWS_MAX, append_to_list};
 use super::paste::PastedText;
 use super::plan::plan_draft_and_redirect;
 use crate::alerts::forms::{self, SelectOptions};
 use crate::navigation;
-use crate::operations::Operations;
+use crate::operations::{Operations, SourceForm};
+
+const PATH: &str = "/write";
 
 #[derive(Template)]
 #[template(path = "writing/editor.html")]
@@ -30,44 +35,69 @@ struct EditorPage {
     pasted: Option<PastedText>,
     hubs: SelectOptions,
     progress: &'static [(&'static str, &'static str)],
+    blocking: &'static [(&'static str, &'static str)],
 }
 
-pub(super) async fn show_empty_editor(viewer: Viewer) -> PageResult {
-    viewer.require_operator()?;
-    let today = format_timestamp(viewer.context().hub.now().0, "%Y-%m-%d");
-    render_editor(&viewer, FormFields::default().with_value("date", today), Vec::new(), None)
+pub(super) async fn show_editor(viewer: Viewer, query: FormFields) -> PageResult {
+    match open_form(&viewer, PATH, &query).await? {
+        ControlFlow::Break(response) => Ok(response),
+        ControlFlow::Continue(form) => render_stored_form(&viewer, form).await,
+    }
 }
 
 /// Handles every submission of the editor in which an operator writes or corrects an event (a threat report). If
 /// they ask to proceed and all is valid, redirects to a release plan, the preview of which hub would get what.
-/// Otherwise shows the editor again. A correction also starts here, because opening content labelled TLP:RED
+/// Otherwise returns to the editor. A correction also starts here, because opening content labelled TLP:RED
 /// requires a POST.
-pub(super) async fn handle_editor_form(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn handle_editor_form(
+    State(operations): Operations,
+    viewer: Viewer,
+    query: FormFields,
+    form: Form,
+) -> PageResult {
     viewer.require_operator()?;
-    let form = form.fields;
-    let now = viewer.context().hub.now().0;
+    if form.fields.has("open", "yes") {
+        return render_stored_form(&viewer, reopen_form(&viewer, &query).await?).await;
+    }
 
-    // The server keeps no draft, so rebuild it from the form, the event being corrected and any pasted text.
-    let stored = load_event_to_correct(&viewer, &form).await?;
-    let (mut form, rows) = prefill_from_stored_event(form, stored.as_ref());
-    let pasted = read_pasted_text(&viewer, &mut form).await?;
+    let now = viewer.context().hub.now().0;
+    let stored = load_event_to_correct(&viewer, &form.fields).await?;
+    let (mut form, rows) = prefill_from_stored_event(form.fields, stored.as_ref());
+    let wants_plan = form.has("action", "plan");
+    let pasted = if wants_plan { read_pasted_text(&viewer, &mut form).await? } else { None };
 
     // The person must first see the values that were found in pasted text. The form's `digest` identifies what they
     // were last shown.
     let is_unseen = pasted.as_ref().is_some_and(|pasted| !form.has("digest", &pasted.digest));
-    if !form.has("action", "plan") || is_unseen {
-        return render_editor(&viewer, form, rows, pasted);
-    }
 
     // Plan the release. Any error is added to the form, and shown in the editor.
-    if let Some(draft) = draft_event(&viewer, &mut form, stored, &rows, pasted.as_ref(), now) {
-        let layout = pasted.as_ref().and_then(|pasted| pasted.layout.clone());
-        match viewer.read(move |reader| Ok(plan_draft_and_redirect(&operations, reader, draft, layout))).await? {
+    if wants_plan
+        && !is_unseen
+        && let Some(draft) = draft_event(&viewer, &mut form, stored, &rows, pasted.as_ref(), now)
+    {
+        viewer.save_draft(&mut form).await?;
+        let source = SourceForm { path: PATH, draft: form.text("draft").to_owned(), destination: None };
+        let layout = pasted.and_then(|pasted| pasted.layout);
+        match viewer.read(move |reader| Ok(plan_draft_and_redirect(&operations, reader, draft, layout, source))).await?
+        {
             Ok(response) => return Ok(response),
             Err(error) => form.add_service_error("", error)?,
         }
     }
-    render_editor(&viewer, form, rows, pasted)
+
+    match return_to_form(&viewer, PATH, &mut form).await? {
+        Some(response) => Ok(response),
+        None => render_editor(&viewer, form, rows).await,
+    }
+}
+
+async fn render_stored_form(viewer: &Viewer, form: FormFields) -> PageResult {
+    let stored = load_event_to_correct(viewer, &form).await?;
+    let (form, rows) = prefill_from_stored_event(form, stored.as_ref());
+
+    // The first value of a field counts, so this is only a default.
+    let today = format_timestamp(viewer.context().hub.now().0, "%Y-%m-%d");
+    render_editor(viewer, form.with_value("date", today), rows).await
 }
 
 /// Returns the form and the editor's rows for the event that is being corrected. A new event has no rows.
@@ -86,6 +116,8 @@ fn prefill_from_stored_event(mut form: FormFields, stored: Option<&StoredEvent>)
 async fn read_pasted_text(viewer: &Viewer, form: &mut FormFields) -> Result<Option<PastedText>, PageError> {
     match PastedText::from_form(viewer, form).await {
         Ok(pasted) => Ok(pasted),
+        // A stored form has the reason already.
+        Err(_) if form.error("text").is_some() => Ok(None),
         Err(error) => {
             form.add_service_error("text", error)?;
             Ok(None)
@@ -203,7 +235,8 @@ fn mark_published_and_encode(mut event: Map<String, Value>, query: PublishQuery)
     PublishDraft { document: json!({ "Event": event }).to_string().into_bytes(), query }
 }
 
-fn render_editor(viewer: &Viewer, form: FormFields, rows: Vec<AttributeRow>, pasted: Option<PastedText>) -> PageResult {
+async fn render_editor(viewer: &Viewer, mut form: FormFields, rows: Vec<AttributeRow>) -> PageResult {
+    let pasted = read_pasted_text(viewer, &mut form).await?;
     let corrected = form.optional_text("correct");
     let is_case = corrected.as_deref().map(parse_object_id).transpose()?.is_some_and(|id| is_case(&id));
     let page = match &corrected {
@@ -213,6 +246,17 @@ fn render_editor(viewer: &Viewer, form: FormFields, rows: Vec<AttributeRow>, pas
     };
     let hubs = forms::list_hub_options(&viewer.context().hub);
     let is_cut = rows.len() == ROWS_MAX;
-    let editor = EditorPage { page, form, corrected, is_case, rows, is_cut, pasted, hubs, progress: &PROGRESS };
+    let editor = EditorPage {
+        page,
+        form,
+        corrected,
+        is_case,
+        rows,
+        is_cut,
+        pasted,
+        hubs,
+        progress: &PROGRESS,
+        blocking: &BLOCKING,
+    };
     render_with_status(editor.form.status(), &editor)
 }

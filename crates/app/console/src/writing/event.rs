@@ -4,7 +4,7 @@ use cresset_alerts::cases::DESCRIPTION_REPORT;
 use cresset_interop::alert::{TEXT_CHARS_MAX, TITLE_CHARS_MAX};
 use cresset_interop::misp::server::is_true;
 use cresset_interop::typed_time;
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_ui::FormFields;
 use serde_json::{Map, Value, json};
 
@@ -15,6 +15,9 @@ pub(super) const ROWS_MAX: usize = 500;
 const TAGS_MAX: usize = 500;
 /// MISP's `analysis` levels.
 pub(super) const PROGRESS: [(&str, &str); 3] = [("0", "Initial"), ("1", "Ongoing"), ("2", "Complete")];
+/// The answers to whether recipients may block the values, each with the tag that it sets.
+pub(super) const BLOCKING: [(&str, &str); 2] =
+    [(Pap::Green.label(), "Yes (PAP:GREEN)"), (Pap::Amber.label(), "No, only watch for them (PAP:AMBER)")];
 
 /// The fields of the editor, apart from the values.
 pub(super) struct EventHeader {
@@ -161,10 +164,12 @@ fn parse_date(text: &str) -> Result<String, &'static str> {
     if is_day { Ok(text.to_owned()) } else { Err("Write a day, such as 2027-01-15.") }
 }
 
-/// Returns the typed tags, followed by the galaxy tags for the form's actors and sectors.
+/// Returns the typed tags, followed by the chosen PAP and the galaxy tags for the form's actors and sectors.
 fn read_tags(form: &FormFields) -> Vec<String> {
     let typed = form.text("tags").lines().map(str::trim).filter(|tag| !tag.is_empty());
     let mut tags: Vec<String> = typed.map(str::to_owned).collect();
+
+    tags.extend(BLOCKING.iter().filter(|(tag, _)| form.has("blocking", tag)).map(|(tag, _)| (*tag).to_owned()));
 
     for actor in form.text("actors").split(',') {
         let name = actor.trim().replace('"', "");

@@ -1,8 +1,12 @@
 //! Writing an event, a note or a case. Each form ends in the dry run that a file gets, and publishes nothing itself.
 
 mod correction;
+#[cfg(test)]
+mod draft_tests;
+mod drafts;
 mod editor;
 mod event;
+mod line_numbers;
 mod notes;
 mod paste;
 mod plan;
@@ -17,7 +21,7 @@ use crate::operations::OperatorServices;
 
 pub(crate) fn routes(alerts: Arc<AlertService>, operations: &OperatorServices) -> Router {
     let editor = Router::new()
-        .route("/write", get(editor::show_empty_editor).post(editor::handle_editor_form))
+        .route("/write", get(editor::show_editor).post(editor::handle_editor_form))
         .with_state(operations.clone());
     Router::new()
         .route("/cases/new", get(notes::show_case_form).post(notes::handle_case_form))

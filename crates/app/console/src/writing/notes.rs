@@ -1,5 +1,6 @@
 //! The forms for a new case, and for a note or an addition to a case.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use askama::Template;
@@ -10,13 +11,19 @@ use cresset_alerts::{AlertError, AlertService};
 use cresset_hub::access::Reader;
 use cresset_hub::text::title_with_exercise_marker;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
+use cresset_protocol::object::marking::Tlp;
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Tab, Viewer, parse_object_id, render_with_status};
 
+use super::drafts::{open_form, reopen_form, return_to_form};
 use super::plan::plan_draft_and_redirect;
-use crate::alerts::forms::{self, SelectOptions, add_form_error, read_text_area};
+use crate::alerts::forms::{self, SelectOptions, add_form_error, extract_object_id, read_text_area};
 use crate::alerts::present::find_object_path_and_title;
+use crate::cases::find_strictest_tlp;
 use crate::navigation;
-use crate::operations::OperatorServices;
+use crate::operations::{OperatorServices, SourceForm};
+
+const CASE_PATH: &str = "/cases/new";
+const NOTE_PATH: &str = "/notes/new";
 
 type Services = State<(Arc<AlertService>, OperatorServices)>;
 
@@ -49,23 +56,27 @@ struct NoteTargets {
 }
 
 impl NoteTargets {
-    /// Looks up the note's subject `about`, and the `object` to add. Either may be empty, but not both.
+    /// Looks up the note's subject `about`, and the `object` to add. Either may be empty.
     fn resolve(alerts: &AlertService, reader: &Reader<'_>, about: &str, object: &str) -> Result<Self, PageError> {
         let subject = find_object_path_and_title(reader, about)?;
         let added = find_object_path_and_title(reader, object)?;
         let cases = match (&subject, &added) {
             (Some(_), _) => Vec::new(),
-            // Only the object is known, so the person chooses one of the open cases.
-            (None, Some(_)) if about.is_empty() => list_open_case_options(alerts, reader)?,
+            // Only an object or values are known, so the person chooses one of the open cases.
+            (None, added) if about.is_empty() && (added.is_some() || object.is_empty()) => {
+                list_open_case_options(alerts, reader)?
+            }
             (None, _) => return Err(PageError::not_found()),
         };
         Ok(Self { subject, added, cases })
     }
 }
 
-pub(super) async fn show_case_form(viewer: Viewer) -> PageResult {
-    viewer.require_operator()?;
-    render_case_form(&viewer, FormFields::default())
+pub(super) async fn show_case_form(viewer: Viewer, query: FormFields) -> PageResult {
+    match open_form(&viewer, CASE_PATH, &query).await? {
+        ControlFlow::Break(response) => Ok(response),
+        ControlFlow::Continue(form) => render_case_form(&viewer, form),
+    }
 }
 
 pub(super) async fn handle_case_form(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
@@ -78,56 +89,87 @@ pub(super) async fn handle_case_form(State((alerts, operations)): Services, view
         to: fields.get_all("to"),
         exercise: fields.has("exercise", "yes"),
     };
+    viewer.save_draft(&mut fields).await?;
+    let source = SourceForm { path: CASE_PATH, draft: fields.text("draft").to_owned(), destination: None };
     let planned = viewer.read(move |reader| {
-        let draft = alerts.draft_case(&case);
-        Ok(draft.and_then(|draft| plan_draft_and_redirect(&operations, reader, draft, None).map_err(AlertError::from)))
+        let plan = |draft| plan_draft_and_redirect(&operations, reader, draft, None, source).map_err(AlertError::from);
+        Ok(alerts.draft_case(&case).and_then(plan))
     });
-    planned.await?.or_else(|error| add_form_error(&mut fields, error).and_then(|()| render_case_form(&viewer, fields)))
+    match planned.await? {
+        Ok(response) => return Ok(response),
+        Err(error) => add_form_error(&mut fields, error)?,
+    }
+    return_to_form(&viewer, CASE_PATH, &mut fields).await?.map_or_else(|| render_case_form(&viewer, fields), Ok)
 }
 
-/// Shows the form for a note on `about`, or for adding `object` to a case.
+/// Shows the form for a note on `about`, or for adding `object` or values to a case.
 pub(super) async fn show_note_form(State((alerts, _)): Services, viewer: Viewer, query: FormFields) -> PageResult {
-    viewer.require_operator()?;
-    let form =
-        FormFields::default().with_value("about", query.text("about")).with_value("object", query.text("object"));
-    render_note_form(alerts, &viewer, form).await
+    match open_form(&viewer, NOTE_PATH, &query).await? {
+        ControlFlow::Break(response) => Ok(response),
+        ControlFlow::Continue(form) => render_note_form(alerts, &viewer, form).await,
+    }
 }
 
-pub(super) async fn handle_note_form(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn handle_note_form(
+    State((alerts, operations)): Services,
+    viewer: Viewer,
+    query: FormFields,
+    Form { mut fields, .. }: Form,
+) -> PageResult {
     viewer.require_operator()?;
-    let mut fields = form.fields;
-    if fields.has("action", "change") {
-        return render_note_form(alerts, &viewer, fields).await;
+    if fields.has("open", "yes") {
+        // The form repeats a TLP:RED note, so opening that checks the clearance and logs the read.
+        let form = reopen_form(&viewer, &query).await?;
+        let note = parse_object_id(form.text("replaces"))?;
+        viewer.read(move |reader| reader.with_red().get(&note)?.map(drop).ok_or_else(PageError::not_found)).await?;
+        return render_note_form(alerts, &viewer, form).await;
     }
 
-    let note = read_note_form(&fields);
-    let service = alerts.clone();
-    match viewer.read(move |reader| Ok(plan_note_and_redirect(&service, &operations, reader, &note))).await? {
-        Ok(response) => Ok(response),
-        Err(error) => {
-            add_form_error(&mut fields, error)?;
-            render_note_form(alerts, &viewer, fields).await
+    fields.set_value("object", extract_object_id(fields.text("object")));
+    if !fields.has("action", "change") {
+        viewer.save_draft(&mut fields).await?;
+        let service = alerts.clone();
+        let form = fields.clone();
+        match viewer.read(move |reader| plan_note_and_redirect(&service, &operations, reader, &form)).await? {
+            Ok(response) => return Ok(response),
+            Err(error) => add_form_error(&mut fields, error)?,
         }
     }
+
+    match return_to_form(&viewer, NOTE_PATH, &mut fields).await? {
+        Some(response) => Ok(response),
+        None => render_note_form(alerts, &viewer, fields).await,
+    }
 }
 
-/// Reads the fields of a note. The alert service validates them.
-fn read_note_form(fields: &FormFields) -> NoteForm {
-    let [about, label, replaces] = ["about", "label", "replaces"].map(|name| fields.text(name).to_owned());
-    // People copy an object's address from the browser.
-    let object = fields.text("object").rsplit('/').next().unwrap_or_default().to_owned();
-    NoteForm { about, text: read_text_area(fields, "text"), object, label, replaces }
-}
-
-/// Drafts a note, and leads to the plan for its release.
+/// Drafts a note, and leads to the plan for its release. The inner error belongs into the form.
 fn plan_note_and_redirect(
     alerts: &AlertService,
     operations: &OperatorServices,
     reader: &Reader<'_>,
-    note: &NoteForm,
-) -> Result<Response, AlertError> {
-    let draft = alerts.draft_note(&reader.with_red(), note)?;
-    Ok(plan_draft_and_redirect(operations, reader, draft, None)?)
+    form: &FormFields,
+) -> Result<Result<Response, AlertError>, PageError> {
+    let [about, object, label, replaces] =
+        ["about", "object", "label", "replaces"].map(|name| form.text(name).to_owned());
+    let subject = ObjectUuid::parse_hyphenated(&about).ok();
+    let destination = subject.map(|id| {
+        if is_case(&id) {
+            format!("/cases/{}", id.hyphenated())
+        } else {
+            Tab::Notes.path(&format!("/objects/{}", id.hyphenated()))
+        }
+    });
+    let source = SourceForm { path: NOTE_PATH, draft: form.text("draft").to_owned(), destination };
+
+    // Values that were taken from other objects keep their label, even in a case that has a weaker one.
+    let quoted = Tlp::ALL.into_iter().find(|tlp| form.has("quoted_label", tlp.label()));
+    let chosen = Tlp::ALL.into_iter().find(|tlp| forms::format_tlp_option(*tlp) == label);
+    let inherited = subject.map(|id| find_strictest_tlp(reader, &id)).transpose()?.flatten();
+    let label = quoted.filter(|_| quoted > chosen.max(inherited)).map_or(label, forms::format_tlp_option);
+
+    let note = NoteForm { about, text: read_text_area(form, "text"), object, label, replaces };
+    let plan = |draft| plan_draft_and_redirect(operations, reader, draft, None, source).map_err(AlertError::from);
+    Ok(alerts.draft_note(&reader.with_red(), &note).and_then(plan))
 }
 
 fn render_case_form(viewer: &Viewer, form: FormFields) -> PageResult {

@@ -13,6 +13,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::event::{ROWS_MAX, is_flag_true, iter_undeleted, list_tag_names, read_string};
+use super::line_numbers::{renumber_layout, renumber_note};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -54,6 +55,9 @@ impl PastedText {
         if iter_undeleted(&event, "Attribute").count() > ROWS_MAX {
             return Err(too_large_error(&format!("{ROWS_MAX} values")));
         }
+
+        let notes = notes.into_iter().filter_map(|note| renumber_note(form.raw("text"), note)).collect();
+        let layout = layout.map(|layout| renumber_layout(form.raw("text"), layout));
 
         let attributes = iter_undeleted(&event, "Attribute");
         let mut values: Vec<_> = attributes.map(|attribute| FoundValue::new(attribute, &doubtful)).collect();

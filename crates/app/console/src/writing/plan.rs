@@ -6,7 +6,7 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_interop::ListLayout;
 
-use crate::operations::{DocumentSource, OperatorServices, PendingKind, ReleaseOptions};
+use crate::operations::{DocumentSource, OperatorServices, PendingKind, ReleaseOptions, SourceForm};
 
 /// Makes the dry run, and leads to its plan. `layout` says how a pasted text was read.
 pub(super) fn plan_draft_and_redirect(
@@ -14,12 +14,13 @@ pub(super) fn plan_draft_and_redirect(
     reader: &Reader<'_>,
     PublishDraft { document, mut query }: PublishDraft,
     layout: Option<ListLayout>,
+    form: SourceForm,
 ) -> Result<Response, ServiceError> {
     let names =
         |list: Option<String>| list.iter().flat_map(|list| list.split_terminator(',')).map(str::to_owned).collect();
     let options =
         ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
-    let source = DocumentSource::Written { document, query: Box::new(query), layout };
+    let source = DocumentSource::Written { document, query: Box::new(query), layout, form };
     let id = operations.releases.create_and_store_plan(reader, source, options)?;
     Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response())
 }

@@ -1,5 +1,6 @@
 //! The console pages for searching, and for following a value to related objects.
 
+pub mod indicators;
 mod navigation;
 mod pivot;
 mod search;

@@ -3,4 +3,4 @@
 use cresset_gateway::{NavEntry, NavGroup};
 
 /// The search page. Pages about a single object or value also belong to it.
-pub const SEARCH: NavEntry = NavEntry::new(NavGroup::Watch, 50, "Search", "/search", "search");
+pub const SEARCH: NavEntry = NavEntry::new(NavGroup::Search, 50, "Search", "/search", "search");

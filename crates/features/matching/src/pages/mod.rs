@@ -23,7 +23,7 @@ use crate::views::{
     Verdict,
 };
 
-pub(crate) const MATCHING: NavEntry = NavEntry::new(NavGroup::Watch, 60, "Matching", "/matching", "lock");
+pub(crate) const MATCHING: NavEntry = NavEntry::new(NavGroup::Search, 60, "Matching", "/matching", "lock");
 
 const ROWS_MAX: usize = 100;
 /// How long the form waits for answers before it shows the results.

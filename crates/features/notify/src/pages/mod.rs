@@ -19,8 +19,7 @@ use crate::config::NotificationTopic;
 use crate::service::Notifier;
 use crate::subscription::{SubscribeError, Subscription};
 
-pub(crate) const SUBSCRIPTIONS: NavEntry =
-    NavEntry::new(NavGroup::Operate, 40, "Subscriptions", "/subscriptions", "bell");
+pub(crate) const SUBSCRIPTIONS: NavEntry = NavEntry::new(NavGroup::Hub, 40, "Subscriptions", "/subscriptions", "bell");
 
 #[derive(Template)]
 #[template(path = "list.html")]

@@ -25,7 +25,7 @@ use crate::model::{LabelOrigin, Report};
 use crate::request::ReportRequest;
 use crate::service::{Author, COUNT_WAIT, ReportService};
 
-pub(crate) const REPORT: NavEntry = NavEntry::new(NavGroup::Watch, 70, "Report", "/report", "file-text");
+pub(crate) const REPORT: NavEntry = NavEntry::new(NavGroup::Report, 70, "Report", "/report", "file-text");
 
 /// How long the page waits for a count before it says that the hub is counting.
 const PAGE_WAIT: Duration = Duration::from_secs(2);

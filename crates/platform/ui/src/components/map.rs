@@ -1,6 +1,6 @@
 //! The map of Europe, with shaded countries, positions and areas. Pages put the same facts in a table beside it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use askama::filters::HtmlSafe;
@@ -60,6 +60,8 @@ pub struct EuropeMap {
     /// Markers, each with an optional link as `(name, target)`.
     points: Vec<(MapMarker, Option<(String, String)>)>,
     badges: Vec<(MapMarker, usize, String)>,
+    /// The countries whose label makes room for a badge.
+    badged: BTreeSet<String>,
     legend: Vec<(String, String)>,
 }
 
@@ -75,6 +77,7 @@ struct CountryShape<'a> {
     code: &'static str,
     centre: &'static str,
     is_small: bool,
+    has_badge: bool,
     outline: &'static str,
     class: String,
     title: Option<&'a str>,
@@ -102,14 +105,13 @@ impl EuropeMap {
         self.legend.push((to_css_class(shade), meaning.into()));
     }
 
-    /// Adds a linked count to a country. Call `shade_country` first, so that the badge is placed beside the
-    /// country's label.
+    /// Adds a linked count in the middle of a country. Beside its label, it would lie on a small country's neighbour.
     pub fn add_badge(&mut self, code: &str, count: usize, tone: StatusTone, title: impl Into<String>, link: String) {
         let centre =
             self.build_country_shapes().iter().find(|country| country.code == code).map(|country| country.centre);
-        let offset = if self.shades.contains_key(code) { " translate(29,-9)" } else { "" };
-        let mark = |centre| MapMarker { geometry: format!("translate({centre}){offset}"), tone, title: title.into() };
+        let mark = |centre| MapMarker { geometry: format!("translate({centre})"), tone, title: title.into() };
         self.badges.extend(centre.map(|centre| (mark(centre), count, link)));
+        self.badged.insert(code.to_owned());
     }
 
     /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
@@ -175,7 +177,8 @@ impl EuropeMap {
             let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| to_css_class(*shade));
             let title = shade.map(|(_, title)| title.as_str());
             let link = self.links.get(code).map(String::as_str);
-            Some(CountryShape { code, centre, is_small: size == "small", outline, class, title, link })
+            let has_badge = self.badged.contains(code);
+            Some(CountryShape { code, centre, is_small: size == "small", has_badge, outline, class, title, link })
         };
         COUNTRIES.lines().filter(|line| !line.starts_with('#')).filter_map(country).collect()
     }

@@ -4,7 +4,9 @@ mod chart;
 mod map;
 mod pager;
 mod projection;
+mod tabs;
 
 pub use chart::{BarChartTable, ColumnChart, Sparkline};
 pub use map::{CountryShade, EuropeMap, StatusTone};
 pub use pager::Pager;
+pub use tabs::{PageTabs, Tab};

@@ -7,6 +7,7 @@ use crate::frame::FormFields;
 const UNITS_PER_PAGE: usize = 100;
 
 /// Pagination state. Templates that include `ui/pager.html` keep it in a field named `pager`.
+#[derive(Clone)]
 pub struct Pager {
     /// The current page, starting at 1.
     pub page: usize,
@@ -16,6 +17,8 @@ pub struct Pager {
     pub total: usize,
     /// Whether the page shows opened TLP:RED. Paging then uses POST, so that a link can never open TLP:RED.
     pub is_opened: bool,
+    /// The encrypted filter of the list, which every page keeps; empty if there is none.
+    pub filter: String,
     per_page: usize,
 }
 
@@ -28,7 +31,8 @@ impl Pager {
     /// Like `new`, with a custom page size.
     pub fn with_page_size(request: &FormFields, total: usize, per_page: usize, is_opened: bool) -> Self {
         let pages = total.div_ceil(per_page).max(1);
-        Self { page: request.text("page").parse().unwrap_or(1usize).clamp(1, pages), pages, total, is_opened, per_page }
+        let page = request.text("page").parse().unwrap_or(1usize).clamp(1, pages);
+        Self { page, pages, total, is_opened, filter: String::new(), per_page }
     }
 
     /// The positions of the items on this page.

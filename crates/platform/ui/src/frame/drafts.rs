@@ -17,6 +17,11 @@ use super::form::FormFields;
 const LIFETIME_S: u64 = 24 * 60 * 60;
 /// Forms of one account. Another one replaces the oldest.
 const DRAFTS_MAX: usize = 50;
+/// An id is ten digits of time, a hyphen, and twelve random bytes in hexadecimal.
+const ID_BYTES: usize = 35;
+/// Marks a stored pair as the error of a field.
+const ERROR_PREFIX: char = '!';
+const UNAVAILABLE: StoreError = StoreError::Inconsistent { what: "draft" };
 
 /// The forms that people have submitted. All calls block.
 #[derive(Clone)]
@@ -31,30 +36,51 @@ impl DraftStore {
         Self { rows: context.storage.key_value_store(Dataset::ConsoleDrafts).to_encrypted(), context: context.clone() }
     }
 
+    /// An id under which nothing is stored yet. An empty form gets one, so that Back returns to what was then typed.
+    pub fn create_id(&self) -> Result<String, StoreError> {
+        let random = cresset_crypto::random_bytes::<12>().map_err(|_| UNAVAILABLE)?;
+        Ok(format!("{:010}-{}", self.context.hub.now().0, HEXLOWER.encode(&random)))
+    }
+
+    /// Whether an id is well-formed and has not expired.
+    pub fn is_usable_id(&self, id: &str) -> bool {
+        id.len() == ID_BYTES && id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-') && !self.has_expired(id)
+    }
+
     /// Stores a form without its CSRF token, and returns the id for its address.
     pub fn save(&self, account: &AccountId, fields: &FormFields) -> Result<String, StoreError> {
-        let unavailable = || StoreError::Inconsistent { what: "draft" };
-        let random = cresset_crypto::random_bytes::<12>().map_err(|_| unavailable())?;
-        let id = format!("{:010}-{}", self.context.hub.now().0, HEXLOWER.encode(&random));
-        let pairs = Vec::from_iter(fields.pairs().filter(|(name, _)| *name != "token"));
-        let row = serde_json::to_vec(&pairs).map_err(|_| unavailable())?;
+        self.save_as(account, "", fields)
+    }
+
+    /// Like [`Self::save`], but replaces the form with this id, unless the id is unusable.
+    pub fn save_as(&self, account: &AccountId, id: &str, fields: &FormFields) -> Result<String, StoreError> {
+        let id = if self.is_usable_id(id) { id.to_owned() } else { self.create_id()? };
+        let is_kept = |name: &str| !["token", "draft"].contains(&name) && !name.starts_with(ERROR_PREFIX);
+        let values = fields.pairs().filter(|(name, _)| is_kept(name)).map(|(name, value)| (name.to_owned(), value));
+        let errors = fields.errors().iter().map(|(name, reason)| (format!("{ERROR_PREFIX}{name}"), reason.as_str()));
+        let row = serde_json::to_vec(&Vec::from_iter(values.chain(errors))).map_err(|_| UNAVAILABLE)?;
 
         let rows = self.rows.with_prefix(&format!("{account}/"));
         let mut oldest = rows.list_names("")?;
+        oldest.retain(|name| *name != id);
         oldest.sort_unstable();
         oldest.truncate((oldest.len() + 1).saturating_sub(DRAFTS_MAX));
         rows.commit_changes(oldest.into_iter().map(|name| (name, None)).chain([(id.clone(), Some(row))]))?;
         Ok(id)
     }
 
-    /// A form of this account; `None` if it has expired or was erased.
+    /// A form of this account, with its errors; `None` if it has expired or was erased.
     pub fn load(&self, account: &AccountId, id: &str) -> Result<Option<FormFields>, StoreError> {
-        if self.has_expired(id) {
+        if !self.is_usable_id(id) {
             return Ok(None);
         }
 
         let pairs: Option<Vec<(String, String)>> = self.rows.get_json(&format!("{account}/{id}"))?;
-        let add = |fields: FormFields, (name, value): (String, String)| fields.with_value(&name, value);
+        let add = |mut fields: FormFields, (name, value): (String, String)| {
+            let Some(field) = name.strip_prefix(ERROR_PREFIX) else { return fields.with_value(&name, value) };
+            fields.add_error(field, value);
+            fields
+        };
         Ok(pairs.map(|pairs| pairs.into_iter().fold(FormFields::default(), add)))
     }
 

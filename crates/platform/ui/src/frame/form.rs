@@ -61,6 +61,12 @@ impl FormFields {
         self
     }
 
+    /// Replaces the values of a field.
+    pub fn set_value(&mut self, name: &str, value: impl Into<String>) {
+        self.values.retain(|(known, _)| known != name);
+        self.values.push((name.to_owned(), value.into()));
+    }
+
     /// All fields with their values, in order.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.values.iter().map(|(name, value)| (name.as_str(), value.as_str()))

@@ -17,8 +17,9 @@ use tower_http::catch_panic::CatchPanicLayer;
 use url::form_urlencoded::byte_serialize;
 
 use super::error::{PageError, PageResult};
-use super::form::Form;
+use super::form::{Form, FormFields};
 use super::page::{Page, render_with_status};
+use super::redirect::append_notice_id;
 use super::role::Role;
 use super::sessions::SecretPurpose;
 use super::site::ConsoleSite;
@@ -103,7 +104,18 @@ async fn run_if_authorised(viewer: &Viewer, mut request: Request, next: Next) ->
         return error.into_response();
     }
 
-    request.extensions_mut().insert(viewer.clone());
+    let notice_id = FormFields::decode(request.uri().query().unwrap_or_default().as_bytes()).optional_text("notice");
+    let notice_id = notice_id.filter(|_| request.method() == Method::GET);
+    let notice = match &notice_id {
+        Some(id) => viewer.load_notice(id).await,
+        None => Ok(None),
+    };
+    let notice = match notice {
+        Ok(notice) => notice.map(Arc::new),
+        Err(error) => return error.into_response(),
+    };
+    let notice_id = notice_id.filter(|_| notice.is_some());
+    request.extensions_mut().insert(Viewer { notice, ..viewer.clone() });
 
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let address = peer.map(|ConnectInfo(address)| address.ip().to_canonical());
@@ -112,7 +124,12 @@ async fn run_if_authorised(viewer: &Viewer, mut request: Request, next: Next) ->
     activity.record(actor, Activity::Use { is_refused: false });
 
     let effect = if request.method() == Method::POST { RouteEffect::MayChange } else { RouteEffect::Reads };
-    run_and_record_request(activity, actor, effect, request, next).await
+    let response = run_and_record_request(activity, actor, effect, request, next).await;
+
+    // Some objects have a page of their own, to which the notice has to follow.
+    let location = response.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
+    let forwarded = location.zip(notice_id).map(|(location, id)| append_notice_id(location, &id));
+    forwarded.map_or(response, |location| Redirect::to(&location).into_response())
 }
 
 async fn add_security_headers(mut response: Response) -> Response {

@@ -9,6 +9,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 
 use super::error::PageError;
 use super::layout::Layout;
+use super::notice::Notice;
 use super::pivot::{Pivot, PivotLinkCodec};
 use super::role::Role;
 
@@ -36,33 +37,54 @@ pub struct Page {
     pub role: Role,
     /// The navigation and the static files.
     pub layout: Arc<Layout>,
+    /// The outcome of the action that led to this page.
+    pub notice: Option<Arc<Notice>>,
     pub(crate) nav: Option<NavEntry>,
     pub(crate) pivots: PivotLinkCodec,
 }
 
+/// A link in the menu, or a tab of a menu entry.
+pub struct NavLink {
+    /// Its text.
+    pub label: &'static str,
+    /// The path that it opens.
+    pub path: &'static str,
+    /// The name of its icon.
+    pub icon: &'static str,
+    /// Whether the page belongs to it.
+    pub is_current: bool,
+}
+
 impl Page {
-    /// The navigation entries that the viewer sees, under their headings.
-    pub fn group_navigation_entries(&self) -> Vec<(&'static str, Vec<NavEntry>)> {
-        let entries = || self.layout.navigation.iter().copied();
+    /// The menu: one link for each group that has a page. An auditor gets only the log.
+    pub fn list_menu_links(&self) -> Vec<NavLink> {
+        let entries = || self.layout.navigation.iter();
         if self.is_auditor() {
-            return vec![("Audit", entries().filter(|entry| entry.path == "/log").collect())];
+            return entries().filter(|entry| entry.path == "/log").map(|entry| self.link_to(entry)).collect();
         }
-        let entries_in = |group: NavGroup| Vec::from_iter(entries().filter(|entry| entry.group == group));
-        vec![
-            ("Watch", entries_in(NavGroup::Watch)),
-            ("Share", entries_in(NavGroup::Share)),
-            ("Operate", entries_in(NavGroup::Operate)),
-        ]
+
+        let link = |(group, label): (NavGroup, &'static str)| {
+            let first = entries().find(|entry| entry.group == group)?;
+            Some(NavLink { label, is_current: self.nav.is_some_and(|nav| nav.group == group), ..self.link_to(first) })
+        };
+        NavGroup::MENU.into_iter().filter_map(link).collect()
+    }
+
+    /// The pages of this page's menu entry; empty if it has no others.
+    pub fn list_section_links(&self) -> Vec<NavLink> {
+        let is_sibling = |entry: &&NavEntry| self.nav.is_some_and(|nav| nav.group == entry.group);
+        let links = Vec::from_iter(self.layout.navigation.iter().filter(is_sibling).map(|entry| self.link_to(entry)));
+        if self.is_auditor() || links.len() < 2 { Vec::new() } else { links }
+    }
+
+    fn link_to(&self, entry: &NavEntry) -> NavLink {
+        let is_current = self.nav.is_some_and(|nav| nav.path == entry.path);
+        NavLink { label: entry.label, path: entry.path, icon: entry.icon, is_current }
     }
 
     /// Whether the viewer is an auditor.
     pub fn is_auditor(&self) -> bool {
         self.role == Role::Auditor
-    }
-
-    /// Whether this page belongs to the navigation entry with that path.
-    pub fn is_current_nav_path(&self, path: &str) -> bool {
-        self.nav.is_some_and(|nav| nav.path == path)
     }
 
     /// The path of the page of a value.

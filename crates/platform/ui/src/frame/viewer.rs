@@ -10,6 +10,7 @@ use cresset_hub::access::{OutputTarget, Reader};
 use cresset_hub::log::two_person::SignInMethod;
 
 use super::error::PageError;
+use super::notice::Notice;
 use super::page::{FORM_TOKEN, Page};
 use super::pivot::PivotLinkCodec;
 use super::role::Role;
@@ -27,6 +28,8 @@ pub struct Viewer {
     pub method: SignInMethod,
     pub(crate) site: Arc<ConsoleSite>,
     pub(crate) session: SessionSecret,
+    /// The notice that the request's address names.
+    pub(crate) notice: Option<Arc<Notice>>,
 }
 
 impl Viewer {
@@ -49,6 +52,7 @@ impl Viewer {
             may_act: self.may_make_changes(),
             handles_alerts: self.may_make_changes() && self.account.handles_alerts(),
             hub: hub.name(),
+            notice: self.notice.clone(),
             nav,
             layout: self.site.layout.clone(),
             person: self.account.name.clone(),
@@ -107,7 +111,7 @@ impl Viewer {
         let look_up = move || {
             let found = site.sessions.resolve_or_expire_secret(SecretPurpose::Session, &session)?;
             let Some((account, method)) = found else { return Ok(None) };
-            Ok(Role::from_account(&account).map(|role| Self { account, role, method, site, session }))
+            Ok(Role::from_account(&account).map(|role| Self { account, role, method, site, session, notice: None }))
         };
         cresset_tasks::spawn_blocking(look_up).await?
     }

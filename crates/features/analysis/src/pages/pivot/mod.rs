@@ -14,6 +14,7 @@ pub use related::RelatedObjectsCard;
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/about/{token}", get(profile::show_profile))
+        .route("/about/{token}/{tab}", get(profile::show_profile))
         .route("/about/{token}/layer", get(profile::download_layer))
         .route("/about/{token}/sighting", post(profile::report_sighting))
 }

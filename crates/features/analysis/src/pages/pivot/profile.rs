@@ -10,7 +10,8 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text::{defang, format_count_with_noun, format_number, format_timestamp};
 use cresset_ui::{
-    ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, build_download_response, render,
+    ColumnChart, Form, FormFields, Page, PageError, PageResult, PageTabs, Pivot, Tab, Viewer, build_download_response,
+    render,
 };
 use tokio::time::Instant;
 
@@ -18,6 +19,7 @@ use super::entity::{EntityLink, TechniqueMatrix, build_entity_links, build_matri
 use super::link::PivotLink;
 use crate::export::{ResultExportFormat, select_output_target};
 use crate::layer::{LayerRequest, build_attack_navigator_layer};
+use crate::pages::indicators::{IndicatorFilter, IndicatorList, IndicatorTable};
 use crate::pages::navigation::SEARCH;
 use crate::profile::{
     DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, build_profile,
@@ -43,21 +45,27 @@ struct ProfilePage {
     matrices: Vec<TechniqueMatrix>,
     /// Whether the viewer has just reported a sighting.
     is_sighted: bool,
+    tab: Tab,
+    /// `None` for a value, whose page is short.
+    tabs: Option<PageTabs>,
+    indicators: Option<IndicatorTable>,
 }
 
 /// Renders the profile of the value, tag or topic that `token` encodes.
-pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
+pub(super) async fn show_profile(viewer: Viewer, Path(path): Path<Vec<String>>, query: FormFields) -> PageResult {
     let started = Instant::now();
-    let pivot = decode_pivot(&viewer, &token)?;
+    let (token, tab) = Tab::parse_path(&path)?;
+    let pivot = decode_pivot(&viewer, token)?;
 
     // An entity has one page, under its preferred name, to which its aliases lead.
-    let redirect =
-        |topic: String| Ok(Redirect::to(&viewer.pivot_link_codec().encode_url(&Pivot::Topic(topic))).into_response());
+    let redirect = |topic: String| {
+        Ok(Redirect::to(&tab.path(&viewer.pivot_link_codec().encode_url(&Pivot::Topic(topic)))).into_response())
+    };
     if let Some(topic) = find_redirect_topic(&viewer, pivot.clone()).await? {
         return redirect(topic);
     }
 
-    let limit = if query.has("objects", "all") { Some(OBJECTS_MAX) } else { None };
+    let limit = if query.has("objects", "all") || tab == Tab::Indicators { Some(OBJECTS_MAX) } else { None };
     let profile = load_profile(&viewer, pivot.clone(), limit).await?;
     // Pad the response time, which would otherwise reveal that hidden objects matched.
     pad_search_latency(started).await;
@@ -67,19 +75,41 @@ pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, quer
         return redirect(entity.topic.clone());
     }
 
-    render_profile(&viewer, &token, &query, profile)
+    render_profile(&viewer, token, tab, &query, profile).await
 }
 
 /// Renders a loaded profile, with its newest reports first.
-fn render_profile(viewer: &Viewer, token: &str, query: &FormFields, mut profile: SubjectProfile) -> PageResult {
+async fn render_profile(
+    viewer: &Viewer,
+    token: &str,
+    tab: Tab,
+    query: &FormFields,
+    mut profile: SubjectProfile,
+) -> PageResult {
     profile.objects.sort_by_key(|object| std::cmp::Reverse(object.reported_at));
     let entity = profile.entity.as_ref();
     let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();
     let title = if is_value { defang(&profile.name) } else { profile.name.clone() };
     let page = viewer.new_page(SEARCH, title);
 
+    let path = format!("/about/{token}");
+    let mut tabs = PageTabs::new(&path, tab);
+    tabs.add(Tab::Indicators, None);
+    if entity.is_some() {
+        tabs.add(Tab::Related, None);
+    }
+    let indicators = match tab {
+        Tab::Indicators if !is_value => Some(load_indicators(viewer, &profile, tab.path(&path), query.clone()).await?),
+        Tab::Related if entity.is_some() => None,
+        Tab::Overview => None,
+        _ => return Err(PageError::not_found()),
+    };
+
     render(&ProfilePage {
-        path: format!("/about/{token}"),
+        path,
+        tab,
+        tabs: (!is_value).then_some(tabs),
+        indicators,
         seen_with: build_co_occurrence_links(&page, &profile),
         chart: build_day_chart(&profile.days, page.now),
         candidates: entity.map(|entity| build_entity_links(&page, &entity.candidates)).unwrap_or_default(),
@@ -89,6 +119,27 @@ fn render_profile(viewer: &Viewer, token: &str, query: &FormFields, mut profile:
         page,
         profile,
     })
+}
+
+/// Builds the table of the indicators in a profile's reports.
+async fn load_indicators(
+    viewer: &Viewer,
+    profile: &SubjectProfile,
+    path: String,
+    query: FormFields,
+) -> Result<IndicatorTable, PageError> {
+    let objects = profile.objects.iter().filter_map(|object| ObjectUuid::parse_hyphenated(&object.uuid).ok()).collect();
+    let filter = IndicatorFilter::from_request(viewer, &query)?;
+    let person = viewer.clone();
+    let load = viewer.read(move |reader| {
+        let reader = reader.for_unmarked_output();
+        let list = IndicatorList::load(person.context(), &reader, objects, filter)?;
+        Ok(list.into_table(&person, &reader, path, &query, false, Vec::new())?)
+    });
+
+    let mut table = load.await?;
+    table.heading = "Indicators in its reports";
+    Ok(table)
 }
 
 pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
@@ -173,6 +224,10 @@ async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Re
 }
 
 impl ProfilePage {
+    fn is_overview(&self) -> bool {
+        self.tab == Tab::Overview
+    }
+
     fn verdict_css_class(&self) -> &'static str {
         match self.profile.verdict {
             ProfileVerdict::Active | ProfileVerdict::Exploited => "bad",

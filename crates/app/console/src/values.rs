@@ -1,0 +1,187 @@
+//! The actions on selected values: report them as seen, take them to a case or an event, or export them.
+//!
+//! Indicator tables and the results of look-ups all post here. No action reads TLP:RED.
+
+use std::collections::HashSet;
+
+use axum::Router;
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Redirect};
+use axum::routing::post;
+use cresset_analysis::export::{ResultExportFormat, select_output_target};
+use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorList, ListedIndicator, find_indicators};
+use cresset_gateway::limits::pad_search_latency;
+use cresset_interop::sightings::{Sighting, SightingKind};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_ui::text::{defang, format_count_with_noun};
+use cresset_ui::{Form, FormFields, Notice, PageError, PageResult, Viewer, parse_local_path, parse_object_id};
+use tokio::time::Instant;
+
+const VALUES_MAX: usize = 10_000;
+const VALUE_BYTES_MAX: usize = 8 << 10;
+const OBJECTS_MAX: usize = 1_000;
+/// How many values a notice names.
+const NAMED_MAX: usize = 5;
+
+/// The distinct values of a form, and the objects in which they were selected, if it says so.
+#[derive(Clone)]
+struct Selection {
+    values: Vec<String>,
+    objects: Vec<ObjectUuid>,
+}
+
+pub(crate) fn routes() -> Router {
+    Router::new().route("/values/act", post(act_on_values)).route("/values/filter", post(apply_filter))
+}
+
+/// Returns to a table, with the typed filter encrypted in its address.
+async fn apply_filter(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    let path = parse_local_path(fields.text("back")).ok_or_else(PageError::not_found)?;
+    Ok(Redirect::to(&IndicatorFilter::from_request(&viewer, &fields)?.to_address(&path)).into_response())
+}
+
+async fn act_on_values(viewer: Viewer, headers: HeaderMap, Form { fields, .. }: Form) -> PageResult {
+    let started = Instant::now();
+    let selection = Selection::from_form(&fields)?;
+    let response = match fields.text("action") {
+        "csv" => export_as_csv(&viewer, selection, &fields).await,
+        "seen" => report_sightings(&viewer, &selection, &find_return_path(&fields, &headers)).await,
+        "case" | "event" => open_prefilled_form(&viewer, &selection, &fields).await,
+        _ => Err(PageError::bad_request("The form does not say what to do with the values.")),
+    };
+
+    // The response time must not reveal that hidden objects have a value.
+    pad_search_latency(started).await;
+    response
+}
+
+/// The page that has sent the form.
+fn find_return_path(fields: &FormFields, headers: &HeaderMap) -> String {
+    let referrer = headers.get(header::REFERER).and_then(|value| value.to_str().ok());
+    parse_local_path(fields.text("back"))
+        .or_else(|| parse_local_path(referrer?))
+        .unwrap_or_else(|| "/search".to_owned())
+}
+
+impl Selection {
+    fn from_form(fields: &FormFields) -> Result<Self, PageError> {
+        let mut known = HashSet::new();
+        let lines = fields.pairs().filter(|(name, _)| *name == "values").flat_map(|(_, text)| text.lines());
+        let distinct = lines.map(str::trim).filter(|value| !value.is_empty() && known.insert(*value));
+        let values = Vec::from_iter(distinct.take(VALUES_MAX + 1).map(str::to_owned));
+        if values.len() > VALUES_MAX || values.iter().any(|value| value.len() > VALUE_BYTES_MAX) {
+            let message = format!("Select at most {VALUES_MAX} values, each of at most {VALUE_BYTES_MAX} bytes.");
+            return Err(PageError::bad_request(message));
+        }
+
+        let objects = fields.text("objects").split_whitespace().take(OBJECTS_MAX).map(parse_object_id);
+        Ok(Self { values, objects: objects.collect::<Result<_, _>>()? })
+    }
+
+    /// Finds the indicator for each value, for an action that only operators may take.
+    async fn look_up_for_operator(&self, viewer: &Viewer) -> Result<Vec<Option<ListedIndicator>>, PageError> {
+        viewer.require_operator()?;
+        if self.values.is_empty() {
+            return Err(nothing_selected_error());
+        }
+
+        let context = viewer.context().clone();
+        let Self { values, objects } = self.clone();
+        viewer.read(move |reader| Ok(find_indicators(&context, reader, &objects, &values)?)).await
+    }
+}
+
+fn nothing_selected_error() -> PageError {
+    PageError::bad_request("No value is selected.").with_hint("Go back, and tick at least one.")
+}
+
+/// Exports the selected indicators, or without a selection all that the table's filter accepts.
+///
+/// The rows come from the reader for CSV and never from the form, so policy decides on each of them.
+async fn export_as_csv(viewer: &Viewer, Selection { values, objects }: Selection, fields: &FormFields) -> PageResult {
+    if values.is_empty() && objects.is_empty() {
+        return Err(nothing_selected_error());
+    }
+
+    let filter = IndicatorFilter::from_request(viewer, fields)?;
+    let context = viewer.context().clone();
+    let export = viewer.read_for_output(select_output_target(Some(ResultExportFormat::Csv)), move |reader| {
+        let list = if values.is_empty() {
+            IndicatorList::load(&context, reader, objects, filter)?
+        } else {
+            let found = find_indicators(&context, reader, &objects, &values)?;
+            IndicatorList::from_entries(found.into_iter().flatten().collect())
+        };
+        list.download_as_csv(&context, reader)
+    });
+    export.await
+}
+
+/// Reports one sighting for each indicator, and returns to the page with the values that got none.
+async fn report_sightings(viewer: &Viewer, selection: &Selection, path: &str) -> PageResult {
+    let found = selection.look_up_for_operator(viewer).await?;
+    let found = Vec::from_iter(found.into_iter().map(|entry| entry.filter(|entry| entry.takes_sightings)));
+    let skipped = selection.values.iter().zip(&found).filter(|(_, entry)| entry.is_none());
+    let skipped = Vec::from_iter(skipped.map(|(value, _)| defang(value)));
+
+    let context = viewer.context().clone();
+    let principal = viewer.account.principal();
+    let seen = context.hub.now();
+    let to_sighting = |entry: &ListedIndicator| {
+        let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+        let sighting =
+            Sighting { uuid, event: entry.object(), attribute: entry.indicator.uuid, seen, kind: SightingKind::Seen };
+        (sighting, "console".to_owned())
+    };
+    let list = IndicatorList::from_entries(found.into_iter().flatten().collect());
+    let sightings = Vec::from_iter(list.entries().iter().map(to_sighting));
+
+    let store = move || Ok(context.sightings.store_reported(&principal, sightings)?.len());
+    let stored = viewer.run_blocking_for_page(store).await?;
+    viewer.redirect_with_notice(path, &describe_sightings(stored, &skipped))
+}
+
+fn describe_sightings(stored: usize, skipped: &[String]) -> Notice {
+    let mut lines = Vec::new();
+    if stored > 0 {
+        lines.push("The hubs that have the values are told, as far as their markings allow.".to_owned());
+    }
+    if !skipped.is_empty() {
+        let count = format_count_with_noun(skipped.len(), "value");
+        let named = skipped.get(..NAMED_MAX).unwrap_or(skipped).join(", ");
+        let rest = if skipped.len() > NAMED_MAX { " and others" } else { "" };
+        lines.push(format!("For {count}, no indicator outside TLP:RED takes a sighting: {named}{rest}."));
+    }
+
+    let heading = format!("Recorded {}", format_count_with_noun(stored, "sighting"));
+    Notice { heading, lines, is_warning: !skipped.is_empty() }
+}
+
+/// Opens the editor of an event, or the form for an addition to a case. The values take their labels with them.
+async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &FormFields) -> PageResult {
+    let found = selection.look_up_for_operator(viewer).await?;
+    let markings = || found.iter().flatten().map(|entry| &entry.indicator.marking);
+    let text_tlp = Tlp::ALL.into_iter().find(|tlp| fields.has("text_label", tlp) && found.iter().any(Option::is_none));
+    let tlp = markings().map(|marking| marking.tlp).chain(text_tlp).max();
+    let is_exercise = markings().any(|marking| marking.exercise);
+
+    let mut form = FormFields::default();
+    let mut lines = Vec::new();
+    let path = if fields.has("action", "event") {
+        // The editor gives an event the labels of its text, if they are stricter than its author's.
+        lines.extend(tlp.filter(|tlp| *tlp > Tlp::Clear).map(|tlp| tlp.label().to_owned()));
+        lines.extend(markings().any(|marking| marking.pap == Pap::Red).then(|| Pap::Red.label().to_owned()));
+        form.set_value("tags", if is_exercise { "exercise:cresset" } else { "" });
+        "/write"
+    } else {
+        lines.extend(is_exercise.then(|| "From an exercise:".to_owned()));
+        form.set_value("quoted_label", tlp.map_or("", Tlp::label));
+        "/notes/new"
+    };
+
+    lines.extend(selection.values.iter().cloned());
+    form.set_value("text", lines.join("\n"));
+    viewer.save_draft(&mut form).await?;
+    Ok(Redirect::to(&format!("{path}?draft={}", form.text("draft"))).into_response())
+}

@@ -1,0 +1,65 @@
+//! Gives each form an address, under which its latest state is kept. Back, Reload and a plan's Edit all lead there.
+
+use std::ops::ControlFlow;
+
+use axum::response::{IntoResponse, Redirect, Response};
+use cresset_protocol::object::marking::Tlp;
+use cresset_ui::{DraftStore, FormFields, PageError, Viewer, parse_object_id};
+use url::form_urlencoded::Serializer;
+
+use crate::cases::find_strictest_tlp;
+use crate::release::render_tlp_red_prompt;
+
+/// The parameters with which a link may fill an empty form.
+const LINKED_FIELDS: [&str; 2] = ["about", "object"];
+
+/// Finds the form that a GET of `path` shows, or else the response that it gets.
+pub(super) async fn open_form(
+    viewer: &Viewer,
+    path: &str,
+    query: &FormFields,
+) -> Result<ControlFlow<Response, FormFields>, PageError> {
+    viewer.require_operator()?;
+    let id = query.text("draft");
+    if let Some(form) = viewer.load_draft(id).await? {
+        if shows_stored_red(viewer, &form).await? {
+            return render_tlp_red_prompt(viewer, "Opens on request", FormFields::default()).map(ControlFlow::Break);
+        }
+        return Ok(ControlFlow::Continue(form));
+    }
+
+    let linked = LINKED_FIELDS.into_iter().filter_map(|name| Some((name, query.optional_text(name)?)));
+    let store = DraftStore::new(viewer.context());
+    if store.is_usable_id(id) {
+        let form = FormFields::default().with_value("draft", id);
+        return Ok(ControlFlow::Continue(linked.fold(form, |form, (name, value)| form.with_value(name, value))));
+    }
+
+    let id = store.create_id()?;
+    let query = Serializer::new(String::new()).extend_pairs(linked).append_pair("draft", &id).finish();
+    Ok(ControlFlow::Break(Redirect::to(&format!("{path}?{query}")).into_response()))
+}
+
+/// Loads the form at an address, after the person has asked to open its TLP:RED.
+pub(super) async fn reopen_form(viewer: &Viewer, query: &FormFields) -> Result<FormFields, PageError> {
+    viewer.load_draft(query.text("draft")).await?.ok_or_else(PageError::not_found)
+}
+
+/// Stores a form, and redirects to it. Returns `None` if it shows stored TLP:RED, which only a POST may.
+pub(super) async fn return_to_form(
+    viewer: &Viewer,
+    path: &str,
+    form: &mut FormFields,
+) -> Result<Option<Response>, PageError> {
+    let is_red = shows_stored_red(viewer, form).await?;
+    viewer.save_draft(form).await?;
+    Ok((!is_red).then(|| Redirect::to(&format!("{path}?draft={}", form.text("draft"))).into_response()))
+}
+
+/// Whether a form was filled from an object with TLP:RED. Fails if the person may no longer see that object.
+async fn shows_stored_red(viewer: &Viewer, form: &FormFields) -> Result<bool, PageError> {
+    let Some(id) = form.optional_text("correct").or_else(|| form.optional_text("replaces")) else { return Ok(false) };
+    let id = parse_object_id(&id)?;
+    let tlp = viewer.read(move |reader| find_strictest_tlp(reader, &id)).await?;
+    Ok(tlp.ok_or_else(PageError::not_found)? == Tlp::Red)
+}

@@ -1,0 +1,134 @@
+//! The indicator table, with its filter, selection and actions.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+use cresset_hub::detection::DetectionDecision;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::Tlp;
+use cresset_ui::{Page, Pager, Viewer};
+
+use super::filter::IndicatorFilter;
+use crate::pages::navigation::SEARCH;
+
+/// The length of a page of the table.
+pub const ROWS_PER_PAGE: usize = 50;
+
+/// One page of indicators. It is written into a template as `{{ table }}`.
+#[derive(Template)]
+#[template(path = "indicators.html")]
+pub struct IndicatorTable {
+    page: Page,
+    /// The path of the tab that has the table.
+    path: String,
+    /// The objects that it lists, one a line. Actions look there first.
+    objects: String,
+    filter: IndicatorFilter,
+    pager: Pager,
+    rows: Vec<IndicatorTableRow>,
+    /// What the rows are.
+    pub heading: &'static str,
+    /// Whether it shows only the first rows, with a link to the tab.
+    pub is_preview: bool,
+    /// Whether there are more indicators than can be listed.
+    pub is_cut: bool,
+    /// The path of the object, if the table lists one. Rows then have their sightings, and buttons to report them.
+    pub object_path: Option<String>,
+    /// The strictest label of the values that only a text names, and whose label no look-up would find.
+    pub text_tlp: Option<Tlp>,
+}
+
+/// A row of the table.
+#[derive(Default)]
+pub struct IndicatorTableRow {
+    /// The UUID of its unit, in the table of one object.
+    pub id: Option<String>,
+    /// Its type.
+    pub kind: String,
+    /// Its values, not defanged.
+    pub values: Vec<String>,
+    /// A title or prose, beside the values or in their place.
+    pub text: String,
+    /// The malware that an event names.
+    pub malware: Option<String>,
+    /// Comments and the like, each on a line.
+    pub remarks: Vec<String>,
+    /// Long texts, which are folded.
+    pub folded: Vec<String>,
+    /// Its label and other restrictions, unless they are those of the page.
+    pub marking: Option<(Tlp, String)>,
+    /// Whether it is TLP:RED, which no action may carry elsewhere.
+    pub is_red: bool,
+    /// `None` unless it is used for detection.
+    pub score: Option<u8>,
+    /// The number of its sightings.
+    pub seen: u64,
+    /// The number of reports that it is a false positive.
+    pub false_positives: u64,
+    /// Whether this hub counts it as a false positive.
+    pub is_disputed: bool,
+    /// The path and title of the newest object that has it, in a table of several.
+    pub source: Option<(String, String)>,
+}
+
+impl HtmlSafe for IndicatorTable {}
+
+impl IndicatorTable {
+    /// The table at `path`, of which `rows` are the page that `pager` selects.
+    pub fn new(
+        viewer: &Viewer,
+        path: String,
+        objects: &[ObjectUuid],
+        filter: IndicatorFilter,
+        mut pager: Pager,
+        rows: Vec<IndicatorTableRow>,
+    ) -> Self {
+        pager.filter.clone_from(&filter.token);
+        Self {
+            page: viewer.new_page(SEARCH, ""),
+            path,
+            objects: Vec::from_iter(objects.iter().map(|id| id.hyphenated())).join("\n"),
+            filter,
+            pager,
+            rows,
+            heading: "Indicators",
+            is_preview: false,
+            is_cut: false,
+            object_path: None,
+            text_tlp: None,
+        }
+    }
+
+    /// The address to which an action returns.
+    fn format_address(&self) -> String {
+        if let Some(overview) = self.object_path.as_ref().filter(|_| self.is_preview) {
+            return overview.clone();
+        }
+
+        let separator = if self.filter.is_empty() { '?' } else { '&' };
+        format!("{}{separator}page={}", self.filter.to_address(&self.path), self.pager.page)
+    }
+}
+
+impl IndicatorTableRow {
+    /// Records the indicator's score, or why it is unfit for detection.
+    pub fn add_decision(&mut self, decision: &DetectionDecision) {
+        if !decision.is_fit_for_detection() {
+            self.remarks.push(format!("Not for detection: {decision}"));
+            return;
+        }
+
+        self.score = Some(decision.score);
+        if decision.assessment.hubs > 1 {
+            self.remarks.push(format!("Reported by {}", decision.assessment.describe_reporters()));
+        }
+    }
+
+    /// Whether it gets a check box. A selection has one value a line, so a rule cannot be part of one.
+    fn is_selectable(&self) -> bool {
+        !self.is_red && !self.values.is_empty() && !self.values.iter().any(|value| value.contains(['\n', '\r']))
+    }
+
+    fn join_values(&self) -> String {
+        self.values.join("\n")
+    }
+}

@@ -1,0 +1,113 @@
+//! From a form through its plan to the object, and back to the form.
+
+use axum::http::StatusCode;
+use cresset_gateway::fixture::TestPermission::{Cleared, Publishes};
+
+use super::browser::{Bench, Browser};
+use super::{event, uuid};
+
+const MAIL: &str = "\nDear colleagues,\n\nIt talks to relay.harbour[.]example and stage.harbour[.]example daily.\n\
+                    Tylko do wiadomości adresata.\n";
+
+fn read_input(page: &str, name: &str) -> String {
+    page.split_once(&format!(r#"name="{name}" value=""#)).unwrap().1.split('"').next().unwrap().to_owned()
+}
+
+async fn release(author: &Browser, plan: &str) -> String {
+    author.submit(plan, &[("action", "release"), ("digest", &author.digest(plan).await), ("text_read", "yes")]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_is_edited_in_its_form_says_what_is_blocked_and_leads_to_the_event() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes]).await;
+    let address = author.get("/write").await.header("location").to_owned();
+    let draft = read_input(&author.get(&address).await.text(), "draft");
+    assert_eq!(author.submit("/write", &[("draft", &draft), ("text", MAIL), ("action", "find")]).await, address);
+
+    let digest = read_input(&author.get(&address).await.text(), "digest");
+    let picks = [("pick", "0"), ("pick_detect", "0"), ("pick", "1"), ("pick_detect", "1")];
+    let base = [("draft", &*draft), ("text", MAIL), ("digest", &digest), ("label", "green"), ("action", "plan")];
+    let form = |more: &[(&'static str, &'static str)]| [&base[..], &picks[..], more].concat();
+    assert_eq!(author.submit("/write", &form(&[])).await, address);
+    assert!(author.get(&address).await.text().contains("This field is required"));
+
+    let first = author.submit("/write", &form(&[("title", "Tpyo")])).await;
+    let page = author.get(&first).await.text();
+    for expected in ["<bdi>Tpyo</bdi> goes to", "2 values will not be blocked", "line 5: <bdi>Tylko", &address] {
+        assert!(page.contains(expected), "{expected}: {page}");
+    }
+    assert!(!page.contains("Seen on"));
+    assert!(author.get(&address).await.text().contains(r#"value="Tpyo""#));
+    let colleague = bench.person(&[Publishes]).await;
+    assert!(
+        !colleague.get(&first).await.text().contains(&draft) && !colleague.get(&address).await.text().contains("Tpyo")
+    );
+
+    let second = author.submit("/write", &form(&[("title", "Typo"), ("blocking", "PAP:GREEN")])).await;
+    assert_eq!(author.get(&first).await.status, StatusCode::NOT_FOUND);
+    assert!(!author.get(&second).await.text().contains("will not be blocked"));
+
+    let object = release(&author, &second).await;
+    let page = author.get(&object).await.text();
+    assert!(page.contains("<h1>Typo</h1>") && page.contains("<b>Released</b>") && page.contains("PAP:GREEN"), "{page}");
+    assert!(!author.get(&address).await.text().contains("Typo"));
+    let correction = author.follow("/write", &[("correct", &read_input(&page, "correct"))]).await;
+    assert!(correction.contains(r#"value="PAP:GREEN" checked"#));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn selected_values_take_their_label_to_an_event_and_a_case() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes]).await;
+    bench.publish(event(1, "amber", &[""]), 0).await;
+    let values = ("values", "host1-0.example.org\n203.0.113.9");
+    let editor = author.follow("/values/act", &[("action", "event"), values]).await;
+    assert!(editor.contains("Pick from 2 values") && editor.contains("The text is marked tlp:amber"), "{editor}");
+
+    let plan = author.submit("/cases/new", &[("title", "Heron"), ("label", "green"), ("to", "LU")]).await;
+    let object = release(&author, &plan).await;
+    let case = author.get(&object).await.header("location").to_owned();
+    assert!(author.get(&case).await.text().contains("<b>Released</b>"), "{case}");
+
+    let id = case.trim_start_matches("/cases/").split('?').next().unwrap();
+    let form = author.follow("/values/act", &[("action", "case"), values]).await;
+    assert!(form.contains(&format!(r#"<option value="{id}""#)) && form.contains(values.1), "{form}");
+    let note = [("about", id), ("text", values.1), ("quoted_label", &read_input(&form, "quoted_label"))];
+    let plan = author.submit("/notes/new", &note).await;
+    let page = author.get(&release(&author, &plan).await).await.text();
+    assert!(page.contains("<h1>Heron</h1>") && page.contains(values.1) && page.contains("TLP:AMBER"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_address_of_a_form_does_not_open_red() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes, Cleared]).await;
+    bench.publish(event(1, "red", &[""]), 0).await;
+    let editor = author.post("/write", &[("correct", &uuid(1))]).await.text();
+    let address = format!("/write?draft={}", read_input(&editor, "draft"));
+    let reads = bench.red_reads();
+
+    let closed = author.get(&address).await.text();
+    assert!(closed.contains("Open TLP:RED") && !closed.contains("Campaign") && bench.red_reads() == reads);
+    assert!(author.post(&address, &[("open", "yes")]).await.text().contains("host1-0.example.org"));
+    assert_eq!(bench.red_reads(), reads + 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_draft_expires_after_a_day() {
+    let bench = Bench::start().await;
+    let account = bench.person(&[]).await.account;
+    let store = cresset_ui::DraftStore::new(&bench.context);
+    let id =
+        store.save(&account, &cresset_ui::FormFields::default().with_value("text", "anna@victim.example")).unwrap();
+    bench.hub.pass(24 * 3_600);
+    assert!(store.load(&account, &id).unwrap().is_none());
+
+    store.delete_expired().unwrap();
+    let needle = cresset_hub::subject::SubjectValueMatcher::new("anna@victim.example").unwrap();
+    cresset_hub::subject::GatewayData::search_and_erase_selected(&store, &needle, &mut |_| {
+        panic!("it is still stored")
+    })
+    .unwrap();
+}
