@@ -1,3 +1,22 @@
-//! Finds the addresses, names, URLs and hashes in a text log.
+//! Finds the addresses, names, URLs and hashes in a text log of any layout and size.
+//!
+//! A [`LogScanner`] reads the log once, and asks its caller about each distinct value in batches. Its memory does not grow with
+//! the log. This code runs for every byte, so it has a crate of its own that every profile optimises.
 //!
 //! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod error;
+mod input;
+mod scanner;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod unescape;
+mod values;
+
+pub use error::LogError;
+pub use scanner::{LogScanner, LogStatistics};
+pub use tally::Occurrences;

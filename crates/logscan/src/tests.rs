@@ -1,0 +1,125 @@
+//! Logs of common programs, with invented values.
+
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use crate::{LogError, LogScanner, LogStatistics, Occurrences};
+
+struct Scan {
+    values: Vec<String>,
+    hits: Vec<Occurrences>,
+    statistics: LogStatistics,
+    error: Option<LogError>,
+}
+
+/// Every value is a hit of its own.
+fn scan(log: &[u8]) -> Scan {
+    let mut scanner = LogScanner::open(Box::new(log)).unwrap();
+    let mut values = Vec::new();
+    loop {
+        let result = scanner.read_block();
+        let first = values.len() as u32;
+        values.extend_from_slice(scanner.pending_values());
+        scanner.settle(&Vec::from_iter((first..values.len() as u32).map(Some)));
+        if !matches!(result, Ok(true)) {
+            return Scan { values, statistics: scanner.statistics(), hits: scanner.into_hits(), error: result.err() };
+        }
+    }
+}
+
+fn gzip(text: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(text).unwrap();
+    encoder.finish().unwrap()
+}
+
+#[test]
+fn values_are_found_in_the_fields_of_any_layout() {
+    let md5 = "D41D8CD98F00B204E9800998ECF8427E";
+    for (line, expected) in [
+        (
+            "1700000000.123456\tCab\t192.0.2.1\t80\tGET\ta.example\t/gate?x\t1.1",
+            "192.0.2.1 a.example http://a.example/gate?x",
+        ),
+        (r#"{"dest_ip":"2001:db8::7","hostname":"a.example","url":"\/p"}"#, "2001:db8::7 a.example http://a.example/p"),
+        ("12:00:01 client 192.0.2.1#5353 (a.example): query: a.example. IN A", "192.0.2.1 a.example"),
+        ("PACKET UDP Rcv 192.0.2.1 Q A (3)www(10)heron-mail(3)org(0)", "192.0.2.1 www.heron-mail.org"),
+        (
+            "TCP_MISS/200 GET http://a.example/b.example - DIRECT/192.0.2.1",
+            "http://a.example/b.example a.example 192.0.2.1",
+        ),
+        ("CONNECT a.example:443 HTTP/1.1", "a.example"),
+        ("srcip=192.0.2.1 dstip=192.0.2.2:443", "192.0.2.1 192.0.2.2"),
+        ("for outside:192.0.2.1/443 to inside:2001:db8::7/1234", "192.0.2.1 2001:db8::7"),
+        ("rule 3: 192.0.2.1.1234 > 192.0.2.2.80: Flags", "192.0.2.1 192.0.2.2"),
+        ("from [2001:db8::7]:443 and ::ffff:192.0.2.1", "2001:db8::7 192.0.2.1"),
+        (&format!("Hashes: MD5={md5},IMPHASH=0"), md5),
+        (r#""Address:\t192.0.2.1\r\n\\\\tool.example\\share""#, "192.0.2.1 tool.example"),
+        ("fingerprint=D4:1D:8C:D9:8F:00:B2:04:E9:80:09:98:EC:F8:42:7E", md5),
+        ("Address:#011192.0.2.1#015", "192.0.2.1"),
+        ("from=<ann+x@a.example>", "ann+x@a.example a.example"),
+        ("1,https://a.example/x,192.0.2.1", "https://a.example/x https://a.example/x,192.0.2.1 a.example 192.0.2.1"),
+        ("ftp://ann:secret@a.example/", "ftp://ann:secret@a.example/ a.example"),
+        ("a[.]example/x", "a.example http://a.example/x"),
+    ] {
+        assert_eq!(scan(line.as_bytes()).values.join(" "), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_part_of_a_word_is_no_value() {
+    let line = "1192.0.2.1 192.0.2.1000 1.192.0.2.1 192.0.2.1.5 v192.0.2.1 std::face::d 12:30:59 00:1a:2b:3c:4d:5e \
+                0d41d8cd98f00b204e9800998ecf8427e nota.example a.example.org";
+    assert_eq!(scan(line.as_bytes()).values, ["nota.example", "a.example.org"]);
+}
+
+#[test]
+fn lines_are_counted_across_blocks_and_the_first_is_kept() {
+    let log = "nothing\n".to_owned() + &"from 192.0.2.1 to 192.0.2.1\r\n".repeat(30_000) + "a.example";
+    let found = scan(log.as_bytes());
+    let hits = Vec::from_iter(found.hits.iter().map(|hit| (hit.lines, hit.first_line, hit.excerpt.as_str())));
+    assert_eq!(hits, [(30_000, 2, "from 192.0.2.1 to 192.0.2.1"), (1, 30_002, "a.example")]);
+    assert_eq!(found.statistics, LogStatistics { lines: 30_002, invalid_lines: 0, long_lines: 0 });
+}
+
+#[test]
+fn invalid_bytes_and_long_lines_are_counted_and_searched() {
+    let long = String::from_iter((0..60_000).map(|number| format!("h{number}.example ")));
+    let found = scan(&[b"caf\xe9 \xffa.example\0\0\n", long.as_bytes(), b"\nb.example\n"].concat());
+    assert_eq!(found.statistics, LogStatistics { lines: 3, invalid_lines: 1, long_lines: 1 });
+    assert_eq!(found.values.len(), 60_002);
+    assert!(found.values[1..=60_000].iter().eq(long.split_whitespace()));
+    assert!(found.hits[30_001].excerpt.contains("h30000.example"));
+    assert_eq!((found.values[0].as_str(), found.hits[60_001].first_line), ("a.example", 3));
+}
+
+#[test]
+fn gzip_and_utf16_give_the_same_values() {
+    let text = "a.example é 😀\r\n192.0.2.1\r\n";
+    let little = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let big = Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes));
+    for log in [gzip(&little), little, big, [gzip(b"a.example\n"), gzip(b"192.0.2.1")].concat()] {
+        let found = scan(&log);
+        assert!(found.values == ["a.example", "192.0.2.1"] && found.error.is_none(), "{:?}", found.values);
+    }
+}
+
+#[test]
+fn a_cut_off_archive_is_an_error_after_its_whole_values() {
+    let log = String::from_iter((1_000..3_000).map(|number| format!("h{number}.example\n")));
+    let archive = gzip(log.as_bytes());
+    for length in (archive.len() / 2..archive.len()).step_by(97) {
+        let found = scan(&archive[..length]);
+        assert!(matches!(found.error, Some(LogError::Archive(_))), "{length}");
+        assert!(!found.values.is_empty() && found.values.iter().eq(log.lines().take(found.values.len())), "{length}");
+    }
+}
+
+#[test]
+fn other_archives_and_binary_logs_are_refused() {
+    for file in [b"PK\x03\x04....".to_vec(), gzip(b"ElfFile\0...."), gzip(&gzip(b"a.example"))] {
+        assert!(matches!(LogScanner::open(Box::new(file.as_slice())), Err(LogError::NotText(_))));
+    }
+}
