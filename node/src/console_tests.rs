@@ -140,7 +140,7 @@ async fn red_opens_only_on_request_and_into_the_reading_log() {
         let page = person.get(path).await.text();
         assert!(page.contains("Opens on request") && !page.contains("Campaign") && !page.contains("host"), "{path}");
     }
-    let search = person.post("/search", &[("values", "host1-0[.]example.org")]).await.text();
+    let search = person.get(&person.submit("/search", &[("values", "host1-0[.]example.org")]).await).await.text();
     assert!(search.contains("0 of 1 value") && search.contains("except TLP:RED"));
     assert_eq!(bench.red_reads(), 0);
 

@@ -43,7 +43,17 @@ export async function aPastedListIsFiltered({ browser, at }) {
   await press(page, "Search the list");
   assert.deepEqual(await inspect(page, "search-list"), []);
   await press(page, /^Known/);
-  assert.match(await text(page), /rail\[\.\]nuit-tickets\[\.\]example\s+In 2 objects\s+EE, LU/);
+  assert.match(await text(page), /lures sent to rail operators[^]*rail\[\.\]nuit-tickets\[\.\]example[^]*In 2 objects\s+EE, LU/);
   assert.ok((await page.locator("main tbody tr").count()) < 10);
+  await press(page, /lures sent to rail operators/, "link");
+  await page.goBack();
+  assert.match(await text(page), /of 199 values known/);
+
+  await page.goto("/search");
+  const buffer = Buffer.from("query: other.example\nquery: cdn.rail.nuit-tickets.example IN A\n");
+  await page.getByLabel("Log file").setInputFiles({ name: "dns.log", mimeType: "text/plain", buffer });
+  await press(page, "Check the log");
+  assert.match(await text(page), /1 hit[^]*rail operators[^]*Line 2: query: cdn/);
+  assert.deepEqual(await inspect(page, "search-log"), []);
   await close(page);
 }

@@ -1,4 +1,4 @@
-//! The control routes for searches, related objects and profiles. Each takes an [`AccountScopedRequest`].
+//! The control routes for searches, related objects and profiles. Those that read take an [`AccountScopedRequest`].
 
 use axum::body::Body;
 use axum::extract::State;
@@ -17,10 +17,12 @@ use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile};
 use crate::related::RelatedObjects;
 use crate::search::{SearchPage, SearchRequest, search};
+use crate::sightings::{SightingRequest, SightingResponse, report_sightings};
 
 pub(crate) const RELATED_ROUTE: &str = "/v1/search/related";
 pub(crate) const PROFILE_ROUTE: &str = "/v1/search/profile";
 pub(crate) const LAYER_ROUTE: &str = "/v1/search/layer";
+pub(crate) const SIGHTINGS_ROUTE: &str = "/v1/sightings";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -40,6 +42,7 @@ pub(crate) fn build_router(context: GatewayContext) -> Router {
         .route(RELATED_ROUTE, post(serve_related_objects))
         .route(PROFILE_ROUTE, post(serve_subject_profile))
         .route(LAYER_ROUTE, post(serve_navigator_layer))
+        .route(SIGHTINGS_ROUTE, post(handle_sightings))
         .with_state(context)
 }
 
@@ -60,6 +63,14 @@ async fn handle_lookup(State(context): State<GatewayContext>, body: Body) -> Api
             Ok(look_up_values(context, reader, &request)?)
         });
     Ok(Json(table.await?))
+}
+
+async fn handle_sightings(State(context): State<GatewayContext>, body: Body) -> ApiResult<SightingResponse> {
+    let request: SightingRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
+    let response = read_as_account(&context, None, OutputTarget::INTERACTIVE, move |context, reader| {
+        Ok(report_sightings(context, reader, request, "log")?)
+    });
+    Ok(Json(response.await?))
 }
 
 async fn serve_related_objects(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {

@@ -21,6 +21,9 @@ pub enum AnalysisError {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// Another service failed.
+    #[error(transparent)]
+    Service(#[from] ServiceError),
 }
 
 /// An invalid field in a request.
@@ -57,6 +60,7 @@ impl From<AnalysisError> for ServiceError {
         match error {
             AnalysisError::Query(error) => Self::usage_error(error),
             AnalysisError::Store(error) => error.into(),
+            AnalysisError::Service(error) => error,
         }
     }
 }
@@ -66,6 +70,7 @@ impl From<AnalysisError> for HttpError {
         match error {
             AnalysisError::Query(error) => Self::bad_request(error.to_string())
                 .with_fields(json!([{ "field": error.field, "position": error.position, "reason": error.reason }])),
+            AnalysisError::Service(error) => error.into(),
             AnalysisError::Store(error) => error.into(),
         }
     }

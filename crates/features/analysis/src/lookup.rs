@@ -1,22 +1,25 @@
 //! Bulk look-up: reports which values of a list are known.
 
-use std::collections::{BTreeSet, HashSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery, ValueMatches};
-use cresset_hub::benign::parse_value;
+use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery};
 use cresset_hub::text::format_utc_time;
-use cresset_interop::benign::{BenignCategory, Guard};
-use cresset_interop::observable::{SearchValue, in_text};
-use cresset_protocol::ids::{Country, ObjectUuid};
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError, quote_input};
 use crate::export::{ResultExportFormat, format_csv_row};
-use crate::row::find_visible_origin_country;
+pub use crate::pasted::extract_values;
+use crate::pasted::{extract_line_values, strip_key, take_distinct};
+use crate::resolve::{
+    Blocking, Finding, Holder, IndirectMatch, ProfileVerdict, Resolution, explain_benign, resolve_values,
+};
+pub use crate::resolve::{detect_type_and_search_terms, is_plain_text_value};
+use crate::row::ObjectRow;
 
 /// Maximum number of values in one list.
 pub const VALUES_MAX: usize = 10_000;
@@ -27,8 +30,8 @@ pub const LIST_BYTES_MAX: usize = 4 << 20;
 const OBJECTS_SHARED: usize = 100_000;
 const OBJECTS_MIN: usize = 100;
 const OBJECTS_MAX: usize = 1_000;
-/// A line of up to this many words may be one value, such as a file name.
-const PHRASE_WORDS_MAX: usize = 4;
+/// Reports that a row names.
+const REPORTS_MAX: usize = 5;
 
 /// A list of values to look up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -40,25 +43,31 @@ pub struct LookupRequest {
     pub text: String,
     /// Returns the result as a file in this format.
     pub export: Option<ResultExportFormat>,
+    /// Leaves out the values that no object has.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub known_only: bool,
 }
 
 /// The results of a bulk look-up.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LookupTable {
     /// Each distinct value, in the order of the list.
     pub values: Vec<LookupRow>,
+    /// The objects that the rows name, by their UUIDs.
+    #[serde(default)]
+    pub objects: BTreeMap<String, ObjectRow>,
     /// Whether some stored objects are unreadable, so that a value may wrongly appear unknown.
     pub incomplete: bool,
 }
 
 /// The look-up result for one value. A value is unknown if no object contains it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LookupRow {
     /// The value as submitted.
     pub value: String,
     /// The detected type, such as `IPv4 address`.
     pub kind: String,
-    /// The number of objects that contain the value.
+    /// The number of objects that contain the value, or else `matched`.
     pub objects: usize,
     /// Whether more objects contain the value than `objects` and `countries` cover.
     pub more: bool,
@@ -73,14 +82,33 @@ pub struct LookupRow {
     pub last_report: Option<u64>,
     /// Why the value is benign and must not be blocked, such as `a public DNS resolver`; otherwise `null`.
     pub benign: Option<String>,
+    /// The short answer.
+    #[serde(default)]
+    pub verdict: ProfileVerdict,
+    /// From 0 to 100, if an object marks it for detection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub score: Option<u8>,
+    /// What the verdict is about, if that is not the value itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub matched: Option<IndirectMatch>,
+    /// Whether the block lists have it. Only for a known value of a kind that they can have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocking: Option<Blocking>,
+    /// Up to five reports that the verdict rests on: first those that mark it for detection, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reports: Vec<ValueReport>,
 }
 
-/// Where and when an object that contains a value was reported.
-#[derive(Clone)]
-struct ValueReport {
-    country: Option<Country>,
-    imported_from: Option<String>,
-    reported_at: u64,
+/// What one object says about a value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ValueReport {
+    /// The object's key in `objects`.
+    pub uuid: String,
+    /// Whether it marks the value for detection.
+    pub for_detection: bool,
+    /// The beginning of its author's comment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// Looks up each value of a list. Blocks. `reader` must be created with the request's [`output`](crate::export::select_output_target).
@@ -91,118 +119,49 @@ pub fn look_up_values(
 ) -> Result<LookupTable, AnalysisError> {
     let values = request.collect_and_validate_values()?;
     let reader = reader.for_unmarked_output();
-    let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| detect_type_and_search_terms(value)).unzip();
-    let matches = find_reports(context, &reader, &terms)?;
+
+    // The values share one budget of objects: the longer the list, the fewer are counted for each.
+    let limit = (OBJECTS_SHARED / values.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
+    let sought = Vec::from_iter(values.iter().map(|value| strip_key(value).to_owned()));
+    let resolutions = resolve_values(context, &reader, &sought, limit)?;
 
     let guard = context.publisher.benign().get_or_rebuild_guard();
-    let mut rows = Vec::with_capacity(values.len());
-    for (((value, kind), terms), reports) in values.into_iter().zip(kinds).zip(terms).zip(matches) {
-        let row = summarise_reports(&reader, value, kind, &terms, reports)?;
-        rows.push(LookupRow { benign: find_visible_benign_reason(&guard, &reader, &row.value), ..row });
+    let mut table = LookupTable { incomplete: context.access.has_unreadable_objects(), ..LookupTable::default() };
+    for (value, resolution) in values.into_iter().zip(resolutions) {
+        if request.known_only && resolution.finding.is_none() {
+            continue;
+        }
+
+        let benign = explain_benign(&guard, &reader, strip_key(&value), false);
+        let row = table.build_row(&reader, resolution)?;
+        table.values.push(LookupRow { value, benign, ..row });
     }
-    Ok(LookupTable { values: rows, incomplete: context.access.has_unreadable_objects() })
+    Ok(table)
 }
 
-/// Says why `value` is benign. Only the hub's own staff learn that it is a constituent's asset, or constituents could
-/// discover each other.
-fn find_visible_benign_reason(guard: &Guard, reader: &Reader<'_>, value: &str) -> Option<String> {
-    let reason = guard.check(&parse_value(value).ok()?)?;
-    let is_visible = reader.principal().client.kind.is_own() || reason.category != BenignCategory::Own;
-    is_visible.then(|| reason.to_string())
-}
-
-/// Summarises who reported a value, and when, as one row of the result. The caller fills in `benign`.
-///
-/// An analyst has pasted a list of values, such as addresses, to see which are known. `reports` has the objects
-/// that contain this one, up to a limit, and `terms` are the index keys that found them.
-fn summarise_reports(
-    reader: &Reader<'_>,
-    value: String,
-    kind: &str,
-    terms: &[SearchTerm],
-    reports: ValueMatches<ValueReport>,
-) -> Result<LookupRow, StoreError> {
-    // Name each source once, in sorted order.
-    let ValueMatches { results, more } = reports;
-    let countries = BTreeSet::from_iter(results.iter().filter_map(|report| report.country));
-    let origins = BTreeSet::from_iter(results.iter().filter_map(|report| report.imported_from.as_ref()));
+/// Counts the objects of a value, and says who reported them and when.
+fn count_reports(reader: &Reader<'_>, finding: &Finding) -> Result<LookupRow, StoreError> {
+    let objects = Vec::from_iter(finding.counted.results.iter().map(|holder| &holder.object.row));
+    let countries = BTreeSet::from_iter(objects.iter().filter_map(|object| object.country.clone()));
+    let origins = BTreeSet::from_iter(objects.iter().filter_map(|object| object.imported_from.clone()));
 
     // If the limit cut the list short, the earliest or latest report may be missing. Fetch the first object from
     // each end of the order of arrival.
-    let mut times = Vec::from_iter(results.iter().map(|report| report.reported_at));
-    if more {
-        times.extend(find_first_match_report_time(reader, terms, ScanDirection::OldestFirst)?);
-        times.extend(find_first_match_report_time(reader, terms, ScanDirection::NewestFirst)?);
+    let mut times = Vec::from_iter(objects.iter().map(|object| object.reported_at));
+    if finding.counted.more {
+        times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::OldestFirst)?);
+        times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::NewestFirst)?);
     }
 
     Ok(LookupRow {
-        value,
-        kind: kind.to_owned(),
-        objects: results.len(),
-        more,
-        countries: countries.iter().map(ToString::to_string).collect(),
-        imported_from: origins.into_iter().cloned().collect(),
+        objects: objects.len(),
+        more: finding.counted.more,
+        countries: countries.into_iter().collect(),
+        imported_from: origins.into_iter().collect(),
         first_report: times.iter().copied().min(),
         last_report: times.iter().copied().max(),
-        benign: None,
+        ..LookupRow::default()
     })
-}
-
-/// Finds who reported each value of a bulk look-up, and when. `terms` has one entry for each value, with the
-/// alternative index keys under which it may be stored. Returns one list of reports for each value, in that order.
-fn find_reports(
-    context: &GatewayContext,
-    reader: &Reader<'_>,
-    terms: &[Vec<SearchTerm>],
-) -> Result<Vec<ValueMatches<ValueReport>>, StoreError> {
-    // The values share one budget of objects: the longer the list, the fewer are counted for each.
-    let limit_per_value = (OBJECTS_SHARED / terms.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
-
-    // The closure sees each candidate object, and returns a (position, report) pair for each value in it.
-    reader.find_with_matcher(terms, limit_per_value, |object, matcher| {
-        // Auxiliary objects, such as messages and sightings, are not reports. Answers to requests are the exception.
-        let handle = object.handle();
-        if handle.is_auxiliary() && !reader.is_searchable_answer(&object) {
-            return Ok(Vec::new());
-        }
-
-        // One object can report several of the values. Each is identified by its position in `terms`.
-        let value_indices = reader.find_matching_value_indexes(&object, matcher, terms.len());
-        if value_indices.is_empty() {
-            return Ok(Vec::new());
-        }
-
-        // Say who reported them and when, as far as this reader may know.
-        let grant = object.grant();
-        let report = ValueReport {
-            imported_from: reader.describe_import_origin(handle, grant)?,
-            reported_at: reader.load_times(handle, grant)?.reported,
-            country: find_visible_origin_country(context, handle, grant),
-        };
-        Ok(value_indices.into_iter().map(|index| (index, report.clone())).collect())
-    })
-}
-
-/// Extracts the distinct values from pasted text: one per line, or the indicators within a list or sentence.
-pub fn extract_values(text: &str) -> Vec<String> {
-    take_distinct(text.lines().flat_map(extract_line_values), usize::MAX)
-}
-
-/// Whether a value is read as plain text, not as an address, a domain, a hash or the like.
-pub fn is_plain_text_value(value: &str) -> bool {
-    SearchValue::read(value).kind() == "text"
-}
-
-/// Returns the detected type of a value, and the alternative index terms that match it.
-pub fn detect_type_and_search_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
-    let sought = SearchValue::read(value);
-    match ObjectUuid::parse_hyphenated(value) {
-        Ok(uuid) => ("UUID", vec![SearchTerm::Element(uuid), SearchTerm::Value(sought)]),
-        Err(_) if sought.kind() == "text" => {
-            ("text or tag", vec![SearchTerm::Value(sought), SearchTerm::Tag(value.to_owned())])
-        }
-        Err(_) => (sought.kind(), vec![SearchTerm::Value(sought)]),
-    }
 }
 
 impl LookupRequest {
@@ -229,14 +188,55 @@ impl LookupRow {
     pub const fn is_known(&self) -> bool {
         self.objects > 0
     }
+
+    /// The value that the verdict is about.
+    pub fn matched_value(&self) -> &str {
+        self.matched.as_ref().map_or(&self.value, |matched| &matched.value)
+    }
+
+    /// Such as `Active indicator; its host is known`.
+    pub fn describe(&self) -> String {
+        match &self.matched {
+            Some(matched) => format!("{}; {}", self.verdict.label(), matched.describe()),
+            None => self.verdict.label().to_owned(),
+        }
+    }
 }
 
 impl LookupTable {
+    /// Builds a row without its value, and adds the objects that it names.
+    fn build_row(&mut self, reader: &Reader<'_>, resolution: Resolution) -> Result<LookupRow, StoreError> {
+        let counts = resolution.counted.as_ref().map(|finding| count_reports(reader, finding)).transpose()?;
+        let mut holders: Vec<&Holder> = resolution.finding.iter().flat_map(|finding| &finding.holders).collect();
+        holders.sort_by_key(|holder| Reverse((holder.is_for_detection(), holder.object.row.reported_at)));
+
+        let mut reports = Vec::new();
+        for holder in holders.into_iter().take(REPORTS_MAX) {
+            let uuid = holder.object.row.uuid.clone();
+            self.objects.entry(uuid.clone()).or_insert_with(|| holder.object.row.clone());
+            reports.push(ValueReport {
+                uuid,
+                for_detection: holder.is_for_detection(),
+                comment: holder.comment.clone(),
+            });
+        }
+
+        Ok(LookupRow {
+            kind: resolution.kind.to_owned(),
+            verdict: resolution.verdict,
+            score: resolution.assessment().map(|assessment| assessment.score()),
+            matched: resolution.matched,
+            blocking: resolution.blocking,
+            reports,
+            ..counts.unwrap_or_default()
+        })
+    }
+
     /// Renders the table as CSV with a header row.
     pub fn to_csv(&self) -> String {
         let yes_or_no = |flag: bool| if flag { "yes" } else { "no" };
         let mut csv =
-            "value,kind,known,objects,more,countries,first_report,last_report,benign,imported_from\r\n".to_owned();
+            "value,kind,known,objects,more,countries,first_report,last_report,benign,imported_from,verdict,matched,blocked\r\n".to_owned();
         for row in &self.values {
             csv += &format_csv_row([
                 &row.value,
@@ -249,29 +249,13 @@ impl LookupTable {
                 &row.last_report.map(format_utc_time).unwrap_or_default(),
                 row.benign.as_deref().unwrap_or_default(),
                 &row.imported_from.join(" | "),
+                row.verdict.label(),
+                row.matched.as_ref().map_or("", |matched| &matched.value),
+                row.blocking.as_ref().map_or("", |blocking| yes_or_no(blocking.blocked)),
             ]);
         }
         csv
     }
-}
-
-fn extract_line_values(line: &str) -> Vec<String> {
-    let line = line.trim();
-    let words: Vec<&str> = line.split([' ', '\t', ',', ';']).filter(|word| !word.is_empty()).collect();
-    if words.len() <= 1 || !is_plain_text_value(line) {
-        vec![line.trim_end_matches([',', ';']).to_owned()]
-    } else if !words.iter().copied().any(is_plain_text_value) {
-        words.into_iter().map(str::to_owned).collect()
-    } else {
-        let mentioned: Vec<String> = in_text(line).map(|found| found.to_string()).collect();
-        let whole = (mentioned.is_empty() || words.len() <= PHRASE_WORDS_MAX).then(|| line.to_owned());
-        whole.into_iter().chain(mentioned).collect()
-    }
-}
-
-fn take_distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<String> {
-    let mut seen = HashSet::new();
-    values.filter(|value| !value.is_empty() && seen.insert(value.clone())).take(limit).collect()
 }
 
 /// Returns when the matching object that arrived first or last was reported, depending on `direction`.
@@ -292,17 +276,6 @@ fn find_first_match_report_time(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn values_are_taken_from_lines_lists_and_sentences() {
-        assert_eq!(
-            extract_values(" evil[.]example,\r\n\n192.0.2.0/24\nevil[.]example"),
-            ["evil[.]example", "192.0.2.0/24"]
-        );
-        assert_eq!(extract_values("192.0.2.1, 192.0.2.2;*.evil.example"), ["192.0.2.1", "192.0.2.2", "*.evil.example"]);
-        assert_eq!(extract_values("It then talks to 192[.]0[.]2[.]7 every hour."), ["192.0.2.7"]);
-        assert_eq!(extract_values("Cozy Bear"), ["Cozy Bear"]);
-    }
 
     #[test]
     fn a_list_that_is_too_long_is_refused_with_the_place_to_split_it() {

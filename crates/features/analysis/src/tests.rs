@@ -4,6 +4,7 @@ mod entities;
 mod evidence;
 mod pivot;
 mod ranking;
+mod resolver;
 mod saved;
 
 use std::sync::Arc;
@@ -238,7 +239,7 @@ async fn a_list_becomes_a_table_of_known_and_unknown() {
     assert!(rows[0]["first_report"].as_u64().unwrap() < rows[0]["last_report"].as_u64().unwrap());
     let csv = ask(&hub, &key, VALUES, &json!({ "text": text, "export": "csv" })).await;
     assert!(csv.header("content-type").starts_with("text/csv"));
-    assert!(csv.text().ends_with("\"'=cmd\",text or tag,no,0,no,,,,,\r\n"), "{}", csv.text());
+    assert!(csv.text().ends_with("\"'=cmd\",text or tag,no,0,no,,,,,,Not known,,\r\n"), "{}", csv.text());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -47,6 +47,7 @@ impl FeedsGateway {
 
     fn new_with_scan_batch_size(context: &GatewayContext, pass_step: usize) -> Self {
         let block_lists = Arc::new(BlockLists::new(context, pass_step));
+        context.growth_limit.register(Arc::<BlockLists>::downgrade(&block_lists));
         Self { context: context.clone(), block_lists, connectors: Vec::new() }
     }
 

@@ -22,6 +22,8 @@ const LISTED: usize = 10;
 const LISTED_MAX: u64 = 50;
 /// Maximum number of related objects in a result.
 const RELATED_MAX: u64 = 20;
+/// Maximum number of known values in a look-up that names their reports.
+const VALUES_WITH_REPORTS_MAX: usize = 5;
 /// Maximum length of each list of topics in a profile, which keeps it within the size of a result.
 const PROFILE_LIST_MAX: usize = 100;
 const VALUES_MAX: usize = 200;
@@ -99,8 +101,9 @@ pub(crate) static TOOLS: [McpTool; 5] = [
     McpTool {
         name: "look_up_values",
         title: "Look up indicators",
-        description: "Checks a list of indicators at once. For each, it says in how many objects it is, from which countries, when it \
-            was first and last reported, and whether it is known to be benign. A value with 0 objects is unknown, which does not \
+        description: "Checks a list of indicators at once. For each, it gives a verdict, and says in how many objects it or its \
+            host is, from which countries, when it was reported, and whether it is blocked or benign. With up to five known values, \
+            it also names the reports. A value with 0 objects is unknown, which does not \
             mean harmless. Use `profile` for the details of one.",
         parameters: &[required_parameter(
             "values",
@@ -194,7 +197,17 @@ fn search_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &Too
 
 fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let request = LookupRequest { values: arguments.get_texts("values"), ..LookupRequest::default() };
-    Ok(Some(json!(lookup::look_up_values(context, reader, &request)?)))
+    let mut table = lookup::look_up_values(context, reader, &request)?;
+
+    // A result has a limited size, so only a short list gets its reports.
+    if table.values.iter().filter(|row| row.is_known()).count() > VALUES_WITH_REPORTS_MAX {
+        table.objects.clear();
+        for row in &mut table.values {
+            row.reports.clear();
+            row.blocking.iter_mut().for_each(|blocking| blocking.reason = None);
+        }
+    }
+    Ok(Some(json!(table)))
 }
 
 fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {

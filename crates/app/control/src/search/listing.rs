@@ -7,10 +7,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use cresset_analysis::resolve::explain_withholding;
 use cresset_api::http::{ApiResult, read_json};
 use cresset_api::reading::{find_account_principal, internal_principal};
-use cresset_feeds::{BlockLists, ListingStatus};
-use cresset_gateway::GatewayContext;
+use cresset_feeds::BlockLists;
+use cresset_gateway::{GatewayContext, GrowthLimit};
 use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{IndicatorAssessor, SCORE_MAX};
@@ -20,7 +21,6 @@ use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::{DomainName, Observable, SearchValue};
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::{Pap, Tlp};
 
 use super::types::{
     BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, ReportVerdict, ValueSearchRequest,
@@ -216,7 +216,7 @@ impl BlockListExplainer {
 
         // The indicator is fit for blocking, but policy or its PAP (permissible actions) may withhold it.
         if !is_served {
-            let reason = explain_withholding(object, &uuid, tlp, pap);
+            let reason = explain_withholding(object.served_without_pap.contains(&uuid), tlp, pap);
             return Ok(ListingVerdict { listed: false, score, reason });
         }
 
@@ -233,12 +233,8 @@ impl BlockListExplainer {
         object: &ExaminedObject,
         value: &Observable,
     ) -> Result<Option<String>, ServiceError> {
-        let obstacle = match self.block_lists.look_up_listing_status(&object.handle.object.uuid, &value.to_string())? {
-            ListingStatus::Listed => return Ok(None),
-            ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
-            ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",
-        };
-        Ok(Some(format!("{obstacle}; see `cresset blocklist status`")))
+        let obstacle = self.block_lists.explain_exclusion(&object.handle.object.uuid, &value.to_string())?;
+        Ok(obstacle.map(|obstacle| format!("{obstacle}; see `cresset blocklist status`")))
     }
 }
 
@@ -251,17 +247,6 @@ fn group_values_by_object(found: &[ValueSearchResult]) -> BTreeMap<(&str, &str),
         }
     }
     by_object
-}
-
-/// Says whether policy or PAP keeps the indicator `uuid` out of an account's lists.
-fn explain_withholding(object: &ExaminedObject, uuid: &ObjectUuid, tlp: Tlp, pap: Pap) -> String {
-    if !object.served_without_pap.contains(uuid) {
-        format!("policy withholds it ({tlp}) from this account's lists")
-    } else if pap == Pap::Amber {
-        "its PAP is AMBER, as stated or by default; [national.default_pap] sets another default".to_owned()
-    } else {
-        format!("{pap} does not allow blocking")
-    }
 }
 
 /// Whether a block list entry for `listed` also blocks `value`, as 192.0.2.0/24 blocks 192.0.2.7.

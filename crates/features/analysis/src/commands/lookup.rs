@@ -1,4 +1,6 @@
-//! `cresset lookup`: all that is known about one value, tag or topic.
+//! `cresset lookup`: all that is known about one value, tag or topic, or the known values of a log.
+
+use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use cresset_api::client::ControlClient;
@@ -8,6 +10,7 @@ use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::topic::TopicKind;
 
+use super::log::check_log_file;
 use super::related::{format_object_title, format_reporter};
 use crate::control::{LAYER_ROUTE, PROFILE_ROUTE};
 use crate::layer::LayerRequest;
@@ -19,10 +22,16 @@ const TOPICS_SHOWN: usize = 12;
 
 /// The arguments of `cresset lookup`.
 #[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic", "name"])))]
+#[command(group(ArgGroup::new("subject").required(true).args(["value", "tag", "topic", "name", "file"])))]
 pub struct LookupArguments {
-    /// An address, network, domain, URL, hash, CVE id or ATT&CK id, defanged or not.
+    /// An address, network, domain, URL, hash, CVE id or ATT&CK id, defanged or not, or the name of an actor or malware.
     value: Option<String>,
+    /// Find the known values in a text log of any layout, also in gzip; `-` is standard input.
+    #[arg(long, value_name = "LOG", conflicts_with = "limit")]
+    file: Option<PathBuf>,
+    /// Report the hits of `--file` as seen now. The hubs that have the values are told, as far as their labels allow.
+    #[arg(long, requires = "file", conflicts_with_all = ["value", "tag", "topic", "name", "account"])]
+    report_sightings: bool,
     /// Look up a complete tag instead of a value.
     #[arg(long)]
     tag: Option<String>,
@@ -33,7 +42,7 @@ pub struct LookupArguments {
     #[arg(long, value_name = "KIND:NAME")]
     topic: Option<String>,
     /// Print the techniques of `--topic` as a layer for the ATT&CK Navigator.
-    #[arg(long, requires = "topic", conflicts_with_all = ["value", "tag", "name", "limit"])]
+    #[arg(long, requires = "topic", conflicts_with_all = ["value", "tag", "name", "file", "limit"])]
     navigator_layer: bool,
     /// The part of ATT&CK for the layer, such as `ics-attack` [default: the one with the most techniques].
     #[arg(long, requires = "navigator_layer")]
@@ -48,7 +57,11 @@ pub struct LookupArguments {
 
 /// Runs `cresset lookup`.
 pub fn run_lookup_command(client: &ControlClient, arguments: &LookupArguments, output: Output) -> CommandResult {
-    let LookupArguments { value, tag, topic, name, navigator_layer, domain, limit, account } = arguments.clone();
+    let LookupArguments { value, file, report_sightings, tag, topic, name, navigator_layer, domain, limit, account } =
+        arguments.clone();
+    if let Some(file) = file {
+        return check_log_file(client, &file, account, report_sightings, output);
+    }
     if navigator_layer {
         let request = LayerRequest { topic: topic.unwrap_or_default(), domain };
         let layer: serde_json::Value = client.post(LAYER_ROUTE, &AccountScopedRequest { account, request })?;
@@ -84,7 +97,12 @@ fn format_profile(profile: &SubjectProfile) -> String {
 
     let identity = profile.entity.as_ref().map(format_entity_identity).unwrap_or_default();
     let details = profile.entity.as_ref().map(format_entity_techniques_and_mentions).unwrap_or_default();
-    format!("{name} ({}): {verdict}{score}\n{}\n{identity}{sections}{details}", profile.kind, explanation.trim_end())
+    let blocking = profile.blocking.as_ref().map(|blocking| blocking.describe() + ".\n").unwrap_or_default();
+    format!(
+        "{name} ({}): {verdict}{score}\n{}\n{blocking}{identity}{sections}{details}",
+        profile.kind,
+        explanation.trim_end()
+    )
 }
 
 fn build_reporter_table(profile: &SubjectProfile) -> Table {
@@ -154,6 +172,9 @@ fn build_object_table(profile: &SubjectProfile) -> Table {
             if names != profile.name {
                 label += &format!(" (as {names})");
             }
+        }
+        if let Some(comment) = profile.comments.get(&object.uuid) {
+            label += &format!(": {comment}");
         }
         table.add_row([&object.uuid, object.tlp.label(), &object.format_reported_day(), &label]);
     }

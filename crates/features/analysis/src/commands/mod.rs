@@ -1,6 +1,7 @@
 //! `cresset lookup`, `cresset related`, `cresset reference` and `cresset exploited`.
 
 pub mod exploited;
+mod log;
 pub mod lookup;
 pub mod reference;
 pub mod related;
@@ -9,6 +10,7 @@ pub mod related;
 pub const EXAMPLES: &[&str] = &[
     "cresset lookup 203.0.113.7",
     "cresset lookup --topic actor:APT28",
+    "cresset lookup --file dns.log.gz",
     "cresset related 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
     "cresset lookup --topic actor:Turla --navigator-layer",
     "cresset reference import enterprise-attack.json",

@@ -8,31 +8,33 @@ mod mentions;
 mod response;
 mod seen_with;
 mod subject;
+mod tallies;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
-use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{ExclusionReason, RECOMMENDED_MIN_SCORE, ValueAssessment};
-use cresset_interop::benign::{BenignCategory, Guard};
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
-use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_provenance::StoreError;
+use cresset_ui::text::{capitalise_first_letter, defang};
 
 pub use self::entity::{EntityProfile, TechniqueUse};
 use self::evidence::ProfileEvidence;
 use self::mentions::{find_mentions, has_phrase_outside_copied_description};
-pub use self::response::{DayTally, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally, SubjectProfile};
+pub use self::response::{DayTally, ProfileCoverage, ReporterTally, SightingTally, SubjectProfile};
 use self::seen_with::Cooccurrences;
 pub use self::subject::ProfileRequest;
 use self::subject::ProfileSubject;
+use self::tallies::{count_objects_per_day, describe_reports, tally_reporters};
 use crate::error::{AnalysisError, QueryError};
 use crate::exploited::ExploitedListStore;
 use crate::mention::Mention;
 use crate::reference::{NAMED_KINDS, ReferenceCatalogue, ReferenceStore};
+pub use crate::resolve::ProfileVerdict;
+use crate::resolve::{MatchKind, Resolution, explain_benign, find_named_topics, resolve_values};
 use crate::row::ObjectRow;
 
 /// Maximum number of objects that a profile covers.
@@ -115,6 +117,7 @@ impl<'c> ProfileScan<'c> {
     fn truncate_rows(&mut self, limit: usize) {
         self.rows.truncate(limit);
         self.spellings.retain(|uuid, names| !names.is_empty() && self.rows.iter().any(|row| row.uuid == *uuid));
+        self.evidence.comments.retain(|uuid, _| self.rows.iter().any(|row| row.uuid == *uuid));
     }
 }
 
@@ -127,18 +130,22 @@ pub fn build_profile(
     reader: &Reader<'_>,
     request: &ProfileRequest,
 ) -> Result<SubjectProfile, AnalysisError> {
-    let subject = ProfileSubject::from_request(request)?;
+    let asked = ProfileSubject::from_request(request)?;
     let limit = resolve_list_limit(request)?;
 
     // Read the objects that contain the subject.
     let reader = &reader.with_all_formats().for_unmarked_output();
     let catalogue = ReferenceStore::new(context).load_catalogue()?;
+    let (subject, resolution) = resolve_subject(context, reader, &asked)?;
     let mut scan = scan_objects(context, reader, &catalogue, &subject)?;
 
     // Gather the grounds for a verdict: lists of harmless values, the score, and known exploitation.
     let guard = context.publisher.benign().get_or_rebuild_guard();
-    let benign_reason = find_benign_reason(&guard, reader, &subject, &scan.rows);
-    let assessment = scan.evidence.score_value_from_reports(context, reader, scan.more)?;
+    let benign_reason = match &asked {
+        ProfileSubject::Value { name, .. } => explain_benign(&guard, reader, name, !scan.rows.is_empty()),
+        _ => None,
+    };
+    let assessment = resolution.assessment();
     let (exploited, mut summary) = describe_exploitation(context, &subject)?;
 
     // Say who reported it. If several hubs repeat the same sources, say that too, since repetition is not a
@@ -146,6 +153,9 @@ pub fn build_profile(
     let coverage = scan.compute_coverage(context);
     let reporters = tally_reporters(&scan.rows);
     let sources = reader.group_by_source(&scan.covered)?;
+    if let Some(matched) = &resolution.matched {
+        summary += &format!("{}: {}. ", capitalise_first_letter(matched.describe()), defang(&matched.value));
+    }
     summary += &describe_reports(coverage, &reporters);
     if sources.count_hubs() > 1 && sources.count_sources() < scan.rows.len() {
         summary += &format!(" They come from {sources}.");
@@ -161,9 +171,10 @@ pub fn build_profile(
     let (name, entity) =
         resolve_name_and_entity_profile(context, reader, &catalogue, &subject, &mut scan, &mut seen_with_topics)?;
 
+    let is_indirect = resolution.matched.is_some();
     Ok(SubjectProfile {
-        name,
-        kind: subject.kind().to_owned(),
+        name: if is_indirect { asked.name().to_owned() } else { name },
+        kind: if is_indirect { &asked } else { &subject }.kind().to_owned(),
         verdict,
         explanation,
 
@@ -179,8 +190,38 @@ pub fn build_profile(
         seen_with_topics,
         seen_with_values: scan.seen_with.list_top_values(&guard),
         objects: scan.rows,
-        sighting_target: scan.evidence.sighting_target,
+        comments: scan.evidence.comments,
+        sighting_target: resolution.find_sighting_target(),
+        matched: resolution.matched,
+        blocking: resolution.blocking,
     })
+}
+
+/// Resolves a value. If no object has it, returns the host, parent domain or entity under which it is known in its place.
+fn resolve_subject(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    asked: &ProfileSubject,
+) -> Result<(ProfileSubject, Resolution), AnalysisError> {
+    let ProfileSubject::Value { name, sought, .. } = asked else { return Ok((asked.clone(), Resolution::default())) };
+    let resolution =
+        resolve_values(context, reader, std::slice::from_ref(name), OBJECTS_MAX)?.pop().unwrap_or_default();
+    let is_name = resolution.matched.as_ref().is_some_and(|matched| matched.by == MatchKind::Name);
+
+    // A text that no object marks for detection may be the name of an actor or malware.
+    if sought.kind() == "text"
+        && resolution.assessment().is_none()
+        && let Some(topic) =
+            find_named_topics(context, reader, name)?.first().and_then(|topic| Topic::new(topic.kind, name))
+    {
+        return Ok((ProfileSubject::Topic(topic), Resolution::default()));
+    }
+
+    let subject = match &resolution.matched {
+        Some(matched) if !is_name && !resolution.has_own_objects => ProfileSubject::from_value(&matched.value),
+        _ => asked.clone(),
+    };
+    Ok((subject, resolution))
 }
 
 /// Returns how many objects the profile is to list, and refuses a number above the maximum.
@@ -254,23 +295,6 @@ fn is_only_in_copied_text(
         has_phrase_outside_copied_description(schema, &unit, phrase)
             || !topic_matcher.match_unit(schema, &unit).is_empty()
     })
-}
-
-/// Says why a value is benign, as far as the reader may know it. `objects` are the visible objects that contain the value.
-fn find_benign_reason(
-    guard: &Guard,
-    reader: &Reader<'_>,
-    subject: &ProfileSubject,
-    objects: &[ObjectRow],
-) -> Option<String> {
-    let ProfileSubject::Value { name, .. } = subject else { return None };
-    let reason = guard.check(&parse_value(name).ok()?)?;
-
-    // Only the hub's own organisation may learn which domains and networks belong to constituents.
-    if reason.category != BenignCategory::Own || reader.principal().client.kind.is_own() {
-        return Some(reason.to_string());
-    }
-    if objects.is_empty() { None } else { Some("known as benign".to_owned()) }
 }
 
 /// Decides a profile's verdict, and extends the `summary` of its reports to an explanation.
@@ -378,62 +402,12 @@ fn describe_exploitation(
 }
 
 fn derive_verdict_and_explanation(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
-    let Some(exclusion) = assessment.exclusion_reason(RECOMMENDED_MIN_SCORE) else {
-        return (ProfileVerdict::Active, format!("{reported} It is marked for detection."));
-    };
-    let verdict = match exclusion {
-        ExclusionReason::LowScore { .. } => {
-            let explanation =
-                format!("{reported} Nobody has reported or seen it lately, so it may have changed hands.");
-            return (ProfileVerdict::Stale, explanation);
+    let explanation = match assessment.exclusion_reason(RECOMMENDED_MIN_SCORE) {
+        None => format!("{reported} It is marked for detection."),
+        Some(ExclusionReason::LowScore { .. }) => {
+            format!("{reported} Nobody has reported or seen it lately, so it may have changed hands.")
         }
-        ExclusionReason::ReportedFalsePositive(_) => ProfileVerdict::FalsePositive,
-        ExclusionReason::NotYetValid(_) | ExclusionReason::Expired(_) | ExclusionReason::ReportedExpired(_) => {
-            ProfileVerdict::Expired
-        }
-        ExclusionReason::NotForDetection => ProfileVerdict::Reported,
-        ExclusionReason::Benign => ProfileVerdict::Benign,
+        Some(exclusion) => format!("{reported} It is not used for detection: {exclusion}."),
     };
-    (verdict, format!("{reported} It is not used for detection: {exclusion}."))
-}
-
-fn describe_reports(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
-    let countries = reporters.iter().filter_map(|tally| tally.imported_from.as_deref().or(tally.country.as_deref()));
-    let countries = BTreeSet::from_iter(countries);
-    let from = if countries.is_empty() { "" } else { " from " };
-    let countries = Vec::from_iter(countries).join(", ");
-    match (coverage.objects, coverage.more) {
-        (0, _) => "It appears in no object that you may see.".to_owned(),
-        (1, false) => format!("It is in 1 object{from}{countries}."),
-        (objects, false) => format!("It is in {objects} objects{from}{countries}."),
-        (objects, true) => format!("It is in more than {objects} objects{from}{countries}."),
-    }
-}
-
-fn tally_reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
-    let mut tallies = BTreeMap::new();
-    for ObjectRow { country, imported_from, organisation, reported_at, .. } in objects {
-        let tally = tallies.entry((country, imported_from, organisation)).or_insert_with(|| ReporterTally {
-            country: country.clone(),
-            imported_from: imported_from.clone(),
-            organisation: organisation.clone(),
-            objects: 0,
-            first: *reported_at,
-            last: *reported_at,
-        });
-        tally.objects += 1;
-        tally.first = tally.first.min(*reported_at);
-        tally.last = tally.last.max(*reported_at);
-    }
-    let mut tallies = Vec::from_iter(tallies.into_values());
-    tallies.sort_by_key(|tally| tally.first);
-    tallies
-}
-
-fn count_objects_per_day(objects: &[ObjectRow]) -> Vec<DayTally> {
-    let mut days = BTreeMap::<u64, usize>::new();
-    objects
-        .iter()
-        .for_each(|object| *days.entry(object.reported_at - object.reported_at % SECONDS_PER_DAY).or_default() += 1);
-    days.into_iter().map(|(day, objects)| DayTally { day, objects }).collect()
+    (ProfileVerdict::from_assessment(assessment), explanation)
 }

@@ -1,6 +1,7 @@
 //! Response types for the profile of a value, tag or topic.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::text::format_count_with_noun;
@@ -9,6 +10,7 @@ use utoipa::ToSchema;
 
 use super::entity::EntityProfile;
 use crate::mention::Mention;
+use crate::resolve::{Blocking, IndirectMatch, ProfileVerdict};
 use crate::row::ObjectRow;
 
 /// A summary of the visible objects that contain a value, tag or topic (the subject). Excludes TLP:RED. Times are POSIX seconds.
@@ -25,6 +27,15 @@ pub struct SubjectProfile {
     pub explanation: String,
     /// From 0 to 100; `null` unless it is a value that an object marks for detection.
     pub score: Option<u8>,
+    /// The host, parent domain or other URL that the verdict is about, if that is not the value itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub matched: Option<IndirectMatch>,
+    /// Whether the block lists have it. Only for a known value of a kind that they can have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocking: Option<Blocking>,
+    /// What each listed object says about the value, by the object's UUID.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub comments: BTreeMap<String, String>,
     /// The catalogues that list it as exploited, if it is a vulnerability.
     pub exploited: Vec<String>,
     /// Which objects the counts are based on.
@@ -50,28 +61,6 @@ pub struct SubjectProfile {
     /// The object and the attribute on which to record a sighting of the value.
     #[serde(skip)]
     pub sighting_target: Option<(ObjectUuid, ObjectUuid)>,
-}
-
-/// The overall verdict of a profile.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum ProfileVerdict {
-    /// No object contains the subject.
-    Unknown,
-    /// Objects contain the subject, but none marks it for detection.
-    Reported,
-    /// A valid indicator for detection.
-    Active,
-    /// A valid indicator whose score is below the recommended minimum.
-    Stale,
-    /// No report of the indicator is currently valid.
-    Expired,
-    /// A sighting that applies to the reader marks the indicator as a false positive.
-    FalsePositive,
-    /// A benign value, which is never used for detection.
-    Benign,
-    /// A vulnerability that is known to be exploited.
-    Exploited,
 }
 
 /// The extent of a profile, which covers only the newest matching objects.
@@ -158,22 +147,6 @@ impl SubjectProfile {
 
 fn truncate_and_count_dropped<T>(list: &mut Vec<T>, length: usize) -> usize {
     list.drain(length.min(list.len())..).count()
-}
-
-impl ProfileVerdict {
-    /// The display name.
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::Unknown => "Not known",
-            Self::Reported => "Reported",
-            Self::Active => "Active indicator",
-            Self::Stale => "Stale indicator",
-            Self::Expired => "Not valid now",
-            Self::FalsePositive => "False positive",
-            Self::Benign => "Benign",
-            Self::Exploited => "Known to be exploited",
-        }
-    }
 }
 
 impl ProfileCoverage {

@@ -9,9 +9,10 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::Phrase;
 
 use super::entity::{AliasDecision, Entity, Tactic, list_topic_variants, name_identity_key, topic_identity_key};
+use super::generic::is_generic_name;
 use super::spelling::{
     ALIAS_WORD_CHARS_MIN, PREFERRED_WORD_CHARS_MIN, TITLE_NAME_CHARS_MIN, is_distinctive_entity_name,
-    join_into_one_word, list_tag_spellings, strip_group_suffix,
+    join_into_one_word, list_platform_spellings, list_tag_spellings, strip_group_suffix, strip_platform,
 };
 use super::types::{ReferenceSourceStatus, ReferenceStatus};
 
@@ -21,6 +22,8 @@ const SUB_TECHNIQUES_ASSUMED: usize = 25;
 const BARE_NAME_CHARS_MIN: usize = 3;
 /// After an ordinary word, these show that it names an actor.
 const ACTOR_WORDS: [&str; 3] = ["group", "APT", "gang"];
+/// After a plain word, these show that it names malware.
+const MALWARE_WORDS: [&str; 6] = ["backdoor", "botnet", "malware", "ransomware", "stealer", "trojan"];
 /// The kinds that people know by a name, in the order in which a bare name is tried.
 pub const NAMED_KINDS: [TopicKind; 3] = [TopicKind::Actor, TopicKind::Malware, TopicKind::Campaign];
 
@@ -72,10 +75,16 @@ impl ReferenceCatalogue {
         BTreeSet::from_iter(topics.flat_map(list_topic_variants)).into_iter().collect()
     }
 
-    /// The alternative terms that find the reports about a topic: those that [state it](Self::build_explicit_topic_terms), and for an actor those
-    /// whose title or names contain a name that can hardly mean anything else.
+    /// The alternative terms that find the reports about a topic: those that [state it](Self::build_explicit_topic_terms), and for an actor or
+    /// malware those whose title, names or plain tags contain a name that can hardly mean anything else.
     pub fn build_search_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
         let mut terms = self.build_explicit_topic_terms(topic);
+        if topic.kind == TopicKind::Malware {
+            let names = self.list_distinctive_spellings_of_malware(topic);
+            terms.extend(list_tag_spellings(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
+            terms.extend(names.iter().map(String::as_str).filter_map(build_title_phrase_search_term));
+            return terms;
+        }
         if topic.kind != TopicKind::Actor || CveId::read(&topic.name).is_some() {
             return terms;
         }
@@ -95,6 +104,20 @@ impl ReferenceCatalogue {
         terms.extend(list_tag_spellings([name]).into_iter().map(SearchTerm::Tag));
         terms.extend(whole.into_iter().chain(bare).filter_map(build_title_phrase_search_term));
         terms
+    }
+
+    /// The names of malware, known to a catalogue or not, that can hardly mean anything else.
+    fn list_distinctive_spellings_of_malware(&self, topic: &Topic) -> Vec<String> {
+        let entity = self.find_entity(topic);
+        let mut names = entity.map(list_distinctive_malware_names).unwrap_or_default();
+        names.extend(entity.map(build_malware_phrases).unwrap_or_default());
+
+        let bare = strip_platform(&topic.name);
+        if is_distinctive_entity_name(bare, usize::MAX) && (entity.is_none() || bare != topic.name) {
+            names.push(bare.to_owned());
+        }
+        names.retain(|name| !is_generic_name(name));
+        names
     }
 
     /// The names by which a title can be said to be about an actor or malware.
@@ -142,6 +165,12 @@ impl ReferenceCatalogue {
         let entity = self.find_entity(topic);
         let children = entity.map(|entity| self.list_sub_techniques(entity)).unwrap_or_default();
         let mut topics = BTreeSet::from_iter(self.list_spellings(topic));
+        if topic.kind == TopicKind::Malware {
+            let preferred = entity.map_or(topic, |entity| &entity.topic);
+            let names = [topic, preferred].into_iter().flat_map(|topic| list_platform_spellings(&topic.name));
+            topics.extend(names.filter_map(|name| Topic::new(topic.kind, &name)));
+        }
+
         let assumed = list_possible_sub_techniques(topic, entity, &topics);
         topics.extend(children.iter().flat_map(|child| self.list_spellings(&child.topic)).chain(assumed));
 
@@ -159,9 +188,9 @@ impl ReferenceCatalogue {
         terms
     }
 
-    /// The [terms](Self::build_explicit_topic_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
+    /// The [terms](Self::build_search_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
     pub fn build_search_terms_for_name(&self, name: &str) -> Vec<SearchTerm> {
-        self.find_entity_by_name(name).map(|entity| self.build_explicit_topic_terms(&entity.topic)).unwrap_or_default()
+        self.find_entity_by_name(name).map(|entity| self.build_search_terms(&entity.topic)).unwrap_or_default()
     }
 
     /// The entity that a bare name means. An actor goes before the malware that is named after it.
@@ -255,6 +284,16 @@ fn list_distinctive_malware_names(entity: &Entity) -> Vec<String> {
     };
     let names = entity.unambiguous_names().filter(|name| is_distinctive_entity_name(name, word_chars_min(name)));
     names.map(str::to_owned).collect()
+}
+
+/// Such phrases as `Heron ransomware`, if the entity is malware whose name is one word.
+pub(super) fn build_malware_phrases(entity: &Entity) -> Vec<String> {
+    let name = entity.topic.name.as_str();
+    let is_word = name.len() >= TITLE_NAME_CHARS_MIN && name.chars().all(char::is_alphabetic);
+    if entity.topic.kind != TopicKind::Malware || !is_word {
+        return Vec::new();
+    }
+    Vec::from(MALWARE_WORDS.map(|word| format!("{name} {word}")))
 }
 
 /// Lists the sub-techniques that a technique with these `spellings` may have, whether or not a catalogue knows them.

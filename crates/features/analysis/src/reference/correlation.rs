@@ -4,16 +4,14 @@ use cresset_hub::access::{EntityTerms, SearchTerm};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::{NormalisedWords, Phrase, each_word};
 
-use super::catalogue::{ReferenceCatalogue, build_title_phrase_search_term};
+use super::catalogue::{ReferenceCatalogue, build_malware_phrases, build_title_phrase_search_term};
 use super::entity::Entity;
 use super::generic::is_generic_name;
-use super::spelling::{TITLE_NAME_CHARS_MIN, has_digit_or_camel_case, list_tag_spellings};
+use super::spelling::{has_digit_or_camel_case, list_tag_spellings};
 
 /// Maximum number of words that are read of a title or tag, and of words in a name.
 const TEXT_WORDS_MAX: usize = 48;
 const NAME_WORDS_MAX: usize = 4;
-/// After a plain word, these show that it names malware.
-const MALWARE_WORDS: [&str; 6] = ["backdoor", "botnet", "malware", "ransomware", "stealer", "trojan"];
 
 impl ReferenceCatalogue {
     /// The known actors and malware that a title or plain tag names. May repeat.
@@ -85,16 +83,6 @@ impl ReferenceCatalogue {
         };
         !one.is_empty() && !other.is_empty() && !one.iter().copied().any(overlaps)
     }
-}
-
-/// Such phrases as `Heron ransomware`, if the entity is malware whose name is one word.
-fn build_malware_phrases(entity: &Entity) -> Vec<String> {
-    let name = entity.topic.name.as_str();
-    let is_word = name.len() >= TITLE_NAME_CHARS_MIN && name.chars().all(char::is_alphabetic);
-    if entity.topic.kind != TopicKind::Malware || !is_word {
-        return Vec::new();
-    }
-    Vec::from(MALWARE_WORDS.map(|word| format!("{name} {word}")))
 }
 
 /// Whether `whole` is `part`, or has one of its names as an alias.

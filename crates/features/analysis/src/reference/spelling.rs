@@ -26,6 +26,24 @@ const ORDINARY_WORDS: &str = "\
     teamcity teardrop tiktok trident ttps uppercut vermin virustotal vmware voyeur vscode watchdog web3 webshell whatsapp win32 \
     windshield wiper wordpress wraith youtube zipline";
 
+/// What Malpedia writes in brackets after a family that exists for several systems.
+const PLATFORMS: [&str; 10] =
+    ["ELF", "Windows", "Linux", "Android", "OS X", "macOS", "iOS", "Powershell", "Javascript", "Python"];
+
+/// A family's name without a platform, as in `Heron (ELF)`.
+pub(super) fn strip_platform(name: &str) -> &str {
+    match name.strip_suffix(')').and_then(|rest| rest.rsplit_once('(')) {
+        Some((bare, platform)) if PLATFORMS.iter().any(|known| known.eq_ignore_ascii_case(platform)) => bare.trim_end(),
+        _ => name,
+    }
+}
+
+/// A family's name without a platform, and with each.
+pub(super) fn list_platform_spellings(name: &str) -> impl Iterator<Item = String> {
+    let bare = strip_platform(name);
+    PLATFORMS.iter().map(move |platform| format!("{bare} ({platform})")).chain([bare.to_owned()])
+}
+
 /// Whether a name is made up: it has a digit or a capital among small letters, and is not a common term such as
 /// `JavaScript` or `RaaS`.
 pub(super) fn has_digit_or_camel_case(name: &str) -> bool {

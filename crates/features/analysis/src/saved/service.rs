@@ -124,6 +124,7 @@ impl SavedSearches {
             Ok(found) => (found, None),
             Err(AnalysisError::Query(error)) => (Vec::new(), Some(error.to_string())),
             Err(AnalysisError::Store(error)) => return Err(error),
+            Err(AnalysisError::Service(error)) => (Vec::new(), Some(error.to_string())),
         };
         let StoredSearch { id, name, search, include_red, saved_at, .. } = stored;
         let up_to = found.first().map(|(position, _)| encode_position(*position));

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use cresset_api::reading::internal_principal;
+use cresset_gateway::GrowthLimit;
 use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane, Reader, RemovedVersion};
 use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ExportSurface};
@@ -32,6 +33,17 @@ const ACCEPT_STEP_S: u64 = 3_600;
 const NAMED_OBJECTS_MAX: usize = 20;
 /// Number of recent objects sampled to detect that PAP excludes all indicators.
 const PAP_SAMPLE: usize = 100;
+
+impl GrowthLimit for BlockLists {
+    fn explain_exclusion(&self, object: &ObjectUuid, value: &str) -> Result<Option<String>, ServiceError> {
+        let obstacle = match self.look_up_listing_status(object, value)? {
+            ListingStatus::Listed => return Ok(None),
+            ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
+            ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",
+        };
+        Ok(Some(obstacle.to_owned()))
+    }
+}
 
 impl BlockLists {
     /// Returns the current status of all sources.

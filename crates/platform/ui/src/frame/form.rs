@@ -12,7 +12,6 @@ use cresset_protocol::limits::REASON_BYTES_MAX;
 use url::form_urlencoded;
 
 use super::error::PageError;
-use super::page::FORM_TOKEN;
 use super::viewer::Viewer;
 
 const FORM_BYTES_MAX: usize = 32 << 20;
@@ -183,10 +182,7 @@ impl<S: Sync> FromRequest<S> for Form {
             None => Self { fields: FormFields::decode(&body), files: Vec::new() },
         };
 
-        if !viewer.session.verify_derived_value(FORM_TOKEN, form.fields.raw("token")) {
-            return Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
-                .with_hint("Go back, copy what you typed, and reload the page."));
-        }
+        viewer.verify_form_token(form.fields.raw("token"))?;
         Ok(form)
     }
 }

@@ -14,6 +14,8 @@ use data_encoding::BASE64URL_NOPAD;
 const TEXT_BYTES_MAX: usize = 4_096;
 /// Texts are padded to a multiple of this many bytes, to hide their exact length.
 const PADDING: usize = 24;
+/// The first byte of a search's fields, which tells them from a pivot.
+const QUERY: u8 = b'q';
 
 /// The search term that a pivot link looks up across all objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,26 +63,35 @@ impl PivotLinkCodec {
 
     /// Decrypts the last segment of a pivot link's path; `None` if this hub did not create it.
     pub fn decrypt_token(&self, token: &str) -> Option<Pivot> {
-        let mut sealed = BASE64URL_NOPAD.decode(token.as_bytes()).ok()?;
-        let (kind, text) =
-            self.0.as_ref()?.open_in_place(fixed_nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;
-        let text = str::from_utf8(text).ok()?.trim_end_matches('\0').to_owned();
-        match kind {
-            b'v' => Some(Pivot::Value(text)),
-            b't' => Some(Pivot::Tag(text)),
-            b'o' => Some(Pivot::Topic(text)),
-            b'n' => Some(Pivot::Name(text)),
+        match self.decrypt(token)? {
+            (b'v', text) => Some(Pivot::Value(text)),
+            (b't', text) => Some(Pivot::Tag(text)),
+            (b'o', text) => Some(Pivot::Topic(text)),
+            (b'n', text) => Some(Pivot::Name(text)),
             _ => None,
         }
     }
 
+    /// Encrypts the fields of a search as a path segment; `None` if they are too long.
+    pub fn encrypt_query<'f>(&self, fields: impl Iterator<Item = (&'f str, &'f str)>) -> Option<String> {
+        self.encrypt(QUERY, &url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish())
+    }
+
+    /// Returns the URL-encoded fields of a search; `None` if this hub did not encrypt them.
+    pub fn decrypt_query(&self, token: &str) -> Option<String> {
+        self.decrypt(token).filter(|(kind, _)| *kind == QUERY).map(|(_, query)| query)
+    }
+
     fn encrypt_pivot(&self, pivot: &Pivot) -> Option<String> {
-        let (kind, text) = match pivot {
-            Pivot::Value(text) => (b'v', text),
-            Pivot::Tag(text) => (b't', text),
-            Pivot::Topic(text) => (b'o', text),
-            Pivot::Name(text) => (b'n', text),
-        };
+        match pivot {
+            Pivot::Value(text) => self.encrypt(b'v', text),
+            Pivot::Tag(text) => self.encrypt(b't', text),
+            Pivot::Topic(text) => self.encrypt(b'o', text),
+            Pivot::Name(text) => self.encrypt(b'n', text),
+        }
+    }
+
+    fn encrypt(&self, kind: u8, text: &str) -> Option<String> {
         if text.len() > TEXT_BYTES_MAX {
             return None;
         }
@@ -90,6 +101,13 @@ impl PivotLinkCodec {
         bytes.resize(bytes.len().next_multiple_of(PADDING), 0);
         self.0.as_ref()?.seal_in_place_append_tag(fixed_nonce(), Aad::empty(), &mut bytes).ok()?;
         Some(BASE64URL_NOPAD.encode(&bytes))
+    }
+
+    fn decrypt(&self, token: &str) -> Option<(u8, String)> {
+        let mut sealed = BASE64URL_NOPAD.decode(token.as_bytes()).ok()?;
+        let (kind, text) =
+            self.0.as_ref()?.open_in_place(fixed_nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;
+        Some((*kind, str::from_utf8(text).ok()?.trim_end_matches('\0').to_owned()))
     }
 }
 

@@ -81,6 +81,16 @@ impl Viewer {
         Err(PageError::forbidden("Your account may read, but not change anything.").with_hint(hint))
     }
 
+    /// Fails unless `token` is this session's CSRF token. [`Form`](crate::Form) calls this; a handler that streams its body must.
+    pub fn verify_form_token(&self, token: &str) -> Result<(), PageError> {
+        if self.session.verify_derived_value(FORM_TOKEN, token) {
+            return Ok(());
+        }
+
+        Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
+            .with_hint("Go back, copy what you typed, and reload the page."))
+    }
+
     /// Reads as this person, on a blocking thread. Scans stop when the request is dropped.
     pub async fn read<T: Send + 'static>(
         &self,

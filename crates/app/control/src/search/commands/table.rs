@@ -23,6 +23,7 @@ pub(super) fn show_value_lookup_table(
         values: arguments.values.clone(),
         text: list.unwrap_or_default(),
         export: arguments.csv.then_some(ResultExportFormat::Csv),
+        known_only: false,
     };
     let table: LookupTable =
         client.post(VALUES_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
@@ -35,15 +36,17 @@ pub(super) fn show_value_lookup_table(
 }
 
 fn render_table(found: &LookupTable) -> String {
-    let mut table =
-        Table::with_heading(0, &["value", "read as", "objects", "from", "first (UTC)", "last (UTC)", "benign"]);
+    let mut table = Table::with_heading(
+        0,
+        &["value", "read as", "objects", "from", "first (UTC)", "last (UTC)", "benign", "verdict"],
+    );
     for row in &found.values {
         let objects = format!("{}{}", row.objects, if row.more { "+" } else { "" });
         let [first, last] =
             [row.first_report, row.last_report].map(|time| time.map(format_to_minute).unwrap_or_default());
         let benign = row.benign.as_deref().unwrap_or_default();
         let from = format_hubs_with_imports(&row.countries.join(" "), &row.imported_from);
-        table.add_row([&row.value, &row.kind, &objects, &from, &first, &last, benign]);
+        table.add_row([&row.value, &row.kind, &objects, &from, &first, &last, benign, &row.describe()]);
     }
     let known = found.values.iter().filter(|row| row.is_known()).count();
     format!("{}\nKnown: {known} of {}\n", table.render(), pluralise_count(found.values.len(), "value"))

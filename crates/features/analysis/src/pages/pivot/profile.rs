@@ -21,9 +21,7 @@ use crate::export::{ResultExportFormat, select_output_target};
 use crate::layer::{LayerRequest, build_attack_navigator_layer};
 use crate::pages::indicators::{IndicatorFilter, IndicatorList, IndicatorTable};
 use crate::pages::navigation::SEARCH;
-use crate::profile::{
-    DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, build_profile,
-};
+use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, SightingTally, SubjectProfile, build_profile};
 use crate::reference::{Entity, EntityAlias, ReferenceCatalogue, ReferenceStore, format_topic};
 
 /// Minimum and maximum number of columns in the timeline chart.
@@ -229,13 +227,7 @@ impl ProfilePage {
     }
 
     fn verdict_css_class(&self) -> &'static str {
-        match self.profile.verdict {
-            ProfileVerdict::Active | ProfileVerdict::Exploited => "bad",
-            ProfileVerdict::Stale => "warn",
-            ProfileVerdict::Benign | ProfileVerdict::FalsePositive => "ok",
-            ProfileVerdict::Reported | ProfileVerdict::Expired => "info",
-            ProfileVerdict::Unknown => "idle",
-        }
+        self.profile.verdict.tone()
     }
 
     fn format_object_count(&self) -> String {

@@ -35,6 +35,11 @@ pub(super) fn parse_export_format(form: &FormFields) -> Option<ResultExportForma
     formats.into_iter().find_map(|(name, format)| form.has("export", name).then_some(format))
 }
 
+/// Whether a result gets an address. A file needs none, and TLP:RED opens only on request, never by following a link.
+pub(super) fn may_have_address(form: &FormFields) -> bool {
+    parse_export_format(form).is_none() && !form.has("red", "yes")
+}
+
 /// Runs a query as the viewer, including TLP:RED only if the form requests it. An invalid query is the inner error.
 pub(super) async fn run_query<T: Send + 'static>(
     viewer: &Viewer,
@@ -50,6 +55,7 @@ pub(super) async fn run_query<T: Send + 'static>(
             Ok(result) => Ok(Ok(result)),
             Err(AnalysisError::Query(fault)) => Ok(Err(fault)),
             Err(AnalysisError::Store(error)) => Err(error.into()),
+            Err(AnalysisError::Service(error)) => Err(error.into()),
         }
     });
     search_with_padded_latency(result).await

@@ -4,11 +4,10 @@ use std::ops::ControlFlow;
 
 use askama::Template;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Query, Reader, SearchTerm, TimelineQuery};
+use cresset_hub::access::{Reader, TimelineQuery};
 use cresset_interop::alert::SECTORS;
-use cresset_interop::observable::SearchValue;
 use cresset_interop::short_name;
-use cresset_interop::topic::{Topic, TopicKind};
+use cresset_interop::topic::Topic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -18,9 +17,10 @@ use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_st
 use super::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
 use crate::error::AnalysisError;
 use crate::export::ResultExportFormat;
-use crate::lookup::{LookupRequest, LookupRow, look_up_values};
+use crate::lookup::{LookupRequest, LookupTable, is_plain_text_value, look_up_values};
 use crate::pages::navigation::SEARCH;
-use crate::reference::ReferenceStore;
+use crate::pasted::strip_key;
+use crate::resolve::find_named_topics;
 use crate::search::{HITS_MAX, SearchPage, SearchRequest, search};
 
 const ROWS: usize = 25;
@@ -43,9 +43,6 @@ const CONDITIONS: [&str; 12] = [
 ];
 /// Those of them that a search cannot be saved with alone.
 const NOT_SELECTING: [&str; 4] = ["since", "until", "sort", "red"];
-/// The topic kinds for which the search text is tried as a topic name.
-const NAMED: [TopicKind; 4] = [TopicKind::Campaign, TopicKind::Actor, TopicKind::Malware, TopicKind::Technique];
-
 type DropdownOptions = Vec<(String, String)>;
 
 #[derive(Template)]
@@ -65,8 +62,8 @@ struct TextSearchPage {
 
 struct TextSearchResults {
     found: SearchPage,
-    /// The look-up result, if the search text is a single value.
-    value: Option<LookupRow>,
+    /// Has one row if the search text is a single value.
+    value: LookupTable,
     /// The topics that the search text names, under their preferred names.
     topics: Vec<Topic>,
     /// The search text, if some object contains it as a phrase and it names no topic.
@@ -151,36 +148,6 @@ fn list_newest_red_objects(reader: &Reader<'_>) -> Result<Vec<(String, UnixSecon
     Ok(found)
 }
 
-/// Whether some visible object has one of the terms.
-fn has_matching_object(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<bool, StoreError> {
-    let timeline =
-        TimelineQuery { query: Query { terms: vec![terms], ..Query::default() }, ..TimelineQuery::default() };
-    let mut is_found = false;
-    reader.visit_timeline(&timeline, 1, |_, _| {
-        is_found = true;
-        Ok(ControlFlow::Break(()))
-    })?;
-    Ok(is_found)
-}
-
-/// Finds the topics with this name in the catalogues or, if they have none, in the visible objects.
-fn find_named_topics(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<Vec<Topic>, StoreError> {
-    let catalogue = ReferenceStore::new(context).load_catalogue()?;
-    let mut topics =
-        Vec::from_iter(catalogue.find_entities_by_name(name).into_iter().map(|entity| entity.topic.clone()));
-    if !topics.is_empty() {
-        return Ok(topics);
-    }
-
-    for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, name)) {
-        // A search for an actor also tries titles, and so would call any word of a title an actor.
-        if has_matching_object(reader, catalogue.build_explicit_topic_terms(&topic))? {
-            topics.push(catalogue.canonical_topic(&topic));
-        }
-    }
-    Ok(topics)
-}
-
 impl TextSearchResults {
     /// Runs a search. For its first page, also finds the value, topics or name that the search text stands for.
     ///
@@ -191,18 +158,25 @@ impl TextSearchResults {
         reader: &Reader<'_>,
         request: &SearchRequest,
     ) -> Result<Self, AnalysisError> {
-        let mut results =
-            Self { found: search(context, reader, request)?, value: None, topics: Vec::new(), name: None };
-
-        // Exports and later pages, which have a cursor, need only the hits.
-        if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
-            return Ok(results);
+        let text = strip_key(&request.text);
+        let is_value = !text.is_empty() && !is_plain_text_value(text);
+        let mut value = LookupTable::default();
+        if is_value {
+            let lookup = LookupRequest { values: vec![text.to_owned()], ..LookupRequest::default() };
+            value = look_up_values(context, reader, &lookup)?;
         }
 
-        // Text that is a value, such as an address or a hash, is looked up as that.
-        if SearchValue::read(&request.text).kind() != "text" {
-            let lookup = LookupRequest { values: vec![request.text.clone()], ..LookupRequest::default() };
-            results.value = look_up_values(context, reader, &lookup)?.values.pop();
+        // A value that is known by its host or parent domain finds the objects of that.
+        let mut found = search(context, reader, &SearchRequest { text: text.to_owned(), ..request.clone() })?;
+        if found.hits.is_empty()
+            && let Some(matched) = value.values.first().and_then(|row| row.matched.as_ref())
+        {
+            found = search(context, reader, &SearchRequest { text: matched.value.clone(), ..request.clone() })?;
+        }
+        let mut results = Self { found, value, topics: Vec::new(), name: None };
+
+        // Exports and later pages, which have a cursor, need only the hits.
+        if is_value || text.is_empty() || request.export.is_some() || request.cursor.is_some() {
             return Ok(results);
         }
 
@@ -255,6 +229,10 @@ impl TextSearchPage {
 
     fn can_be_saved(&self) -> bool {
         self.list_filled_search_fields().iter().any(|(name, _)| !NOT_SELECTING.contains(name))
+    }
+
+    fn has_filters(&self) -> bool {
+        self.list_filled_search_fields().iter().any(|(name, _)| !["text", "topics", "sort", "red"].contains(name))
     }
 
     fn is_start_page(&self) -> bool {

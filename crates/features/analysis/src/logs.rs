@@ -1,0 +1,161 @@
+//! "Are we hit?": streams a log through the resolver.
+//!
+//! Only distinct values go to the resolver, in batches. The log is not stored.
+
+use std::collections::HashMap;
+use std::io::Read;
+
+use cresset_logscan::{LogScanner, LogStatistics};
+use cresset_ui::text::format_count_with_noun;
+use serde::Serialize;
+
+use crate::lookup::{LookupRequest, LookupRow, LookupTable, VALUES_MAX};
+use crate::resolve::MatchKind;
+
+/// Known values of one log. They can then be looked up again as one list.
+const HITS_MAX: usize = VALUES_MAX;
+/// Values in one request. The longest URLs then still fit.
+const BATCH_VALUES: usize = 1_000;
+
+/// The known values of a log.
+#[derive(Debug, Default, Serialize)]
+pub struct LogReport {
+    /// The values, each as it is known: a name below a known domain counts for that domain.
+    #[serde(flatten)]
+    pub known: LookupTable,
+    /// Where the log has each of `values`, in the same order.
+    pub occurrences: Vec<LogOccurrence>,
+    /// The lines that were read.
+    pub lines: u64,
+    /// The distinct values that were looked up.
+    pub checked_values: u64,
+    /// Lines with bytes that are not UTF-8. Their other text was searched.
+    pub invalid_lines: u64,
+    /// Lines that were searched in pieces.
+    pub long_lines: u64,
+    /// Why the log was not checked to its end. The other fields cover the part before.
+    pub error: Option<String>,
+}
+
+/// Where a log has a value.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct LogOccurrence {
+    /// The number of lines with it.
+    pub lines: u64,
+    /// The number of the first of them.
+    pub first_line: u64,
+    /// That line, or its part around the value.
+    pub excerpt: String,
+}
+
+/// Looks up one batch. An error is a sentence for the user.
+pub type BatchLookup<'a> = &'a mut dyn FnMut(LookupRequest) -> Result<LookupTable, String>;
+
+struct LogCheck<'a> {
+    look_up: BatchLookup<'a>,
+    report: LogReport,
+    /// The position of each known value in the report.
+    positions: HashMap<String, u32>,
+}
+
+/// Checks a log, until its end or the first error. Blocks.
+pub fn check_log(log: Box<dyn Read + '_>, look_up: BatchLookup<'_>) -> LogReport {
+    let mut scanner = match LogScanner::open(log) {
+        Ok(scanner) => scanner,
+        Err(error) => return LogReport { error: Some(error.to_string()), ..LogReport::default() },
+    };
+
+    let mut check = LogCheck { look_up, report: LogReport::default(), positions: HashMap::new() };
+    let error = check.scan(&mut scanner).err();
+
+    let LogStatistics { lines, invalid_lines, long_lines } = scanner.statistics();
+    let hits = scanner.into_hits().into_iter();
+    let occurrences =
+        hits.map(|hit| LogOccurrence { lines: hit.lines, first_line: hit.first_line, excerpt: hit.excerpt });
+    LogReport { occurrences: occurrences.collect(), lines, invalid_lines, long_lines, error, ..check.report }
+}
+
+impl LogCheck<'_> {
+    fn scan(&mut self, scanner: &mut LogScanner<'_>) -> Result<(), String> {
+        loop {
+            let read = scanner.read_block();
+            let has_more = matches!(read, Ok(true));
+            if !has_more || scanner.pending_values().len() >= BATCH_VALUES {
+                // After a failure, the values without an answer are left out, and the check ends.
+                let mut hits = Vec::new();
+                let mut batches = scanner.pending_values().chunks(BATCH_VALUES);
+                let looked_up = batches.try_for_each(|batch| self.look_up_batch(batch, &mut hits));
+                scanner.settle(&hits);
+                looked_up?;
+            }
+
+            if !has_more {
+                return read.map(drop).map_err(|error| error.to_string());
+            }
+        }
+    }
+
+    /// Appends to `hits` the position in the report, if any, of each value.
+    fn look_up_batch(&mut self, values: &[String], hits: &mut Vec<Option<u32>>) -> Result<(), String> {
+        let request = LookupRequest { values: values.to_vec(), known_only: true, ..LookupRequest::default() };
+        let mut table = (self.look_up)(request)?;
+        self.report.known.incomplete |= table.incomplete;
+
+        let mut rows: HashMap<String, LookupRow> = table.values.drain(..).map(|row| (row.value.clone(), row)).collect();
+        for value in values {
+            let row = rows.remove(value.trim()).filter(|row| !is_counted_by_host(row));
+            hits.push(row.map(|row| self.add_hit(row, &table)).transpose()?);
+            self.report.checked_values += 1;
+        }
+        Ok(())
+    }
+
+    fn add_hit(&mut self, row: LookupRow, table: &LookupTable) -> Result<u32, String> {
+        let value = cresset_interop::observable::Observable::read(row.matched_value()).to_string();
+        if let Some(position) = self.positions.get(&value) {
+            return Ok(*position);
+        }
+
+        let known = &mut self.report.known;
+        if known.values.len() == HITS_MAX {
+            return Err(format!("it has more than {HITS_MAX} known values; check it in parts"));
+        }
+
+        let objects = row.reports.iter().filter_map(|report| table.objects.get_key_value(&report.uuid));
+        known.objects.extend(objects.map(|(uuid, object)| (uuid.clone(), object.clone())));
+        let position = known.values.len() as u32;
+        self.positions.insert(value.clone(), position);
+        known.values.push(LookupRow { value, matched: None, ..row });
+        Ok(position)
+    }
+}
+
+/// The scanner also reports the host of each URL and mailbox, so a line would otherwise count twice for it.
+fn is_counted_by_host(row: &LookupRow) -> bool {
+    row.kind != "domain" && row.matched.as_ref().is_some_and(|matched| matched.by != MatchKind::Url)
+}
+
+impl LogReport {
+    /// The values that call for action.
+    pub fn list_hits(&self) -> impl Iterator<Item = &LookupRow> {
+        self.known.values.iter().filter(|row| row.verdict.is_hit())
+    }
+
+    /// Says how much was read, and which lines were unusual.
+    pub fn describe_extent(&self) -> String {
+        let mut text = format!(
+            "Checked {} in {}.",
+            format_count_with_noun(self.checked_values, "distinct value"),
+            format_count_with_noun(self.lines, "line")
+        );
+        for (count, what) in [(self.invalid_lines, "with invalid bytes"), (self.long_lines, "of over 256 KiB")] {
+            if count > 0 {
+                text += &format!(" That includes {} {what}.", format_count_with_noun(count, "line"));
+            }
+        }
+        if self.checked_values == 0 && self.error.is_none() {
+            text += " It has no address, name, URL or hash. Is it a text log?";
+        }
+        text
+    }
+}

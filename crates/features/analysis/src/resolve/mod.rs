@@ -1,0 +1,19 @@
+//! The resolver: what a value or name is, how it matches, who has reported it, and whether the hub blocks it.
+//!
+//! The search box, pasted lists, logs, `cresset lookup` and assistants all ask here, so they agree. A value is tried as itself,
+//! and then by its host and parent domains. A name is tried as a tag, and then as an entity of the catalogues.
+
+mod assessment;
+mod blocking;
+mod candidates;
+mod holders;
+mod names;
+mod resolver;
+mod response;
+
+pub use self::blocking::explain_withholding;
+pub use self::candidates::{detect_type_and_search_terms, is_plain_text_value};
+pub(crate) use self::holders::{Holder, shorten_comment};
+pub(crate) use self::names::find_named_topics;
+pub(crate) use self::resolver::{Finding, Resolution, explain_benign, resolve_values};
+pub use self::response::{Blocking, IndirectMatch, MatchKind, ProfileVerdict};

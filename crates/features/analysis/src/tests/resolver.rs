@@ -1,0 +1,152 @@
+//! Values that are known by their host or domain, names in titles, and logs.
+
+use std::sync::Arc;
+
+use cresset_api::reading::resolve_principal;
+use cresset_gateway::accounts::AccountKind;
+use cresset_gateway::fixture::{TestGateway, TestPermission};
+use cresset_hub::access::{OutputTarget, Reader};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use serde_json::{Value, json};
+
+use crate::AnalysisGateway;
+use crate::logs::check_log;
+use crate::lookup::look_up_values;
+use crate::sightings::{SightingRequest, report_sightings};
+
+const MD5: &str = "5d41402abc4b2a76b9719d911017c592";
+
+async fn publish(hub: &TestGateway, number: u8, title: &str, tags: &[&str], attributes: Value) {
+    let tags = Value::from_iter(tags.iter().map(|name| json!({ "name": name })));
+    let uuid = format!("0b1c2d3e-0000-4000-8000-{number:012}");
+    let event = json!({ "Event": { "uuid": uuid, "info": title, "Tag": tags, "Attribute": attributes } });
+    hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+}
+
+async fn start() -> (TestGateway, String) {
+    let mut hub = TestGateway::start().await;
+    hub.mount(Arc::new(AnalysisGateway::new(&hub.context)));
+    let indicator = |kind: &str, value: &str| json!({ "type": kind, "value": value, "to_ids": true });
+    let blockable = json!([
+        { "type": "ip-dst", "value": "45.66.77.88", "to_ids": true, "comment": "Heron ransomware" },
+        { "type": "domain", "value": "old-heron.org", "to_ids": true, "last_seen": "2019-01-01T00:00:00Z" },
+        { "type": "domain", "value": "red-heron.org", "to_ids": true, "Tag": [{ "name": "tlp:red" }] },
+        indicator("domain", "heron-mail.org"),
+        indicator("domain", "heron.github.io"),
+        indicator("hostname", "*.wild-heron.org"),
+        indicator("url", "https://hacked-shop.org/gate.php"),
+        indicator("ip-dst", "45.66.78.0/24"),
+    ]);
+    publish(&hub, 1, "Velvet Heron's servers", &["tlp:green", "PAP:GREEN"], blockable).await;
+    publish(&hub, 2, "A loader", &["tlp:green"], json!([indicator("md5", MD5)])).await;
+
+    let key = hub.account(AccountKind::Organisation, &[TestPermission::ReadOnly]);
+    (hub, key)
+}
+
+async fn ask(hub: &TestGateway, key: &str, route: &str, request: Value) -> Value {
+    hub.post(key, route, "application/json", request.to_string()).await.json()
+}
+
+fn as_operator<T>(hub: &TestGateway, work: impl FnOnce(&Reader<'_>) -> T) -> T {
+    let request = Arc::new(());
+    let principal = resolve_principal(&hub.context, None).unwrap();
+    let reader = hub.context.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
+    cresset_tasks::block_in_place(|| work(&reader))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_and_a_profile_agree_on_how_a_value_is_known() {
+    let (hub, key) = start().await;
+    for (value, verdict, by, blocked) in [
+        ("45.66.77.88:443", "active", "host", Some(true)),
+        ("dstip=45.66.77.88", "active", "", Some(true)),
+        ("45.66.78.9", "active", "", Some(true)),
+        ("hxxps://heron-mail[.]org/a", "active", "host", Some(true)),
+        ("www.heron-mail[.]org", "active", "parent", Some(true)),
+        ("info@heron-mail.org", "active", "host", Some(true)),
+        ("a.wild-heron.org", "active", "", Some(true)),
+        ("http://hacked-shop.org/gate.php?id=1", "active", "url", Some(true)),
+        (&format!("MD5={MD5}"), "active", "", Some(false)),
+        ("www.old-heron.org", "stale", "parent", Some(true)),
+        ("hacked-shop.org", "reported", "", Some(false)),
+        ("https://hacked-shop.org/cart", "unknown", "", None),
+        ("other.github.io", "unknown", "", None),
+        ("heron-mail.org.other.org", "unknown", "", None),
+        ("www.red-heron.org", "unknown", "", None),
+        ("8.8.8.8", "benign", "", None),
+    ] {
+        let table = ask(&hub, &key, "/search/values", json!({ "text": value })).await;
+        let profile = ask(&hub, &key, "/search/profile", json!({ "value": value })).await;
+        for answer in [&table["values"][0], &profile] {
+            let found = (answer["matched"]["by"].as_str().unwrap_or_default(), answer["blocking"]["blocked"].as_bool());
+            assert_eq!((answer["verdict"].as_str(), found), (Some(verdict), (by, blocked)), "{value}: {answer}");
+        }
+        assert_eq!(table["values"][0]["objects"], profile["coverage"]["objects"], "{value}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_has_the_report_its_comment_and_why_a_value_is_not_blocked() {
+    let (hub, key) = start().await;
+    let table = ask(&hub, &key, "/search/values", json!({ "values": ["45.66.77.88", MD5] })).await;
+    let report = &table["values"][0]["reports"][0];
+    let uuid = report["uuid"].as_str().unwrap();
+    assert_eq!([&report["comment"], &table["objects"][uuid]["title"]], ["Heron ransomware", "Velvet Heron's servers"]);
+    assert!(table["values"][1]["blocking"]["reason"].as_str().unwrap().contains("PAP is AMBER"));
+
+    let profile = ask(&hub, &key, "/search/profile", json!({ "value": "45.66.77.88" })).await;
+    assert_eq!(profile["comments"][uuid], "Heron ransomware");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_family_counts_in_titles_and_with_a_platform_and_a_name_gives_its_profile() {
+    let (hub, key) = start().await;
+    let tags =
+        ["tlp:green", r#"misp-galaxy:malpedia="Velvet Heron (ELF)""#, r#"misp-galaxy:threat-actor="Ember Vole""#];
+    publish(&hub, 3, "A locker", &tags, json!([])).await;
+
+    let family = ask(&hub, &key, "/search/profile", json!({ "topic": "malware:Velvet Heron" })).await;
+    assert_eq!(family["coverage"]["objects"], 2);
+    let actor = ask(&hub, &key, "/search/profile", json!({ "value": "ember vole" })).await;
+    assert_eq!([&actor["kind"], &actor["entity"]["topic"]], ["actor", "actor:Ember Vole"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_gives_each_known_value_once_and_sightings_only_on_request() {
+    let (hub, key) = start().await;
+    let unknown = String::from_iter((0..2_500).map(|number| format!("query: host{number}.other.org\n")));
+    let log = format!(
+        "GET https://a.heron-mail.org/x from 45.66.77.8\n{unknown}b.heron-mail.org nothacked-shop.org\n\
+         GET\thacked-shop.org\t/gate.php\nred-heron.org old-heron.org 45.66.78.9 8.8.8.8\n"
+    );
+
+    let report = as_operator(&hub, |reader| {
+        check_log(Box::new(log.as_bytes()), &mut |request| Ok(look_up_values(&hub.context, reader, &request).unwrap()))
+    });
+    let found = report.known.values.iter().zip(&report.occurrences);
+    let found =
+        Vec::from_iter(found.map(|(row, at)| (row.value.as_str(), row.verdict.is_hit(), at.lines, at.first_line)));
+    let expected = [
+        ("heron-mail.org", true, 2, 1),
+        ("hacked-shop.org", false, 1, 2_503),
+        ("https://hacked-shop.org/gate.php", true, 1, 2_503),
+        ("old-heron.org", false, 1, 2_504),
+        ("45.66.78.9", true, 1, 2_504),
+    ];
+    assert_eq!((found.as_slice(), report.error.as_deref()), (expected.as_slice(), None));
+
+    let sightings =
+        async || ask(&hub, &key, "/search/profile", json!({ "value": "heron-mail.org" })).await["sightings"].clone();
+    assert_eq!(sightings().await, json!([]));
+    let request = SightingRequest { values: report.list_hits().map(|row| row.value.clone()).collect() };
+    let response = as_operator(&hub, |reader| report_sightings(&hub.context, reader, request, "log").unwrap());
+    assert_eq!((response.reported, response.skipped), (2, vec!["45.66.78.9".to_owned()]));
+    assert_eq!(sightings().await[0]["seen"], 1);
+}
+
+#[test]
+fn a_failed_look_up_ends_a_log_with_an_error() {
+    let report = check_log(Box::new(b"a.example".as_slice()), &mut |_| Err("the hub is away".to_owned()));
+    assert_eq!((report.error.as_deref(), report.checked_values), (Some("the hub is away"), 0));
+}
