@@ -11,7 +11,7 @@ WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint clippy fuzz-check docs deny bench bench-postgres bench-documents bench-micro bench-large oracle
+.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint clippy fuzz-check docs deny bench bench-postgres bench-documents bench-logs bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -134,6 +134,10 @@ bench-postgres: optimised ## a hub on PostgreSQL beside an embedded one; LOAD="-
 
 bench-documents: optimised ## delay and memory of hubs that get a hostile PDF and Word file; LOAD="--rounds 9" measures longer
 	@$(WITH_OPTIMISED) python3 -B testnet/clients/hostile_documents_bench.py $(LOAD)
+
+bench-logs: optimised ## `cresset lookup --file` beside grep; LOAD="--indicators 100000 --mib 200" shortens
+	@./.ci/setup time
+	@$(WITH_OPTIMISED) python3 -B testnet/clients/log_lookup_bench.py $(LOAD)
 
 bench-micro: setup ## single components, with criterion
 	$(WITH_OPTIMISED) cargo bench --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
