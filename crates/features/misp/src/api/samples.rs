@@ -69,7 +69,7 @@ fn build_file_objects(request: &Fields) -> Result<Vec<u8>> {
         let invalid = || ApiError::bad_request(format!("File {} needs a `filename`, and `data` in Base64.", index + 1));
         let name = file["filename"].as_str().filter(|name| !name.trim().is_empty()).ok_or_else(invalid)?;
         let content = decode_data(file.get("data")).ok_or_else(invalid)?;
-        objects.push(build_file_object(request, name, &content, scanner.find_signs(&content))?);
+        objects.push(build_file_object(request, name, &content, scanner.find_signs_before_encryption(&content))?);
     }
     Ok(Value::Array(objects).to_string().into_bytes())
 }

@@ -17,6 +17,7 @@ use crate::formats::extract::AttachmentExtractor;
 use crate::formats::format::Format;
 use crate::values::fields;
 use crate::values::json::is_derived;
+use crate::values::observable::{self, Observable};
 
 /// Maximum number of cached key classifications. Ordinary documents have few distinct keys.
 const KEYS_MAX: usize = 4096;
@@ -330,6 +331,17 @@ impl AttachmentScanner {
             // It was not read, so it could have any label.
             None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
         }
+    }
+
+    /// Like [`Self::find_signs`], for a file that is about to be encrypted. The later checks for victims and erased values
+    /// cannot read it, so any host or mailbox in its text counts as a possible victim.
+    pub fn find_signs_before_encryption(&mut self, file: &[u8]) -> RestrictionSigns {
+        let Some(text) = self.0.extract_text(file) else { return RestrictionSigns::from_suspected_tlp(Tlp::Red) };
+        let names_somebody = observable::in_text(&text.replace('=', " "))
+            .any(|value| matches!(value, Observable::Address(_) | Observable::Domain(_) | Observable::Mailbox(_)));
+
+        let signs = in_text(&text);
+        RestrictionSigns { victim: signs.victim || names_somebody, ..signs }
     }
 }
 

@@ -143,8 +143,13 @@ async fn a_sample_keeps_the_restriction_in_its_text() {
     let key = bench.account(AccountKind::Organisation, &["publishes"]);
     bench.call(&key, "POST", "/events", event(SECRET, "Files", "tlp:green")).await;
 
-    // "abc", "TLP:RED" and "Do not share this document."
-    let files = [("open", "YWJj"), ("red", "VExQOlJFRA=="), ("unclear", "RG8gbm90IHNoYXJlIHRoaXMgZG9jdW1lbnQu")];
+    // "abc", "TLP:RED", "Do not share this document." and "to=ann@school.example"
+    let files = [
+        ("open", "YWJj"),
+        ("red", "VExQOlJFRA=="),
+        ("unclear", "RG8gbm90IHNoYXJlIHRoaXMgZG9jdW1lbnQu"),
+        ("log", "dG89YW5uQHNjaG9vbC5leGFtcGxl"),
+    ];
     let files = json!({ "files": files.map(|(name, data)| json!({ "filename": name, "data": data })) });
     for (route, body) in [("upload_sample", files), ("publish", Value::Null)] {
         let (status, answer) = bench.call(&key, "POST", &format!("/events/{route}/{SECRET}"), body).await;
