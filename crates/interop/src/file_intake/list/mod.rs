@@ -25,6 +25,7 @@ mod layout;
 mod limits;
 mod line;
 mod links;
+mod list_role;
 mod neighbours;
 mod parsed_row;
 mod prose;

@@ -115,7 +115,15 @@ impl<'c> ListReader<'c> {
         self.previous = PreviousLine::Blank;
 
         let restrictions = keep_only_restrictions(signs::in_cell(&name.replace('_', " ")));
-        self.event.apply_heading_labels(restrictions.into(), LabelScope::Section);
+        let labels = ListLabels::from(restrictions);
+        // A reviewer's answer about other texts must not cover this one.
+        if let Some(header) = &mut self.event.feed
+            && !labels.is_empty()
+        {
+            edition::record_unclear_text(header, name);
+        }
+
+        self.event.apply_heading_labels(labels, LabelScope::Section);
         self.section.apply_sheet_name(name);
     }
 

@@ -147,6 +147,13 @@ impl SectionContext {
         }
     }
 
+    /// Reads names such as `login.zip` as hosts, unless a heading gives another type.
+    pub(super) fn expect_hosts(&mut self) {
+        if self.hint == TypeHint::Any {
+            self.hint = TypeHint::Host;
+        }
+    }
+
     /// Forgets that a line such as "# File generated daily" seemed to announce files or the names of malware.
     pub(super) fn forget_banner_type(&mut self) {
         if matches!(self.hint, TypeHint::File | TypeHint::Name) {

@@ -85,6 +85,7 @@ fn labels_restrict_wherever_they_stand() {
 fn victims_and_allowed_values_are_no_indicators() {
     for json in [
         r#"{"victims":[{"ip":"192.0.2.8"}]}"#,
+        r#"{"customers_2026":[{"ip":"192.0.2.8"}]}"#,
         r#"{"category":"bots","ips":["192.0.2.8"]}"#,
         r#"{"title":"Infected hosts","data":["192.0.2.8"]}"#,
         r#"[{"target":{"geo":{"ip":"192.0.2.8"}}}]"#,
@@ -133,4 +134,11 @@ fn error_replies_cut_off_downloads_and_other_formats_are_refused() {
     ] {
         assert!(import_edition(json).is_err() && import(json.as_bytes(), &[]).is_err(), "{json}");
     }
+}
+
+#[test]
+fn a_long_list_of_names_has_no_files() {
+    let names = Vec::from_iter((0..60).map(|number| format!("host{number}.example")).chain(["login.zip".to_owned()]));
+    let list = import_edition(&serde_json::json!({ "blacklist": names }).to_string()).unwrap();
+    assert_eq!(list.attributes[60], "domain login.zip");
 }

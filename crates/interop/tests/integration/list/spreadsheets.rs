@@ -2,6 +2,8 @@
 
 use std::io::{Cursor, Write};
 
+use cresset_interop::feed::{FeedOptions, ListDocument};
+use cresset_interop::{FileImportOptions, Formats, ListOptions};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
@@ -148,4 +150,19 @@ fn a_small_file_cannot_make_a_large_sheet() {
     assert!(refusal(&ods(&ods_row(rows, "", &[&"x".repeat(100)]))).contains("MiB of text"));
     let gap = format!(r#"<table:table-row><table:table-cell {columns}/><table:table-cell/></table:table-row>"#);
     assert!(refusal(&ods(&gap.repeat(200))).contains("more than 3000000 cells"));
+}
+
+#[test]
+fn a_restricting_sheet_name_is_a_new_question_for_a_feeds_reviewer() {
+    let header = |name: &str| {
+        let row = r#"<sheetData><row><c t="inlineStr"><is><t>a.example</t></is></c></row></sheetData>"#;
+        let file = xlsx(&[(&format!(r#"name="{name}""#), row.to_owned())], &[]);
+        let mut options = ListOptions::default();
+        options.feed = Some(FeedOptions::parse("any", None).unwrap());
+        let (imported, _) =
+            Formats::default().import_with_options(file, FileImportOptions::default(), &options, 1 << 20).unwrap();
+        let edition = ListDocument::parse(&imported.document).unwrap().into_edition(&[0; 32], None, |_| false);
+        edition.unwrap().header.unclear_lines.map(|lines| lines.len())
+    };
+    assert_eq!([header("Hosts"), header("Do not share")], [Some(0), Some(1)]);
 }

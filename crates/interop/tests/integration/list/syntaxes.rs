@@ -88,6 +88,7 @@ fn firewalls_give_their_blocked_addresses() {
     for list in [
         "create bad hash:net family inet\nadd bad 203.0.113.0/24 timeout 600\n",
         "iptables -A INPUT -s 203.0.113.0/24 -j DROP\niptables -A INPUT ! -s 192.0.2.1 -j DROP\n",
+        "-A INPUT -s 203.0.113.0/24 -j DROP\n-A INPUT -d 192.0.2.1 --dport 22 -j DROP\n-A OUTPUT -s 192.0.2.2 -j DROP\n",
         "add element inet filter bad { 203.0.113.0/24 }\n",
         "table <bad> persist { 203.0.113.0/24 }\n",
         "/ip firewall address-list\nadd list=bad address=203.0.113.0/24\n",

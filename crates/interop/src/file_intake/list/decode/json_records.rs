@@ -10,6 +10,7 @@ use super::json_shape::{self as shape, ObjectRole};
 use crate::file_intake::list::cell;
 use crate::file_intake::list::column::{ColumnMeaning, is_family_header};
 use crate::file_intake::list::limits::LIST_BYTES_MAX;
+use crate::file_intake::list::list_role::ListRole;
 use crate::file_intake::list::record::COLUMNS_MAX;
 use crate::formats::extract::{TextFragment, to_tsv_cell};
 use crate::formats::format::Format;
@@ -219,6 +220,12 @@ impl RecordCollector {
             let mut fields = vec![("value".to_owned(), key.to_owned())];
             flatten(if matches!(entry.raw, "true" | "false") { "listed" } else { "content" }, entry, &mut fields)?;
             return self.add_row(path, fields);
+        }
+
+        // A key such as `customers_2026` is no mere id: it says whose records these are.
+        let role = ListRole::from_path(key);
+        if !is_indicator && (role.is_of_victims || role.is_benign) {
+            return self.add_entries(&join_path(path, key)?, entry);
         }
 
         self.inherited.push((if is_indicator { "value" } else { "key" }.to_owned(), key.to_owned()));

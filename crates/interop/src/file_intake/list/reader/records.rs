@@ -3,45 +3,20 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::{LineCursor, ListReader};
-use crate::file_intake::list::column::{ColumnMeaning, TableSource};
-use crate::file_intake::list::details::RowState;
+use crate::file_intake::list::column::TableSource;
 use crate::file_intake::list::event::LabelScope;
 use crate::file_intake::list::labels::{ListLabels, keep_only_restrictions};
 use crate::file_intake::list::layout::LineOutcome;
 use crate::file_intake::list::limits::too_many_lines_error;
+use crate::file_intake::list::list_role::ListRole;
 use crate::file_intake::list::record::{Record, Separator};
 use crate::file_intake::list::row_reader::TableRow;
 use crate::file_intake::list::table::Table;
-use crate::file_intake::list::{category, hint};
+use crate::file_intake::list::{category, hint, syntax};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 
 const TAB: Separator = Separator::Character('\t');
-
-/// What the keys around a list say about its records, as in `{"allowlist": […]}`.
-#[derive(Default)]
-struct ListRole {
-    is_of_victims: bool,
-    is_benign: bool,
-    state: RowState,
-}
-
-impl ListRole {
-    fn from_path(path: &str) -> Self {
-        let mut role = Self::default();
-        for key in path.split('.') {
-            let words = hint::split_words(key);
-            role.is_of_victims |= ColumnMeaning::from_header(key) == Some(ColumnMeaning::Victim)
-                || category::is_victim_category(key)
-                || category::is_victim_heading(&words)
-                || hint::has_third_party_word(&words);
-            role.is_benign |= hint::states_benign_verdict(&words)
-                || hint::has_any_word(&words, "exceptions exclude excluded exclusions");
-            role.state = role.state.max(RowState::from_text(key).unwrap_or_default());
-        }
-        role
-    }
-}
 
 impl ListReader<'_> {
     /// Reads the list at the keys `path`. Its records are reported as lines, from 1.
@@ -57,6 +32,9 @@ impl ListReader<'_> {
         let Some((header, rows)) = lines.split_first() else { return Ok(()) };
         let headers = TAB.split(header);
         self.begin_sheet(title);
+        if headers.len() == 1 && syntax::is_name_list(rows) {
+            self.section.expect_hosts();
+        }
 
         for key in path.split('.') {
             self.event.apply_list_wide_labels(keep_only_restrictions(signs::in_cell(&key.replace('_', " "))).into());

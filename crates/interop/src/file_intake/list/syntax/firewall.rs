@@ -49,8 +49,13 @@ fn parse_iptables_rule<'t>(words: &[&'t str]) -> Option<Statement<'t>> {
     // In a rule with both ends, one is the network that it protects.
     let source = find_option(words, &["-s", "--src", "--source", "--src-range"]);
     let destination = find_option(words, &["-d", "--dst", "--destination", "--dst-range"]);
+
+    // In these chains, one end is always the machine itself.
+    let is_in = |chains: [&str; 2]| words.iter().any(|word| chains.contains(word));
+    let is_own_address =
+        if source.is_some() { is_in(["OUTPUT", "POSTROUTING"]) } else { is_in(["INPUT", "PREROUTING"]) };
     match source.xor(destination) {
-        Some(addresses) if !words.contains(&"!") => build_rule(action, addresses, ""),
+        Some(addresses) if !is_own_address && !words.contains(&"!") => build_rule(action, addresses, ""),
         _ => Some(Statement::unsupported()),
     }
 }

@@ -23,6 +23,11 @@ use detect::Sample;
 use parser::{StatementParser, Syntax};
 use rules::RuleIndex;
 
+/// Whether the lines are a long list of plain hosts.
+pub(super) fn is_name_list(lines: &[&str]) -> bool {
+    Sample::from_lines(lines).is_name_list()
+}
+
 /// The syntax of one text, and the state of its parser.
 #[derive(Default)]
 pub(super) struct TextSyntax {

@@ -1,0 +1,30 @@
+//! The meaning of the JSON keys that lead to a list.
+
+use super::column::ColumnMeaning;
+use super::details::RowState;
+use super::{category, hint};
+
+/// What the keys around a list say about its records, as in `{"allowlist": […]}`.
+#[derive(Default)]
+pub(super) struct ListRole {
+    pub(super) is_of_victims: bool,
+    pub(super) is_benign: bool,
+    pub(super) state: RowState,
+}
+
+impl ListRole {
+    pub(super) fn from_path(path: &str) -> Self {
+        let mut role = Self::default();
+        for key in path.split('.') {
+            let words = hint::split_words(key);
+            role.is_of_victims |= ColumnMeaning::from_header(key) == Some(ColumnMeaning::Victim)
+                || category::is_victim_category(key)
+                || category::is_victim_heading(&words)
+                || hint::has_third_party_word(&words);
+            role.is_benign |= hint::states_benign_verdict(&words)
+                || hint::has_any_word(&words, "exceptions exclude excluded exclusions");
+            role.state = role.state.max(RowState::from_text(key).unwrap_or_default());
+        }
+        role
+    }
+}
