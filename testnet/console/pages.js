@@ -29,6 +29,7 @@ async function allPages(page, ids) {
     "alert-new": "/alerts/new",
     "alert-update": `/alerts/${ids.overdue}/update`,
     "early-warning": `/alerts/${ids.warning}/early-warning`,
+    "pass-on": `/alerts/${ids.warning}/pass-on`,
     requests: "/alerts/requests",
     request: `/alerts/requests/${ids.request}`,
     "request-new": "/alerts/requests/new",

@@ -1,3 +1,23 @@
 //! Message catalogues, and dates in a reader's language and time zone.
 //!
+//! A catalogue is a [Fluent](https://projectfluent.org) file. [`Catalogues`] has the shipped ones and the operator's, and
+//! gives each reader a [`Locale`]. A message that a catalogue lacks is taken from the English one.
+//!
 //! The crate is internal to the node: its API may change in any release.
+
+#![warn(missing_docs)]
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod catalogue;
+mod catalogues;
+mod error;
+mod locale;
+mod message;
+#[cfg(test)]
+mod tests;
+mod validation;
+
+pub use catalogues::Catalogues;
+pub use error::{CatalogueError, LocaleError};
+pub use locale::{Locale, resolve_time_zone};
+pub use message::{Count, Message};

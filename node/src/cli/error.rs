@@ -96,6 +96,8 @@ pub(crate) enum NodeError {
     Accounts(#[from] AccountError),
     #[error(transparent)]
     Misp(#[from] MispOpenError),
+    #[error(transparent)]
+    Languages(#[from] cresset_messages::CatalogueError),
     #[error("cannot get the welcome bundle from `{address}`")]
     Desk { address: String, source: DeskError },
     #[error("cannot replace the recovery key: {0}")]
@@ -143,6 +145,7 @@ impl From<FeatureError> for NodeError {
     fn from(error: FeatureError) -> Self {
         match error {
             FeatureError::Misp(error) => Self::Misp(error),
+            FeatureError::Languages(error) => Self::Languages(error),
             FeatureError::Store(error) => Self::Store(error),
         }
     }
@@ -291,6 +294,7 @@ impl NodeError {
             Self::Metrics { .. } => "set [metrics] listen to a free address",
             Self::Listener(error) => error.hint(),
             Self::Console(_) => "see docs/guides/console.md",
+            Self::Languages(_) => "correct or remove it; see docs/guides/languages.md",
             Self::Oidc(_) => "see docs/guides/accounts.md",
             Self::Misp(MispOpenError::Taxonomies(_)) => "the hub's user must be able to read it; see [national]",
             _ => return None,

@@ -84,6 +84,7 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
     // Settings that may be absent. Those that are set are added at the end.
     let mut optional = vec![&mut hub.log.fence_dir, &mut hub.publish.warninglists, &mut hub.policy.networks_file];
     optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
+    optional.push(&mut national.languages);
     optional.push(&mut hub.network.proxy_credentials_file);
     optional.extend(config.console.paths_mut());
     optional.push(&mut config.attachments.directory);

@@ -78,6 +78,8 @@ impl Bench {
             assistant: false,
             arrival_times: false,
             stix_version: None,
+            language: None,
+            time_zone: None,
             read_only: false,
             days: 365,
         };

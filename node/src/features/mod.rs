@@ -30,6 +30,7 @@ use cresset_intelmq::IntelMqGateway;
 use cresset_lake::LakeService;
 use cresset_matching::MatchingService;
 use cresset_mcp::McpGateway;
+use cresset_messages::{CatalogueError, Catalogues};
 use cresset_misp::MispGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_notify::Notifier;
@@ -60,13 +61,15 @@ pub(crate) struct Features {
     reports: Arc<ReportService>,
 }
 
-/// A feature cannot load its stored state.
+/// A feature cannot load its stored state or its files.
 #[derive(Debug, Error)]
 pub(crate) enum FeatureError {
     #[error(transparent)]
     Misp(#[from] cresset_misp::MispOpenError),
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Languages(#[from] CatalogueError),
 }
 
 impl Features {
@@ -83,6 +86,8 @@ impl Features {
         let services = &node.services;
         let status = &node.control.status;
         let national = &config.national;
+
+        accounts.set_catalogues(national.languages.as_deref().map(Catalogues::load).transpose()?.unwrap_or_default());
 
         // The context is the features' shared access to the core and to user accounts.
         let context = GatewayContext {
@@ -144,7 +149,7 @@ impl Features {
             Arc::new(ReferenceGateway::new(&context, &config.reference)),
             reports.clone(),
             feeds,
-            Arc::new(ConcernService::new(&context)),
+            Arc::new(ConcernService::new(&context).with_alerts(alerts.clone())),
             Arc::new(AnalysisGateway::new(&context)),
             Arc::new(ProposalService::new(services)),
             Arc::new(AttachmentRoutes::new(&context, node.attachments.clone())),

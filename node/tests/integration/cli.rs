@@ -156,6 +156,7 @@ fn the_configuration_check_refuses_what_a_start_refuses() {
         (format!("{api}\ncertificate = 'absent.pem'\nkey = 'absent.key'"), 1, "absent.pem"),
         (format!("{api}\nclient_ca = 'cresset.toml'"), 1, "no usable certificate"),
         (format!("{api}\ntaxonomies = 'absent-folder'"), 1, "absent-folder"),
+        (format!("{api}\nlanguages = 'absent-languages'"), 1, "cannot load the languages"),
         (format!("{console}\nclient_ca = 'absent.pem'"), 1, "absent.pem"),
         (format!("{console}\n[console.oidc]\nissuer = 'a.example'\nclient_id = 'console'"), 1, "[console.oidc]"),
         (format!("{api}\n{}", console.replace("8444", "8443")), 2, "[national] and [console] both listen on port 8443"),

@@ -7,6 +7,7 @@ use axum::middleware::from_fn_with_state;
 use axum::{Extension, Router};
 use cresset_alerts::AlertService;
 use cresset_attachments::AttachmentService;
+use cresset_constituents::ConcernService;
 use cresset_control::console::types::{LinkRequest, SignInLink};
 use cresset_control::inbox::WorkQueue;
 use cresset_gateway::listener::Listener;
@@ -48,6 +49,8 @@ pub struct Console {
     site: Arc<ConsoleSite>,
     sign_in: Arc<SignInState>,
     services: ConsoleServices,
+    /// Kept between requests, because it caches the index of all constituents' assets.
+    concerns: Arc<ConcernService>,
     listener: Mutex<Option<Listener>>,
     /// Cancelled at shutdown to end the event streams of open pages.
     closing: CancellationToken,
@@ -65,6 +68,7 @@ impl Console {
         Ok(Self {
             sign_in: Arc::new(SignInState { site: site.clone(), url: url.unwrap_or_default(), provider }),
             site,
+            concerns: Arc::new(ConcernService::new(context).with_alerts(services.alerts.clone())),
             services,
             listener: Mutex::default(),
             closing: CancellationToken::new(),
@@ -110,7 +114,7 @@ impl Console {
     /// Builds the routes of all pages for people who are signed in: the console's own, and those of each feature.
     fn build_page_routes(&self) -> Router {
         let services = &self.services;
-        let mut pages = self.build_core_routes();
+        let mut pages = self.build_core_routes().layer(Extension(self.concerns.clone()));
         for feature in &services.features {
             pages = pages.merge(feature.clone().pages());
         }

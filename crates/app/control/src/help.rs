@@ -83,6 +83,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset account list --search grid --limit 50",
     "cresset account assets ID --network 198.51.100.0/24 --domain grid.example",
     "cresset account email ID soc@grid.example",
+    "cresset account locale ID --language de --time-zone Europe/Vienna",
     "cresset account import constituents.csv --dry-run",
     "cresset account export --out constituents.csv",
     "cresset account key ID --days 90",

@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use cresset_analysis::exploited::VulnerabilityCatalogue;
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::{Extract, Reader};
+use cresset_hub::access::{AccountId, Extract, ObjectHandle, Reader};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -18,6 +21,9 @@ use crate::item::{ObjectHead, ReasonVisibility, copy_with_exploited_flags};
 use crate::reason::AssetMatchReason;
 use crate::service::ConcernService;
 use crate::views::{ObjectViewCache, Reasons};
+
+/// The formats that are compared with assets.
+pub const MATCHED_MEDIA_TYPES: [&str; 4] = [CSAF_MEDIA_TYPE, INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE];
 
 /// The enabled accounts that an object concerns, sorted by severity and then by organisation.
 pub struct ConcernedAccounts {
@@ -53,6 +59,10 @@ impl ConcernedAccounts {
     /// The number of concerned accounts from which policy hides all of their asset matches.
     pub fn count_without_read_access(&self) -> usize {
         self.rows.iter().filter(|(.., readable)| *readable == ReasonVisibility::Nothing).count()
+    }
+
+    pub(crate) fn iter_ids(&self) -> impl Iterator<Item = AccountId> {
+        self.rows.iter().map(|(account, ..)| account.id)
     }
 
     /// Returns the accounts in the given index range.
@@ -110,6 +120,20 @@ impl ConcernService {
         sort_by_severity(&mut rows);
         let exploited = self.exploited.load_catalogue()?;
         Ok(Some(ConcernedAccounts { object, rows, exploited }))
+    }
+
+    /// Every enabled account that an object's current version concerns, and possibly a few more. It reads the stored
+    /// extract where there is one, so it is much cheaper than opening the object.
+    pub fn find_possibly_concerned_accounts(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+    ) -> Result<Vec<Arc<Account>>, StoreError> {
+        let (accounts, matcher) = self.load_accounts_and_matcher();
+        let products = self.load_exploited_products()?;
+        let mut views = ObjectViewCache::new(&self.access, &products, handle, true);
+        let candidates = views.find_candidate_accounts(reader, &matcher)?;
+        Ok(candidates.iter().filter_map(|id| accounts.get(id)).cloned().collect())
     }
 
     /// The enabled accounts whose assets match a view that the caller has already filtered, sorted by id.

@@ -95,22 +95,34 @@ impl ConcernService {
         account: &Account,
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
-        let mut builder = ConcernListBuilder::new(selection)?;
         let before = decode_time_cursor(selection)?;
 
         // Only the first page also lists the known exploited vulnerabilities in the account's products.
-        if before.is_none() {
-            builder.page.exploited = self.list_exploited_since(account, selection.since)?;
-        }
+        let exploited =
+            if before.is_none() { self.list_exploited_since(account, selection.since)? } else { Vec::new() };
 
         // The index gives candidates. Several can share the cursor's second, so the id decides which are listed already.
         let until = before.map_or(u64::MAX, |(time, _)| time);
         let candidates = self.find_candidates(reader, account, selection.since, until)?;
+        let list = self.match_newest_candidates(reader, account, &candidates, selection, |_| true)?;
+        Ok(ConcernList { exploited, ..list })
+    }
+
+    /// Matches the candidates before the selection's cursor exactly, newest first, until the page is full of wanted items.
+    pub(crate) fn match_newest_candidates(
+        &self,
+        reader: &Reader<'_>,
+        account: &Account,
+        candidates: &Candidates,
+        selection: &ConcernSelection,
+        is_wanted: impl Fn(&ConcernItem) -> bool,
+    ) -> Result<ConcernList, ServiceError> {
+        let mut builder = ConcernListBuilder::new(selection)?;
+        let before = decode_time_cursor(selection)?;
         let unlisted = candidates.range((Bound::Unbounded, before.map_or(Bound::Unbounded, Bound::Excluded)));
 
-        // Match each exactly, until the page is full.
         for (&(time, id), handle) in unlisted.rev().take_while(|_| !reader.is_cancelled()) {
-            let Some(item) = self.match_object(reader, account, handle)? else { continue };
+            let Some(item) = self.match_object(reader, account, handle)?.filter(&is_wanted) else { continue };
             let has_room = builder.try_add_item(item, format!("{time}.{}", id.hyphenated()));
             if !has_room {
                 break;
@@ -149,7 +161,7 @@ impl ConcernService {
         Ok(self.load_exploited_products()?.list_exploited_entries_for_assets(assets, |entry| entry.arrival >= since))
     }
 
-    fn find_candidates(
+    pub(crate) fn find_candidates(
         &self,
         reader: &Reader<'_>,
         account: &Account,

@@ -1,6 +1,5 @@
 //! `GET /feeds/mine`, and its page for browsers.
 
-use std::borrow::Borrow;
 use std::sync::Arc;
 
 use askama::Template;
@@ -14,7 +13,7 @@ use cresset_cli::period::{self, Period};
 use cresset_gateway::limits::search_with_padded_latency;
 use cresset_gateway::{Caller, ErrorFormat, HttpError, HubFeature, read_as_caller};
 use cresset_hub::access::{Extractor, Reader};
-use cresset_hub::text::escape_untrusted;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -25,14 +24,12 @@ use utoipa_axum::routes;
 use crate::csv::render_concerns_csv;
 use crate::feed::{ConcernList, ConcernSelection};
 use crate::hosts::HostsExtract;
+use crate::own_page::PageSection;
 use crate::service::ConcernService;
 use crate::views::OUTPUT;
 use crate::{control, pages};
 
 const FEED_ITEMS: usize = 100;
-const PAGE_ITEMS: usize = 20;
-/// Maximum number of asset matches shown per object on the page.
-const PAGE_REASONS: usize = 200;
 const PAGE_POLICY: &str =
     "default-src 'none'; style-src 'self'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'";
 
@@ -62,19 +59,13 @@ enum ConcernFeedFormat {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct PageOptions {
-    /// The cursor from the page's link to older objects.
+    /// The cursor from the page's link to older entries.
     cursor: Option<String>,
-}
-
-#[derive(Template)]
-#[template(path = "page.html")]
-struct ConstituentFeedPage {
-    hub: String,
-    organisation: String,
-    assets: Vec<String>,
-    tlp: &'static str,
-    found: ConcernList,
-    reasons_max: usize,
+    /// Show only `infections` or `advisories`.
+    #[param(value_type = Option<String>)]
+    section: Option<PageSection>,
+    /// The UUID of one entry, to show it with its indicators.
+    object: Option<String>,
 }
 
 impl ConcernService {
@@ -183,7 +174,7 @@ fn render_feed(found: ConcernList, format: ConcernFeedFormat) -> Response {
     }
 }
 
-/// Shows the objects that concern your organisation as a web page, newest first.
+/// Shows what concerns your organisation as a web page: open warnings, then infections, then advisories.
 ///
 /// The browser asks for a user name, which can be anything, and for a password, which is the API key.
 #[utoipa::path(get, path = "/feeds/mine/page", operation_id = "my_page", tag = "Constituents", params(PageOptions), responses(
@@ -195,20 +186,20 @@ async fn show_concerns_page(
     caller: Caller,
     options: Result<Query<PageOptions>, QueryRejection>,
 ) -> Result<Response, HttpError> {
-    let Query(PageOptions { cursor }) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let hub = concerns.hub.name();
-    let organisation = caller.organisation.name.clone();
-    let assets = caller.assets.iter().flat_map(|assets| assets.entries()).map(ToString::to_string).collect();
+    let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
+    let PageOptions { cursor, section, object } = options;
+    let object = object.map(|id| ObjectUuid::parse_hyphenated(&id.to_lowercase())).transpose();
+    let object = object.map_err(|_| HttpError::bad_request("`object` is invalid: expected a UUID."))?;
+    let not_found = HttpError::new(StatusCode::NOT_FOUND, concerns.locale_of(&caller).text("page-not-found"));
 
-    let selection = ConcernSelection { since: 0, cursor, limit: PAGE_ITEMS };
     let access = concerns.access.clone();
     let account = caller.clone();
-    let read = move |reader: &Reader<'_>| Ok(concerns.list_newest_first(reader, &account, &selection)?);
-    let found = search_with_padded_latency(read_as_caller(&access, caller, OUTPUT, read)).await?;
+    let read = move |reader: &Reader<'_>| match object {
+        Some(id) => Ok(concerns.build_entry_page(reader, &account, &id)?),
+        None => Ok(Some(concerns.build_overview(reader, &account, section, cursor)?)),
+    };
+    let page = search_with_padded_latency(read_as_caller(&access, caller, OUTPUT, read)).await?.ok_or(not_found)?;
 
-    // At least TLP:GREEN, because the page lists the organisation's assets, which are not public.
-    let tlp = find_strictest_tlp(&found).max(Tlp::Green).label();
-    let page = ConstituentFeedPage { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };
     let headers =
         [(CONTENT_SECURITY_POLICY, PAGE_POLICY), (CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "no-referrer")];
     Ok((headers, Html(page.render().map_err(|error| HttpError::internal(&error))?)).into_response())
@@ -221,17 +212,6 @@ async fn show_concerns_page(
 ))]
 async fn serve_stylesheet() -> Response {
     ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/page.css")).into_response()
-}
-
-impl ConstituentFeedPage {
-    /// Puts untrusted text on one line and escapes its control characters.
-    fn sanitise_text(text: impl ToString) -> String {
-        escape_untrusted(&text.to_string().replace(['\r', '\n', '\t'], " "))
-    }
-
-    fn format_time(seconds: impl Borrow<u64>) -> String {
-        cresset_hub::text::format_utc_time(*seconds.borrow())
-    }
 }
 
 fn find_strictest_tlp(found: &ConcernList) -> Tlp {

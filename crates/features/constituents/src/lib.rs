@@ -22,6 +22,7 @@ mod hosts;
 mod item;
 mod matcher;
 mod news;
+mod own_page;
 mod pages;
 mod preview;
 mod product;
@@ -30,8 +31,9 @@ mod service;
 #[cfg(test)]
 mod tests;
 mod views;
+mod warnings;
 
-pub use audience::{ConcernedAccount, ConcernedAccounts};
+pub use audience::{ConcernedAccount, ConcernedAccounts, MATCHED_MEDIA_TYPES};
 pub use csv::{render_concerned_accounts_csv, render_concerns_csv};
 pub use exploited::ExploitedConcern;
 pub use feed::{ConcernList, ConcernSelection, ITEMS_MAX};
@@ -40,3 +42,4 @@ pub use news::ExploitedNews;
 pub use preview::{PREVIEWED_MAX, ProductPreview};
 pub use reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 pub use service::ConcernService;
+pub use warnings::{WarnedAccount, WarningConcern, list_open_warnings, list_related_ids};

@@ -14,7 +14,7 @@ use crate::service::ConcernService;
 use crate::views::{ObjectViewCache, Reasons};
 
 /// An entry that was listed longer ago is not news, even if this hub has only just loaded it.
-const NEWS_DAYS: u64 = 30;
+pub(crate) const NEWS_DAYS: u64 = 30;
 
 /// The exploited vulnerabilities that arrived after some position.
 #[derive(Debug, Default)]

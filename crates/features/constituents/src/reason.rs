@@ -1,7 +1,9 @@
 //! Reasons why an object concerns an organisation: its matches with registered networks, domains and products.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 
+use cresset_messages::Locale;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -106,42 +108,87 @@ impl AssetMatchReason {
 
     /// Lists the first few vulnerabilities, exploited ones first. Empty if there are none.
     pub fn summarise_vulnerabilities(&self) -> String {
+        self.list_first_vulnerabilities(&Locale::default())
+    }
+
+    /// Whether it is about one of the organisation's hosts, as opposed to a product.
+    pub(crate) fn is_about_host(&self) -> bool {
+        self.status <= AssetMatchStatus::Listed
+    }
+
+    /// The match in one line. It contains untrusted text.
+    pub fn describe(&self, locale: &Locale) -> String {
+        let status = match self.status {
+            AssetMatchStatus::Victim => "reason-victim",
+            AssetMatchStatus::Listed => "reason-listed",
+            AssetMatchStatus::Affected => "reason-affected",
+            AssetMatchStatus::UnderInvestigation => "reason-under-investigation",
+            AssetMatchStatus::Uncertain => "reason-uncertain",
+        };
+        let mut text = locale.message(status).with("value", &self.value).to_string();
+        if self.exercise {
+            text = locale.label(locale.text("exercise"), text);
+        }
+
+        let time = self.time.as_deref().map(|time| locale.format_stated_time(time)).unwrap_or_default();
+        let mut facts = vec![self.list_first_vulnerabilities(locale), locale.translate("doubt-", &self.detail), time];
+        facts.retain(|fact| !fact.is_empty());
+        if !facts.is_empty() {
+            text = locale.label(text, facts.join("; "));
+        }
+        locale.message("reason-registered").with("text", text).with("asset", &self.asset).to_string()
+    }
+
+    fn list_first_vulnerabilities(&self, locale: &Locale) -> String {
         let mut all = Vec::from_iter(&self.vulnerabilities);
         all.sort_by_key(|entry| !entry.is_exploited());
-        let name =
-            |entry: &&Vulnerability| format!("{}{}", entry.id, if entry.is_exploited() { " (exploited)" } else { "" });
+        let name = |entry: &&Vulnerability| match entry.is_exploited() {
+            true => locale.message("reason-exploited").with("id", &entry.id).to_string(),
+            false => entry.id.clone(),
+        };
         let named = all.iter().take(NAMED_MAX).map(name).collect::<Vec<_>>().join(", ");
         match all.len().saturating_sub(NAMED_MAX) {
             0 => named,
-            more => format!("{named} and {more} more"),
+            more => format!("{named} {}", locale.message("and-more").with_count(more)),
+        }
+    }
+}
+
+/// Says what to do about some matches, the most pressing step first.
+pub(crate) fn list_actions<'r>(
+    reasons: impl IntoIterator<Item = &'r AssetMatchReason>,
+    locale: &Locale,
+) -> Vec<String> {
+    let statuses = BTreeSet::from_iter(reasons.into_iter().map(|reason| reason.status));
+    let mut ids = Vec::from_iter(statuses.into_iter().map(|status| match status {
+        AssetMatchStatus::Victim => "action-victim",
+        AssetMatchStatus::Listed => "action-listed",
+        AssetMatchStatus::Affected => "action-affected",
+        AssetMatchStatus::UnderInvestigation | AssetMatchStatus::Uncertain => "action-uncertain",
+    }));
+    ids.dedup();
+    ids.into_iter().map(|id| locale.text(id)).collect()
+}
+
+impl AdvisoryFix {
+    /// The remediation in one text. It is untrusted.
+    pub fn describe(&self, locale: &Locale) -> String {
+        let text = locale.label(locale.term("fix", &self.category), &self.details);
+        match &self.url {
+            Some(url) => format!("{text} {url}"),
+            None => text,
         }
     }
 }
 
 impl Display for AssetMatchReason {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let status = match self.status {
-            AssetMatchStatus::Victim => "is reported as a victim",
-            AssetMatchStatus::Listed => "is listed as an indicator",
-            AssetMatchStatus::Affected => "is affected",
-            AssetMatchStatus::UnderInvestigation => "is under investigation",
-            AssetMatchStatus::Uncertain => "may be affected",
-        };
-        let exercise = if self.exercise { "EXERCISE: " } else { "" };
-        write!(f, "{exercise}{} {status}", self.value)?;
-        let vulnerabilities = self.summarise_vulnerabilities();
-        let facts = [vulnerabilities.as_str(), self.detail.as_str(), self.time.as_deref().unwrap_or_default()];
-        let facts: Vec<&str> = facts.into_iter().filter(|fact| !fact.is_empty()).collect();
-        if !facts.is_empty() {
-            write!(f, ": {}", facts.join("; "))?;
-        }
-        write!(f, " (registered: {})", self.asset)
+        f.write_str(&self.describe(&Locale::default()))
     }
 }
 
 impl Display for AdvisoryFix {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.category.replace('_', " "), self.details)?;
-        self.url.as_ref().map_or(Ok(()), |url| write!(f, " {url}"))
+        f.write_str(&self.describe(&Locale::default()))
     }
 }

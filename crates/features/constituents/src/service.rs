@@ -2,11 +2,13 @@
 
 use std::sync::{Arc, Weak};
 
+use cresset_alerts::AlertService;
 use cresset_analysis::exploited::{ExploitedListStore, VulnerabilityCatalogue};
 use cresset_api::reading::internal_principal;
 use cresset_gateway::accounts::{Account, AccountIndex, Accounts};
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{AccessService, AccountId, OutputTarget, Reader};
+use cresset_messages::Locale;
 use cresset_policy::{Client, ClientKind};
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
@@ -20,6 +22,7 @@ pub struct ConcernService {
     pub(crate) hub: HubInfo,
     pub(crate) access: Arc<AccessService>,
     pub(crate) exploited: ExploitedListStore,
+    pub(crate) alerts: Arc<AlertService>,
     accounts: Arc<Accounts>,
     /// The cached matcher, and the account snapshot that it was built from.
     matcher: Mutex<(Weak<AccountIndex>, Arc<AssetMatcher>)>,
@@ -36,11 +39,22 @@ impl ConcernService {
             hub: context.hub.clone(),
             access: context.access.clone(),
             exploited: ExploitedListStore::new(context),
+            alerts: Arc::new(AlertService::new(context)),
             accounts: context.accounts.clone(),
             matcher: Mutex::default(),
             products: Mutex::default(),
             alive: Arc::default(),
         }
+    }
+
+    /// Uses an existing alert service, so that alerts are not indexed a second time.
+    pub fn with_alerts(self, alerts: Arc<AlertService>) -> Self {
+        Self { alerts, ..self }
+    }
+
+    /// The language and time zone in which an account is addressed.
+    pub fn locale_of(&self, account: &Account) -> Locale {
+        self.accounts.locale_of(account)
     }
 
     /// The account with an id, enabled or not.

@@ -1,6 +1,7 @@
 //! A transport-independent notification. Untrusted text must pass through [`sanitise_text`].
 
 use cresset_hub::text::escape_untrusted;
+use cresset_messages::Locale;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::Value;
 
@@ -24,6 +25,8 @@ pub(crate) struct Notice {
     pub(crate) content: Value,
     /// Overrides the channel's mail recipients.
     pub(crate) to: Option<String>,
+    /// The language of the texts that the notice adds by itself.
+    pub(crate) locale: Locale,
     title: String,
     lines: Vec<String>,
 }
@@ -40,6 +43,7 @@ impl Notice {
             heading: heading.into(),
             content: Value::Null,
             to: None,
+            locale: Locale::default(),
             title: String::new(),
             lines: Vec::new(),
         }
@@ -53,7 +57,8 @@ impl Notice {
 
     pub(crate) fn mark_content_withheld(&mut self) {
         self.is_withheld = true;
-        self.add_paragraph(format!("The content is {}, which this channel does not carry.", self.tlp));
+        let text = self.locale.message("mail-withheld").with("tlp", self.tlp).to_string();
+        self.add_paragraph(text);
     }
 
     /// Sets the title from untrusted text.
@@ -84,25 +89,27 @@ impl Notice {
     pub(crate) fn add_list(&mut self, items: &[String]) {
         self.lines.extend(items.iter().take(LIST_LINES_MAX).map(|item| format!("- {item}")));
         if items.len() > LIST_LINES_MAX {
-            self.lines.push(format!("- and {} more", items.len() - LIST_LINES_MAX));
+            self.lines.push(format!("- {}", self.locale.message("and-more").with_count(items.len() - LIST_LINES_MAX)));
         }
     }
 
     /// The TLP label and the heading. FIRST's TLP standard requires the label in a mail's subject.
     pub(crate) fn headline(&self) -> String {
-        let exercise = if self.is_exercise { "[EXERCISE] " } else { "" };
+        let exercise = if self.is_exercise { format!("[{}] ", self.locale.text("exercise")) } else { String::new() };
         format!("{exercise}[{}] {}", self.tlp, self.heading)
     }
 
     pub(crate) fn subject(&self) -> String {
-        if self.title.is_empty() { self.headline() } else { format!("{}: {}", self.headline(), self.title) }
+        if self.title.is_empty() { self.headline() } else { self.locale.label(self.headline(), &self.title) }
     }
 
     /// Plain text, without the headline.
     pub(crate) fn render_body(&self) -> String {
-        let exercise = if self.is_exercise { "EXERCISE: this is not a real incident." } else { "" };
-        let mut lines = vec![exercise, "", self.title.as_str(), ""];
+        let exercise = if self.is_exercise { self.locale.text("exercise-note") } else { String::new() };
+        let translation_note = self.locale.translation_note().unwrap_or_default();
+        let mut lines = vec![exercise.as_str(), "", self.title.as_str(), ""];
         lines.extend(self.lines.iter().map(String::as_str));
+        lines.extend(["", translation_note.as_str()]);
         lines.dedup_by(|one, other| one.is_empty() && other.is_empty());
         lines.join("\n").trim().to_owned()
     }

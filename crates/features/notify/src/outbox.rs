@@ -26,7 +26,28 @@ pub(crate) enum OutboxItem {
     Case { id: String },
     Watched { objects: Vec<String> },
     Digest { account: String, objects: Vec<String>, since: u64 },
+    Warning(PassedWarning),
     Conditions { topic: NotificationTopic, keys: Vec<String> },
+}
+
+/// One version of a warning, passed on to one account. A copy is kept as a state row, so that staff see who was told.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PassedWarning {
+    pub(crate) alert: String,
+    pub(crate) version: u64,
+    pub(crate) account: String,
+    /// When it was queued.
+    pub(crate) since: u64,
+    /// When a server accepted the notice.
+    pub(crate) accepted: Option<u64>,
+    /// Whether that notice lacked the content, because of the channel's ceiling.
+    pub(crate) is_withheld: bool,
+}
+
+impl PassedWarning {
+    pub(crate) fn row_name(&self) -> String {
+        format!("passed/{}/{}/{}", self.alert, self.version, self.account)
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,7 +102,10 @@ impl Outbox {
         for (number, item) in items.into_iter().enumerate() {
             let delivery = generate_delivery_id()?;
             // Give alerts priority, so that they never wait behind the watch list matches of a bulk import.
-            let priority = u8::from(!matches!(item, OutboxItem::Alert { .. } | OutboxItem::Overdue { .. }));
+            let priority = u8::from(!matches!(
+                item,
+                OutboxItem::Alert { .. } | OutboxItem::Overdue { .. } | OutboxItem::Warning(_)
+            ));
             let position = format!("{priority}-{now:020}-{number:06}-{delivery}");
             let entry = OutboxEntry { position, delivery, item, accepted: Vec::new() };
             state.push(encode_state_row(format!("{QUEUE}{}", entry.position), &entry));

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::channel::{Channel, DEFERRAL_S};
 use crate::compose::compose_notice;
 use crate::notice::Notice;
-use crate::outbox::{OutboxEntry, OutboxItem, generate_delivery_id};
+use crate::outbox::{OutboxEntry, OutboxItem, PassedWarning, encode_state_row, generate_delivery_id};
 use crate::slot::ChannelSlot;
 use crate::transport::DeliveryError::{Rejected, Unavailable};
 use crate::transport::{DeliveryError, Transport};
@@ -108,7 +108,7 @@ async fn send_test(channel: &Channel) -> Result<(), DeliveryError> {
 /// Succeeds without sending if the notice has become obsolete. If sending fails, the last failure is returned.
 async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), DeliveryError> {
     let Some(notice) = block_in_place(|| compose_notice(&channel.config, &channel.sources, &entry.item))? else {
-        return Ok(());
+        return block_in_place(|| record_warning_outcome(channel, entry, None));
     };
 
     // What leaves the organisation must wait while the hub has stopped sharing, as in an emergency stop.
@@ -140,6 +140,7 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
     // If this is an early warning for EU bodies, record it as delivered once any recipient has it.
     if !entry.accepted.is_empty() {
         record_early_warning_delivery(channel, &notice)?;
+        block_in_place(|| record_warning_outcome(channel, entry, Some(&notice)))?;
     }
     outcome
 }
@@ -151,6 +152,24 @@ fn record_acceptance(channel: &Channel, entry: &mut OutboxEntry, recipient: Stri
     Ok(channel.record_success()?)
 }
 
+/// Records that a warning for a constituent was accepted as the notice `sent`, or else that it was dropped.
+fn record_warning_outcome(channel: &Channel, entry: &OutboxEntry, sent: Option<&Notice>) -> Result<(), DeliveryError> {
+    let OutboxItem::Warning(passed) = &entry.item else { return Ok(()) };
+    let row = match sent {
+        Some(notice) => {
+            let accepted = Some(channel.sources.hub.now().0);
+            encode_state_row(
+                passed.row_name(),
+                &PassedWarning { accepted, is_withheld: notice.is_withheld, ..passed.clone() },
+            )
+        }
+        None if entry.accepted.is_empty() => (passed.row_name(), None),
+        // Another recipient has it already, which remains true.
+        None => return Ok(()),
+    };
+    Ok(channel.outbox.enqueue_with_state(Vec::new(), vec![row])?)
+}
+
 /// Holds back what leaves the organisation while the hub may not release data.
 fn check_may_send(channel: &Channel, item: &OutboxItem) -> Result<(), DeliveryError> {
     if channel.config.sends_early_warnings() {
@@ -159,7 +178,9 @@ fn check_may_send(channel: &Channel, item: &OutboxItem) -> Result<(), DeliveryEr
     }
 
     // Hold digests back during an emergency stop. Its usual cause is a wrong marking, and a sent digest cannot be recalled.
-    if matches!(item, OutboxItem::Digest { .. }) && channel.sources.hub.membership().stopped.is_some() {
+    if matches!(item, OutboxItem::Digest { .. } | OutboxItem::Warning(_))
+        && channel.sources.hub.membership().stopped.is_some()
+    {
         return Err(Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
     }
     Ok(())

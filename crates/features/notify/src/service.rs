@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_alerts::AlertService;
+use cresset_constituents::ConcernService;
 use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, TargetStatus};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_provenance::StoreError;
+use parking_lot::Mutex;
 
 use crate::channel::ChannelStatus;
 use crate::conditions::ConditionSource;
@@ -28,6 +30,10 @@ pub struct Notifier {
     pub(crate) rows: KeyValueStore,
     /// Subscription overrides by channel. Encrypted, because watch lists are confidential.
     pub(crate) overrides: KeyValueStore,
+    pub(crate) alerts: Arc<AlertService>,
+    pub(crate) concerns: ConcernService,
+    /// Locked while a warning is passed on, so that a form that is sent twice queues each notice once.
+    pub(crate) passing: Mutex<()>,
 }
 
 impl Notifier {
@@ -53,7 +59,9 @@ impl Notifier {
             .map(|config| cresset_alerts::EarlyWarningChannel { name: config.name.clone(), ceiling: config.ceiling });
         alerts.set_early_warning_channels(outside.collect());
 
-        let sources_factory = ChannelSourcesFactory { context: context.clone(), alerts, conditions, state_period };
+        let concerns = ConcernService::new(context).with_alerts(alerts.clone());
+        let sources_factory =
+            ChannelSourcesFactory { context: context.clone(), alerts: alerts.clone(), conditions, state_period };
         let changes = context.storage.key_value_store(Dataset::Subscriptions).to_encrypted();
         let open = |config: &ChannelConfig| {
             let rows =
@@ -61,7 +69,14 @@ impl Notifier {
             ChannelSlot::open(config.clone(), sources_factory.clone(), rows, changes.clone()).map(Arc::new)
         };
         let channels = configs.iter().map(open).collect::<Result<_, _>>()?;
-        Ok(Self { channels, rows: context.storage.key_value_store(Dataset::Notifications), overrides: changes })
+        Ok(Self {
+            channels,
+            rows: context.storage.key_value_store(Dataset::Notifications),
+            overrides: changes,
+            alerts,
+            concerns,
+            passing: Mutex::default(),
+        })
     }
 
     /// The state of each channel.

@@ -60,7 +60,7 @@ impl ChannelSourcesFactory {
             access: self.context.access.clone(),
             alerts: self.alerts.clone(),
             cases: CaseWork(self.alerts.clone()),
-            concerns: ConcernService::new(&self.context),
+            concerns: ConcernService::new(&self.context).with_alerts(self.alerts.clone()),
             conditions: self.conditions.clone(),
             state_period: self.state_period,
             watched: config.watch.clone(),

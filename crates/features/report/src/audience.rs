@@ -45,6 +45,15 @@ impl ReportAudience {
         !is_withheld && label.tlp_at(now) <= self.highest_tlp()
     }
 
+    /// Whether a unit may count towards the number of constituents concerned. One about a victim may, because the number
+    /// names nobody.
+    pub(crate) fn may_count_constituents_by(self, marking: &Marking, now: u64) -> bool {
+        self.may_use(
+            &ReportMarking { is_excluded: marking.held.is_some(), ..ReportMarking::from_marking(marking) },
+            now,
+        )
+    }
+
     /// The strictest label that a report for this audience can have.
     pub(crate) fn highest_tlp(self) -> Tlp {
         self.ceiling.min(if self.is_shared { Tlp::Green } else { Tlp::AmberStrict })

@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use cresset_messages::Locale;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_ui::text;
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,12 @@ pub struct Burst {
     pub series: BurstDimension,
     /// The display name.
     pub name: String,
+    /// The label in the report's language, unless that is the English one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// The identifier behind `name`, such as a country code.
+    #[serde(skip)]
+    key: String,
     /// The last day of the week, such as `2027-03-01`.
     pub week_ending: String,
     /// The objects of that week.
@@ -115,11 +122,15 @@ impl Bursts {
 
     /// A sentence that explains why no bursts were found.
     pub fn explain_empty_result(&self) -> String {
+        self.explain_empty_result_in(&Locale::default())
+    }
+
+    pub(crate) fn explain_empty_result_in(&self, locale: &Locale) -> String {
         if self.judged_weeks > 0 {
-            return "No sector, source or format had unusually many objects.".to_owned();
+            return locale.text("report-no-bursts");
         }
-        let known = text::format_count_with_noun(self.history_weeks, "earlier week");
-        format!("There is too little history to find bursts: {known} of the {HISTORY_WEEKS_MIN} that are needed.")
+        let sentence = locale.message("report-little-history").with_count(self.history_weeks);
+        sentence.with_number("needed", HISTORY_WEEKS_MIN).to_string()
     }
 }
 
@@ -131,11 +142,30 @@ impl Burst {
 
     /// The burst's display label, such as `Energy sector`, `From Estonia` or `STIX objects`.
     pub fn format_label(&self) -> String {
-        match self.series {
-            BurstDimension::Sector => format!("{} sector", self.name),
-            BurstDimension::Source => format!("From {}", self.name),
-            BurstDimension::Format => format!("{} objects", self.name),
-        }
+        self.label_with_name(&self.name, &Locale::default())
+    }
+
+    pub(crate) fn format_translated_label(&self) -> String {
+        self.label.clone().unwrap_or_else(|| self.format_label())
+    }
+
+    /// Sets `label`. The name stays English, so that a decision in the draft holds in every language.
+    pub(crate) fn translate(&mut self, locale: &Locale) {
+        let name = match self.series {
+            BurstDimension::Sector => locale.term("sector", &self.key),
+            BurstDimension::Source => locale.term("country", &self.key),
+            BurstDimension::Format => self.name.clone(),
+        };
+        self.label = Some(self.label_with_name(&name, locale)).filter(|label| *label != self.format_label());
+    }
+
+    fn label_with_name(&self, name: &str, locale: &Locale) -> String {
+        let id = match self.series {
+            BurstDimension::Sector => "report-sector",
+            BurstDimension::Source => "report-burst-source",
+            BurstDimension::Format => "report-burst-format",
+        };
+        locale.message(id).with("name", name).to_string()
     }
 }
 
@@ -156,9 +186,18 @@ fn find_bursts_in_week(
         let Some([objects, earlier @ ..]) = series.objects.get(weeks_ago..=oldest_week) else { continue };
         let Some(usual) = baseline_if_burst(*objects, earlier) else { continue };
 
+        let key = name.to_owned();
         let (name, selection) = describe_series(dimension, name, &week);
         let week_ending = text::format_day_number(end_day.saturating_sub(1));
-        found.push(Burst { series: dimension, name, week_ending, objects: selection.to_linked_count(*objects), usual });
+        found.push(Burst {
+            series: dimension,
+            name,
+            label: None,
+            key,
+            week_ending,
+            objects: selection.to_linked_count(*objects),
+            usual,
+        });
     }
     found
 }

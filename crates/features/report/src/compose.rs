@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_alerts::AlertService;
+use cresset_analysis::exploited::CatalogueCoverage;
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{Class, class_name};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
@@ -12,14 +13,15 @@ use cresset_ui::text;
 use crate::activity::DailyCount;
 use crate::activity::object_stats::ObjectStats;
 use crate::bursts::Bursts;
+use crate::concerned::add_concerned_by_period;
 use crate::correlation::PeriodCorrelation;
-use crate::developments::{COMPARED_MAX, REPORT_FORMATS, collect_pinned_and_top_reports, collect_warning_entries};
+use crate::developments::{REPORT_FORMATS, collect_pinned_and_top_reports, collect_warning_entries};
 use crate::draft::{DraftTexts, DraftView, EntryBasis, EntryState};
 use crate::draft_view::build_draft_view;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::exploited::collect_newly_exploited_entries;
 use crate::first_page::{FirstPage, summarise_affected_sectors_and_constituents};
-use crate::inputs::{LABEL_EXAMPLES_MAX, ReportInputTracker, ReportObjectReader, ReportPart, UNTITLED};
+use crate::inputs::{LABEL_EXAMPLES_MAX, ReportInputTracker, ReportObjectReader, ReportPart};
 use crate::model::{
     Campaign, CitedObject, Development, Report, ReportedAlert, ReportedWithdrawal, TruncatedList, ValueOverlap,
     Vulnerability,
@@ -127,10 +129,9 @@ fn collect_sections(
     let report_count = report_counts.map(|count| count.objects as usize).sum();
     let reports = collect_pinned_and_top_reports(entries, selection, report_count)?;
 
-    // Who is affected follows from all the entries above. With too many reports, not all were compared for this.
-    let is_partial = report_count > COMPARED_MAX;
-    let affected =
-        summarise_affected_sectors_and_constituents(entries, period.current_counts(), selection, is_partial)?;
+    // Who is affected follows from all the entries above, and from the objects that are not listed.
+    add_concerned_by_period(entries, selection)?;
+    let affected = summarise_affected_sectors_and_constituents(entries, period.current_counts(), selection)?;
 
     // Last, the objects that their owners took back.
     let withdrawn_objects = selection.with_arrival_span(period.time_span()).select_withdrawn();
@@ -164,7 +165,8 @@ fn assemble_report(
 ) -> Report {
     let EntryCollector { opener, tracker, collected, .. } = entries;
     let hub = &opener.context.hub;
-    let first_page = FirstPage::build(collected, &texts);
+    let locale = opener.locale;
+    let first_page = FirstPage::build(collected, &texts, locale);
 
     // Older reports that only arrived in this period are counted separately.
     let late_arrivals = period.late_arrival_counts().map(|count| count.objects).sum();
@@ -174,6 +176,10 @@ fn assemble_report(
         country: opener.countries.get(Some(hub.id())).unwrap_or_default().to_owned(),
         hub: hub.domain().unwrap_or_else(|| hub.name()),
         console: None,
+        language: (!locale.is_english()).then(|| locale.language().to_owned()),
+        time_zone: locale.time_zone().map(str::to_owned),
+        catalogue: None,
+        locale: locale.clone(),
         first_day: text::format_day_number(period.first_day),
         last_day: text::format_day_number(period.last_day),
         days: period.day_count(),
@@ -181,7 +187,7 @@ fn assemble_report(
 
         // The report inherits the markings of everything that it has used.
         tlp: tracker.tlp(),
-        label_origin: tracker.explain_label(opener.audience),
+        label_origin: tracker.explain_label(opener.audience, locale),
         pap: tracker.pap.to_string(),
         conditions: tracker.list_handling_conditions(),
         inputs: tracker.inputs.clone(),
@@ -218,22 +224,20 @@ fn assemble_report(
 
 /// Returns notes on values that were dropped to save memory, and on an outdated catalogue.
 fn describe_incomplete_data(opener: &ReportObjectReader<'_>, period: &ReportPeriod) -> Vec<String> {
-    let ReportObjectReader { snapshot, exploited, audience, now, .. } = *opener;
+    let ReportObjectReader { snapshot, exploited, audience, locale, now, .. } = *opener;
     let mut notes = Vec::new();
 
     let classes = snapshot.list_class_counts_in_days(period.first_day..period.last_day + 1, Some(audience), now);
     let incomplete =
         classes.filter(|(_, class, _)| class.lacks_terms && class.sum_visible_parts(Some(audience), now).is_some());
     if let Some(day) = incomplete.map(|((day, _), ..)| day).max().map(text::format_day_number) {
-        notes.push(format!(
-            "There were too many values to compare, so some values from {day} or earlier were left out."
-        ));
+        notes.push(locale.message("report-values-left-out").with("day", locale.format_day(day)).to_string());
     }
 
-    if let Some(warning) = exploited.coverage_warning(UnixSeconds(now))
-        && exploited.has_complete_list()
+    if exploited.coverage(UnixSeconds(now)) == CatalogueCoverage::Stale
+        && let Some(day) = exploited.newest_complete_list_date()
     {
-        notes.push(text::capitalise_first_letter(warning));
+        notes.push(locale.message("report-stale-catalogue").with("day", locale.format_day(day)).to_string());
     }
     notes
 }
@@ -269,17 +273,17 @@ fn detect_and_collect_bursts(entries: &mut EntryCollector<'_>, period: &ReportPe
     let weeks = (period.day_count() as usize / 7).max(1);
     let mut bursts = Bursts::find(history, entries.opener.countries, period.last_day, weeks, &period.selection);
 
-    for burst in std::mem::take(&mut bursts.found) {
+    let locale = entries.opener.locale;
+    for mut burst in std::mem::take(&mut bursts.found) {
+        burst.translate(locale);
+        let detail = locale.message("report-burst-detail").with_count(burst.objects.count);
+        let detail =
+            detail.with("day", locale.format_day(&burst.week_ending)).with("usual", locale.format_decimal(burst.usual));
         let entry = NewEntry {
             id: burst.entry_id(),
             kind: EntryKind::Burst,
-            headline: format!("{}: unusually many reports", burst.format_label()),
-            detail: format!(
-                "{} in the week to {}, usually {}",
-                text::format_number(burst.objects.count),
-                burst.week_ending,
-                burst.usual
-            ),
+            headline: locale.message("report-burst").with("label", burst.format_translated_label()).to_string(),
+            detail: detail.to_string(),
             ..NewEntry::default()
         };
         if entries.add_statistic_and_check_listed(entry, &ActivitySelection::parse(&burst.objects.query)?)? {
@@ -373,14 +377,14 @@ fn describe_and_cite_withdrawal(
         Some(opened) => tracker.record_citation(ReportPart::Withdrawals, &opened),
         None => CitedObject {
             uuid: stats.uuid.hyphenated(),
-            title: UNTITLED.to_owned(),
+            title: opener.locale.text("report-untitled"),
             country: opener.countries.get(stats.source.hub).map(str::to_owned),
         },
     };
 
     Ok(ReportedWithdrawal {
         object,
-        day: text::format_day_number(stats.withdrawn.unwrap_or(stats.time).0 / SECONDS_PER_DAY),
+        day: opener.locale.to_local_day(stats.withdrawn.unwrap_or(stats.time).0),
         class: class.map_or("unknown", class_name).to_owned(),
     })
 }

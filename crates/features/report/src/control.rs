@@ -65,7 +65,11 @@ pub(crate) fn routes(context: GatewayContext, reports: Arc<ReportService>) -> Ro
 async fn handle_report(State((context, reports)): Service, body: Body) -> ApiResult<Report> {
     let request: ControlReportRequest = read_json(body, REPORT_BYTES_MAX).await?;
     let principal = resolve_principal(&context, request.account.as_deref())?;
-    Ok(Json(reports.compose_with_draft(Author::Staff, principal, &request.report, None, COUNT_WAIT).await?.report))
+    let report = reports.compose_with_draft(Author::Staff, principal, &request.report, None, COUNT_WAIT).await?.report;
+
+    // The command writes the report's text and file itself, and may not be able to read the operator's catalogues.
+    let catalogue = report.locale.operator_source().map(str::to_owned);
+    Ok(Json(Report { catalogue, ..report }))
 }
 
 async fn handle_draft_change(State((context, reports)): Service, body: Body) -> ApiResult<DraftView> {

@@ -11,8 +11,8 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::indicator::indicators;
 use cresset_interop::observable::Observable;
-use cresset_interop::topic::{Topic, topics};
-use cresset_ui::text;
+use cresset_interop::topic::{Topic, TopicKind, topics};
+use cresset_messages::Locale;
 
 use crate::activity::CountedObject;
 use crate::activity::term::{ActivityTermKey, TermKeyKind};
@@ -27,6 +27,8 @@ const LISTED_MAX: usize = 10;
 const VULNERABILITIES_MAX: usize = 20;
 /// Maximum number of example objects and values per entry.
 const EXAMPLES_MAX: usize = 3;
+/// Maximum number of further names of a campaign.
+const OTHER_NAMES_MAX: usize = 5;
 /// The objects of an entry whose sources are compared.
 const SOURCES_MAX: usize = 64;
 
@@ -105,36 +107,52 @@ impl<'a> PeriodCorrelation<'a> {
 
         // The candidate has only hashes, so the name must come from an opened object.
         let examples = self.open_examples(candidate)?;
-        let Some(topic) = self.find_topic(&examples, &candidate.keys) else { return Ok(None) };
+        let topics = self.find_topics(&examples, &candidate.keys);
+        let Some((topic, others)) = topics.split_first() else { return Ok(None) };
         let kind = topic.kind.name().to_owned();
         let name = escape_untrusted(&topic.name);
+        let other_names = others.iter().take(OTHER_NAMES_MAX).map(|other| escape_untrusted(&other.name)).collect();
 
+        let locale = self.opener.locale;
+        let headline = match topic.kind {
+            TopicKind::Actor => "report-campaign-actor",
+            TopicKind::Malware => "report-campaign-malware",
+            _ => "report-campaign-campaign",
+        };
         let entry = NewEntry {
             id: candidate.id.clone(),
             kind: EntryKind::Campaign,
-            headline: format!("The {kind} {name} is reported in {} countries", spread.countries.len()),
-            detail: spread.format_reporters(),
-            action: Some(format!("Search your logs for the indicators of {name}.")),
+            headline: locale.message(headline).with("name", &name).with_count(spread.countries.len()).to_string(),
+            detail: spread.format_reporters(locale),
+            action: Some(locale.message("report-search-logs").with("name", &name).to_string()),
             ..NewEntry::default()
         };
 
         // Record the entry with its example objects. This yields `None` if the analyst has dropped it.
         let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &examples)? else { return Ok(None) };
-        Ok(Some(Campaign { entry: candidate.id.clone(), kind, name, spread }))
+        Ok(Some(Campaign { entry: candidate.id.clone(), kind, name, other_names, spread }))
     }
 
-    /// Returns the first topic in `objects` that has one of `keys`, under its preferred name.
-    fn find_topic(&self, objects: &[AudienceFilteredObject<'_>], keys: &[ActivityTermKey]) -> Option<Topic> {
+    /// Returns each topic in `objects` that has one of `keys` once, under its preferred name: actors, then campaigns, then malware.
+    fn find_topics(&self, objects: &[AudienceFilteredObject<'_>], keys: &[ActivityTermKey]) -> Vec<Topic> {
+        let aliases = self.opener.aliases;
+        let mut by_key = BTreeMap::new();
         for object in objects {
             for topic in object.view.units().iter().flat_map(|unit| topics(object.schema, &unit)) {
                 if let Some(key) = ActivityTermKey::from_topic(&topic)
                     && keys.contains(&key)
                 {
-                    return Some(self.opener.aliases.preferred_topic(key).cloned().unwrap_or(topic));
+                    let preferred = aliases.preferred_topic(key).cloned().unwrap_or(topic);
+                    by_key.entry(aliases.canonical_key(key)).or_insert(preferred);
                 }
             }
         }
-        None
+
+        let mut found = Vec::from_iter(by_key.into_values());
+        found.sort_by_key(|topic| {
+            (topic.kind != TopicKind::Actor, topic.kind != TopicKind::Campaign, topic.name.clone())
+        });
+        found
     }
 
     pub(crate) fn collect_overlap_entries(
@@ -178,7 +196,7 @@ impl<'a> PeriodCorrelation<'a> {
 
         // Record the entry with its example objects, unless the analyst has dropped it.
         let values = list_example_values(&keys_by_value);
-        let entry = build_overlap_entry(candidate, &spread, values.total);
+        let entry = build_overlap_entry(candidate, &spread, values.total, self.opener.locale);
         let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &self.open_examples(candidate)?)? else {
             return Ok(None);
         };
@@ -210,15 +228,20 @@ impl<'a> PeriodCorrelation<'a> {
         let Some(example) = examples.first() else { return Ok(None) };
 
         let spread = self.count_occurrences(candidate, &candidate.keys)?;
-        let others = match spread.objects.count.saturating_sub(1) {
-            0 => String::new(),
-            count => format!(" and {}", text::format_count_with_noun(count, "other object")),
+        let locale = self.opener.locale;
+        let named = match spread.objects.count.saturating_sub(1) {
+            0 => locale.message("report-named-by"),
+            others => locale.message("report-named-by-several").with_count(others),
         };
-        let detail = format!("Named in “{}”{others} · {}", example.citation.title, spread.format_reporters());
+        let detail = format!("{} · {}", named.with("title", &example.citation.title), spread.format_reporters(locale));
 
         let entry = exploited::build_exploited_vulnerability_entry(self.opener, known, &detail)?;
         let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &examples)? else { return Ok(None) };
-        Ok(Some(Vulnerability { id: known.cve.clone(), remark: exploited::describe_vulnerability(known), spread }))
+        Ok(Some(Vulnerability {
+            id: known.cve.clone(),
+            remark: exploited::describe_vulnerability(known, locale),
+            spread,
+        }))
     }
 
     fn objects_newest_first(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
@@ -295,12 +318,17 @@ fn list_example_values(keys_by_value: &BTreeMap<Observable, ActivityTermKey>) ->
 }
 
 /// Builds the report's entry for values that several countries have in common.
-fn build_overlap_entry(candidate: &CorrelationCandidate, spread: &Occurrences, values: usize) -> NewEntry {
-    let value_count = text::format_count_with_noun(values, "value");
+fn build_overlap_entry(
+    candidate: &CorrelationCandidate,
+    spread: &Occurrences,
+    values: usize,
+    locale: &Locale,
+) -> NewEntry {
+    let headline = locale.message("report-overlap").with_number("countries", spread.countries.len());
     NewEntry {
         id: candidate.id.clone(),
-        headline: format!("{} countries report the same {value_count}", spread.countries.len()),
-        detail: spread.format_reporters(),
+        headline: headline.with_count(values).to_string(),
+        detail: spread.format_reporters(locale),
         ..NewEntry::default()
     }
 }

@@ -4,27 +4,29 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cresset_alerts::{Alert, AlertService, Severity};
+use cresset_constituents::list_open_warnings;
 use cresset_hub::access::ObjectTimes;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::dates::StatedDates;
 use cresset_interop::sector::Sectors;
 use cresset_interop::topic::{Topic, topics};
+use cresset_messages::Locale;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text;
 
 use crate::activity::term::{ActivityTermKey, TermKeyKind};
+use crate::concerned::{find_concerned_by_object, find_concerned_by_warning};
 use crate::draft::EntryState;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::inputs::{AudienceFilteredObject, ReportObjectReader, ReportPart};
 use crate::model::{CitedObject, Development, ReportedAlert, TruncatedList};
 use crate::selection::ActivitySelection;
-use crate::warnings::list_open_warnings;
 
 /// The formats of reports and advisories, as opposed to rules, telemetry and messages.
 pub(crate) const REPORT_FORMATS: [&str; 3] = ["misp", "stix", "csaf"];
-/// The leading reports that are compared with constituents' assets, which needs them opened.
-pub(crate) const COMPARED_MAX: usize = 100;
+/// The leading reports that are ranked by the number of constituents that they concern.
+const COMPARED_MAX: usize = 100;
 /// The newest reports that are ranked by their counts.
 const RANKED_MAX: usize = 2_000;
 const REPORTS_MAX: usize = 10;
@@ -60,7 +62,7 @@ fn add_or_count_alert(
     let Some(alert) = Alert::from_view(&opened.view) else { return Ok(()) };
 
     // Find which of the organisations that this hub serves the alert concerns.
-    let concerned = entries.opener.find_organisations_affected_by_object(opened)?;
+    let concerned = find_concerned_by_warning(entries, &opened.citation.uuid, &alert)?;
 
     // Beyond the limit a warning is only counted, unless the analyst has pinned, dropped or commented on it.
     if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.find_choice(&opened.citation.uuid).is_none() {
@@ -72,8 +74,9 @@ fn add_or_count_alert(
 
     // List it, unless the analyst has dropped it from the report.
     let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
-    let warning = describe_alert(&alert, opened.citation.clone(), stored_at);
-    let new_entry = build_warning_entry(&warning, sectors, concerned);
+    let locale = entries.opener.locale;
+    let warning = describe_alert(&alert, opened.citation.clone(), locale.to_local_day(stored_at));
+    let new_entry = build_warning_entry(&warning, sectors, concerned, locale);
     if entries.add_entry_and_check_listed(new_entry, std::slice::from_ref(opened))? {
         entries.tracker.record_citation(ReportPart::Warnings, opened);
         section.total += 1;
@@ -83,7 +86,7 @@ fn add_or_count_alert(
 }
 
 /// Describes an alert for the report, with its untrusted texts cleaned.
-fn describe_alert(alert: &Alert, mut object: CitedObject, stored_at: u64) -> ReportedAlert {
+fn describe_alert(alert: &Alert, mut object: CitedObject, day: String) -> ReportedAlert {
     if !alert.title.trim().is_empty() {
         object.title = escape_untrusted(&alert.title);
     }
@@ -91,19 +94,25 @@ fn describe_alert(alert: &Alert, mut object: CitedObject, stored_at: u64) -> Rep
     ReportedAlert {
         object,
         severity: alert.severity,
-        day: text::format_day_number(stored_at / SECONDS_PER_DAY),
+        day,
         countries: alert.countries.iter().map(|name| escape_untrusted(name)).collect(),
         sectors: alert.sectors.iter().map(|name| escape_untrusted(name)).collect(),
     }
 }
 
-fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTreeSet<ObjectUuid>) -> NewEntry {
+fn build_warning_entry(
+    warning: &ReportedAlert,
+    sectors: Sectors,
+    concerned: BTreeSet<ObjectUuid>,
+    locale: &Locale,
+) -> NewEntry {
     let ReportedAlert { object, severity, day, .. } = warning;
-    let mut detail = format!("Open warning of {severity} severity · {}, {day}", object.source_country_name());
-    let mut scope = String::new();
-    let affected = warning.format_affected_countries_and_sectors();
+    let kind = locale.message("report-warning-detail").with("severity", locale.term("severity", severity));
+    let mut detail = format!("{kind} · {}, {}", object.source_country_name(locale), locale.format_day(day));
+    let mut action = locale.message("report-pass-on");
+    let affected = warning.format_affected_countries_and_sectors(locale);
     if !affected.is_empty() {
-        scope = format!(" (affected: {affected})");
+        action = locale.message("report-pass-on-to").with("affected", &affected);
         detail = [detail, affected].join(" · ");
     }
 
@@ -112,7 +121,7 @@ fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTr
         kind: if *severity >= Severity::High { EntryKind::SevereWarning } else { EntryKind::Warning },
         headline: object.title.clone(),
         detail,
-        action: Some(format!("Pass on the warning “{}”{scope}.", object.title)),
+        action: Some(action.with("title", &object.title).to_string()),
         sectors,
         concerned,
     }
@@ -190,10 +199,7 @@ fn rank_and_record_concerned_constituents(
 ) -> Result<Vec<ObjectUuid>, ServiceError> {
     let mut compared = Vec::new();
     for uuid in objects {
-        let concerned = match entries.opener.open(&uuid)? {
-            Some(opened) => entries.opener.find_organisations_affected_by_object(&opened)?,
-            None => BTreeSet::new(),
-        };
+        let concerned = find_concerned_by_object(entries, &uuid)?;
         compared.push((concerned.len(), uuid));
         entries.concerned.extend(concerned);
     }
@@ -231,8 +237,8 @@ fn add_object_entry(
 
     let Some(opened) = opener.open(uuid)? else { return Ok(None) };
     let (development, sectors) = describe_object(opener, &opened);
-    let concerned = opener.find_organisations_affected_by_object(&opened)?;
-    let entry = build_object_entry(&development, sectors, concerned);
+    let concerned = find_concerned_by_object(entries, uuid)?;
+    let entry = build_object_entry(&development, sectors, concerned, opener.locale);
     if !entries.add_entry_and_check_listed(entry, std::slice::from_ref(&opened))? {
         return Ok(None);
     }
@@ -243,20 +249,24 @@ fn add_object_entry(
 }
 
 /// Builds the report's entry for one object, with an action if it concerns constituents.
-fn build_object_entry(development: &Development, sectors: Sectors, concerned: BTreeSet<ObjectUuid>) -> NewEntry {
+fn build_object_entry(
+    development: &Development,
+    sectors: Sectors,
+    concerned: BTreeSet<ObjectUuid>,
+    locale: &Locale,
+) -> NewEntry {
     let title = &development.object.title;
     let action = if concerned.is_empty() {
         None
     } else {
-        let constituents = text::format_count_with_noun(concerned.len(), "constituent");
-        Some(format!("Ask the {constituents} concerned to check their systems against “{title}”."))
+        Some(locale.message("report-ask-constituents").with_count(concerned.len()).with("title", title).to_string())
     };
 
     NewEntry {
         id: development.object.uuid.clone(),
         kind: EntryKind::Report,
         headline: title.clone(),
-        detail: development.format_detail(),
+        detail: development.format_detail(locale),
         action,
         sectors,
         concerned,
@@ -280,7 +290,7 @@ fn describe_object(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObj
         day: text::format_day_number(times.reported / SECONDS_PER_DAY),
         is_undated: times.is_undated,
         subjects: list_subject_names(&subjects),
-        sectors: sectors.iter().map(text::humanise_sector_name).collect(),
+        sectors: sectors.iter().map(|name| opener.locale.term("sector", name)).collect(),
     };
     (development, sectors)
 }

@@ -1,7 +1,8 @@
-//! The report as an object to share: a MISP event whose event report has the text, in Markdown.
+//! The report as an object to share: a MISP event whose event report has the text, in Markdown. It is always in English.
 
 use std::fmt::Write;
 
+use cresset_messages::Locale;
 use cresset_ui::text;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -121,7 +122,7 @@ impl Report {
             sectors.push(format!(
                 "{}: named in {}{}",
                 sector.name,
-                sector.format_mentions(),
+                sector.format_mentions(&Locale::default()),
                 self.format_comment_on(&sector.entry)
             ));
         }
@@ -152,12 +153,11 @@ impl Report {
     fn write_campaigns(&self, out: &mut String) {
         let campaigns = self.campaigns.entries.iter().map(|campaign| {
             let comment = self.format_comment_on(&campaign.entry);
-            format!(
-                "{} ({}): {}{comment}",
-                escape_markdown(&campaign.name),
-                campaign.kind,
-                format_occurrences(&campaign.spread)
-            )
+            let kind = match campaign.other_names.as_slice() {
+                [] => campaign.kind.clone(),
+                others => format!("{}, with {}", campaign.kind, escape_markdown(&others.join(", "))),
+            };
+            format!("{} ({}): {}{comment}", escape_markdown(&campaign.name), kind, format_occurrences(&campaign.spread))
         });
         write_list(
             out,
@@ -211,13 +211,18 @@ impl Report {
         write_list(out, "Countries", self.sources.iter().map(format_count_row).collect(), "None.");
 
         let withdrawals = self.withdrawals.iter().map(|withdrawal| {
-            format!("{}, {}: {}", withdrawal.day, withdrawal.object.source_country_name(), withdrawal.object.uuid)
+            format!(
+                "{}, {}: {}",
+                withdrawal.day,
+                withdrawal.object.source_country_name(&Locale::default()),
+                withdrawal.object.uuid
+            )
         });
         write_list(out, "Withdrawals", append_omitted_count(withdrawals, self.count_unlisted_withdrawals()), "None.");
     }
 
     fn format_warning(&self, warning: &ReportedAlert) -> String {
-        let names = escape_markdown(&warning.format_affected_countries_and_sectors());
+        let names = escape_markdown(&warning.format_affected_countries_and_sectors(&Locale::default()));
         let affected = if names.is_empty() { String::new() } else { format!("; concerns {names}") };
         let comment = self.format_comment_on(&warning.object.uuid);
         format!(
@@ -283,12 +288,12 @@ fn append_omitted_count(lines: impl Iterator<Item = String>, rest: usize) -> Vec
 }
 
 fn format_count_row(row: &CountRow) -> String {
-    let change = row.format_percent_change().map(|change| format!(" ({change})"));
+    let change = row.format_percent_change(&Locale::default()).map(|change| format!(" ({change})"));
     format!("{}: {}{}", row.name, text::format_count_with_noun(row.figure.count, "object"), change.unwrap_or_default())
 }
 
 fn format_citation(object: &CitedObject) -> String {
-    format!("{} ({}, {})", escape_markdown(&object.title), object.source_country_name(), object.uuid)
+    format!("{} ({}, {})", escape_markdown(&object.title), object.source_country_name(&Locale::default()), object.uuid)
 }
 
 fn format_occurrences(spread: &Occurrences) -> String {
@@ -296,7 +301,7 @@ fn format_occurrences(spread: &Occurrences) -> String {
     format!(
         "{} from {}{examples}",
         text::format_count_with_noun(spread.objects.count, "object"),
-        spread.format_reporters()
+        spread.format_reporters(&Locale::default())
     )
 }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
 use cresset_interop::sector::Sectors;
+use cresset_messages::Locale;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::text;
 
 use crate::activity::DailyCount;
 use crate::draft::{DraftTexts, EntryState};
@@ -29,13 +29,11 @@ pub(crate) struct FirstPage {
 
 /// Builds the "who is affected" part of the situation report: the sectors that it names, and how many constituents
 /// (the organisations that this hub serves) are concerned. Call it after the sections whose `entries` it sums up.
-/// `counts` are those of `period`. `is_partial` says that not all objects were compared with the constituents'
-/// assets, such as their networks.
+/// `counts` are those of `period`.
 pub(crate) fn summarise_affected_sectors_and_constituents(
     entries: &mut EntryCollector<'_>,
     counts: &[DailyCount],
     period: &ActivitySelection,
-    is_partial: bool,
 ) -> Result<Affected, ServiceError> {
     let opener = entries.opener;
     let accounts = opener.context.accounts.snapshot();
@@ -50,14 +48,14 @@ pub(crate) fn summarise_affected_sectors_and_constituents(
         let members = find_organisations_in_sector(&constituents, name);
         let sector = AffectedSector {
             entry: format!("sector:{name}"),
-            name: text::humanise_sector_name(name),
+            name: opener.locale.term("sector", name),
             warnings,
             objects: selection.to_linked_count(objects),
             constituents: opener.counts_constituents.then_some(members.len()),
         };
 
         // The analyst may have dropped this sector from the report.
-        if entries.add_statistic_and_check_listed(build_sector_entry(&sector), &selection)? {
+        if entries.add_statistic_and_check_listed(build_sector_entry(&sector, opener.locale), &selection)? {
             in_sectors.extend(members);
             sectors.push(sector);
         }
@@ -67,7 +65,7 @@ pub(crate) fn summarise_affected_sectors_and_constituents(
         concerned: entries.concerned.len(),
         with_assets: count_organisations_with_assets(&constituents),
         in_sectors: in_sectors.len(),
-        is_partial,
+        is_partial: false,
     };
 
     // Numbers of constituents appear only in editions for the hub's own staff.
@@ -75,11 +73,11 @@ pub(crate) fn summarise_affected_sectors_and_constituents(
 }
 
 /// Builds the report's entry for a sector.
-fn build_sector_entry(sector: &AffectedSector) -> NewEntry {
+fn build_sector_entry(sector: &AffectedSector, locale: &Locale) -> NewEntry {
     NewEntry {
         id: sector.entry.clone(),
-        headline: format!("{} sector", sector.name),
-        detail: format!("Named in {}", sector.format_mentions()),
+        headline: locale.message("report-sector").with("name", &sector.name).to_string(),
+        detail: locale.message("report-named-in").with("mentions", sector.format_mentions(locale)).to_string(),
         ..NewEntry::default()
     }
 }
@@ -128,7 +126,7 @@ fn find_organisations_in_sector(accounts: &[&Arc<Account>], name: &str) -> BTree
 impl FirstPage {
     /// Builds the key points and actions. The hub suggests each only if the analyst has none. `entries` must begin
     /// with the pinned ones.
-    pub(crate) fn build(entries: &[CollectedEntry], texts: &DraftTexts) -> Self {
+    pub(crate) fn build(entries: &[CollectedEntry], texts: &DraftTexts, locale: &Locale) -> Self {
         let written = parse_list_items(&texts.key_points);
         let pinned = Vec::from_iter(entries.iter().filter(|entry| entry.view.state == EntryState::Pinned));
         let suggests_key_points = written.is_empty() && pinned.is_empty();
@@ -138,7 +136,7 @@ impl FirstPage {
         for text in written {
             key_points.push(KeyPoint { text, entry: None, detail: None, comment: None });
         }
-        key_points.extend(chosen.iter().copied().map(to_key_point));
+        key_points.extend(chosen.iter().map(|entry| to_key_point(entry, locale)));
 
         let mut actions = parse_list_items(&texts.actions);
         let suggests_actions = actions.is_empty();
@@ -151,11 +149,11 @@ impl FirstPage {
 }
 
 /// Presents an entry as a key point that links to it.
-fn to_key_point(entry: &CollectedEntry) -> KeyPoint {
+fn to_key_point(entry: &CollectedEntry, locale: &Locale) -> KeyPoint {
     KeyPoint {
         text: entry.view.headline.clone(),
         entry: Some(entry.view.id.clone()),
-        detail: Some(entry.view.format_detail()),
+        detail: Some(entry.view.format_detail(locale)),
         comment: entry.view.comment.clone(),
     }
 }

@@ -5,6 +5,7 @@ use askama::filters::HtmlSafe;
 use cresset_alerts::Severity;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
+use cresset_messages::Locale;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text;
 
@@ -26,6 +27,7 @@ const ACTION_LINES_MAX: usize = 10;
 #[template(path = "sections.html")]
 pub struct ReportSections {
     report: Report,
+    locale: Locale,
     /// The base URL of links, or `None` to omit links.
     base: Option<String>,
     /// Whether entries have the buttons of the console's form.
@@ -44,13 +46,13 @@ impl Report {
     /// Renders a self-contained HTML file without scripts.
     pub fn render_html(&self) -> Result<String, ServiceError> {
         let base = self.console.as_ref().map(|url| url.trim_end_matches('/').to_owned());
-        let sections = ReportSections { report: self.clone(), base, is_editable: false };
+        let sections = ReportSections { report: self.clone(), locale: self.locale.clone(), base, is_editable: false };
         StandaloneReport { report: self, sections, styles: STYLES }.render().map_err(ServiceError::internal)
     }
 
     /// Converts the report into sections for a console page.
     pub fn into_sections(self) -> ReportSections {
-        ReportSections { report: self, base: Some(String::new()), is_editable: true }
+        ReportSections { locale: self.locale.clone(), report: self, base: Some(String::new()), is_editable: true }
     }
 }
 
@@ -128,8 +130,23 @@ impl ReportSections {
 
     /// Whom an entry concerns.
     fn format_affected_constituent_count(&self, id: &str) -> Option<String> {
-        let entry = self.report.find_entry(id).filter(|entry| entry.constituents > 0)?;
-        Some(format!("Concerns {}", text::format_count_with_noun(entry.constituents, "constituent")))
+        self.report.find_entry(id)?.describe_constituents(&self.locale)
+    }
+
+    /// Who sent a warning and when, and whom it names.
+    fn describe_warning(&self, warning: &ReportedAlert) -> String {
+        let locale = &self.locale;
+        let origin = format!("{}, {}", warning.object.source_country_name(locale), locale.format_day(&warning.day));
+        let affected = warning.format_affected_countries_and_sectors(locale);
+        if affected.is_empty() {
+            return origin;
+        }
+        format!("{origin} · {}", locale.message("report-concerns").with("whom", affected))
+    }
+
+    fn describe_condition(&self, name: &str, value: &str) -> String {
+        let value = if name == "destroy-by" { self.locale.format_stated_time(value) } else { value.to_owned() };
+        self.locale.label(self.locale.term("condition", name), value)
     }
 
     fn assessment_paragraphs(&self) -> Vec<String> {
@@ -146,8 +163,13 @@ impl ReportSections {
         format!("{:.1}%", row.figure.count as f64 * 100.0 / highest as f64)
     }
 
-    fn rankings(&self) -> [(&'static str, &'static str, &[CountRow]); 2] {
-        [("Sectors", "Sector", &self.report.sectors), ("Countries", "Country", &self.report.sources)]
+    /// The heading, the first column's heading and the rows of each ranking.
+    fn rankings(&self) -> [(String, String, &[CountRow]); 2] {
+        let text = |id: &str| self.locale.text(id);
+        [
+            (text("report-sectors"), text("report-column-sector"), &self.report.sectors),
+            (text("report-countries"), text("report-column-country"), &self.report.sources),
+        ]
     }
 
     /// The left edge, the width and the height of each day's column, in percent.
@@ -190,12 +212,12 @@ fn split_to_fit<T>(items: &[T], room: usize, lines: impl Fn(&T) -> usize) -> (&[
 
 impl StandaloneReport<'_> {
     /// What the label allows, for readers who do not know TLP.
-    fn handling_instruction(&self) -> &'static str {
-        match self.report.tlp {
-            Tlp::Clear => "May be passed on without limit.",
-            Tlp::Green => "May be passed on within the community, but not published.",
-            Tlp::Amber => "Only for your organisation and its clients, as far as they need to know.",
-            Tlp::AmberStrict | Tlp::Red => "Only for your organisation, as far as it needs to know.",
-        }
+    fn handling_instruction(&self) -> String {
+        self.report.locale.text(match self.report.tlp {
+            Tlp::Clear => "report-handling-clear",
+            Tlp::Green => "report-handling-green",
+            Tlp::Amber => "report-handling-amber",
+            Tlp::AmberStrict | Tlp::Red => "report-handling-strict",
+        })
     }
 }

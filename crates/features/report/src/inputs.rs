@@ -12,6 +12,7 @@ use cresset_hub::inputs::{DerivationInput, DerivationInputs};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::CveId;
+use cresset_messages::Locale;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
@@ -26,8 +27,6 @@ use crate::draft::{Draft, EntryState};
 use crate::model::{CitedObject, LabelOrigin, LabelledPart};
 use crate::selection::{ActivitySelection, tlp_name};
 
-/// The placeholder for a missing or withheld title.
-pub(crate) const UNTITLED: &str = "Title not shown";
 /// The objects that are named for each part that raises the label.
 pub(crate) const LABEL_EXAMPLES_MAX: usize = 3;
 /// The newest objects from which examples are chosen, and the most values and topics of a small one.
@@ -48,6 +47,7 @@ pub(crate) struct ReportObjectReader<'a> {
     /// `None` if it does not, or if no constituent has assets.
     pub(crate) concerns: Option<&'a ConcernService>,
     pub(crate) audience: ReportAudience,
+    pub(crate) locale: &'a Locale,
     pub(crate) now: u64,
 }
 
@@ -73,6 +73,8 @@ pub(crate) enum ReportPart {
     Older,
     Earlier,
     Withdrawals,
+    /// What the numbers of constituents rest on.
+    Concerned,
 }
 
 /// The combined labels, conditions and inputs of everything that a report has used so far.
@@ -133,15 +135,6 @@ impl<'a> ReportObjectReader<'a> {
         self.exploited.lookup(&CveId::read(&id)?).vulnerability()
     }
 
-    /// The constituent organisations whose assets the audience's part of an object names.
-    pub(crate) fn find_organisations_affected_by_object(
-        &self,
-        opened: &AudienceFilteredObject<'_>,
-    ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        let accounts = self.concerns.map(|concerns| concerns.find_accounts_for_view(&opened.view)).transpose()?;
-        Ok(accounts.iter().flatten().map(|account| account.organisation.uuid).collect())
-    }
-
     /// The constituent organisations that have registered the product of an exploited vulnerability.
     pub(crate) fn find_organisations_affected_by_cve(&self, cve: &str) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let accounts = self.concerns.map(|concerns| concerns.find_accounts_for_vulnerability(cve)).transpose()?;
@@ -199,7 +192,7 @@ impl<'a> ReportObjectReader<'a> {
         let title = escape_untrusted(&extract_short_title(schema, view.units()));
         let citation = CitedObject {
             uuid: handle.object.uuid.hyphenated(),
-            title: if title.trim().is_empty() { UNTITLED.to_owned() } else { title },
+            title: if title.trim().is_empty() { self.locale.text("report-untitled") } else { title },
             country: self.countries.get(origin).map(str::to_owned),
         };
         let input = if handle.is_withdrawn { None } else { Some(handle.as_input()) };
@@ -208,17 +201,18 @@ impl<'a> ReportObjectReader<'a> {
 }
 
 impl ReportPart {
-    fn name(self) -> &'static str {
+    fn message_id(self) -> &'static str {
         match self {
-            Self::Assessment => "the assessment",
-            Self::Draft => "the analyst's texts",
-            Self::Warnings => "open warnings",
-            Self::Pinned => "pinned objects",
-            Self::Commented => "objects that the analyst comments on",
-            Self::Period => "objects of the period",
-            Self::Older => "older reports that were added",
-            Self::Earlier => "objects of the earlier weeks that the figures compare with",
-            Self::Withdrawals => "withdrawn objects",
+            Self::Assessment => "report-part-assessment",
+            Self::Draft => "report-part-draft",
+            Self::Warnings => "report-part-warnings",
+            Self::Pinned => "report-part-pinned",
+            Self::Commented => "report-part-commented",
+            Self::Period => "report-part-period",
+            Self::Older => "report-part-older",
+            Self::Earlier => "report-part-earlier",
+            Self::Withdrawals => "report-part-withdrawals",
+            Self::Concerned => "report-part-concerned",
         }
     }
 }
@@ -243,9 +237,7 @@ impl ReportInputTracker {
     /// Raises the report's labels to at least `tlp` and `pap`.
     pub(crate) fn raise_labels(&mut self, part: ReportPart, tlp: Tlp, pap: Pap) -> &mut LabelledPart {
         self.pap = self.pap.max(pap);
-        self.parts
-            .entry((tlp, part))
-            .or_insert_with(|| LabelledPart { name: part.name().to_owned(), ..Default::default() })
+        self.parts.entry((tlp, part)).or_default()
     }
 
     /// Raises the report's labels to cover every opened unit of an object.
@@ -258,12 +250,13 @@ impl ReportInputTracker {
     }
 
     /// The parts with the strictest label, and the next wider label that occurs. `None` for TLP:CLEAR.
-    pub(crate) fn explain_label(&self, audience: ReportAudience) -> Option<LabelOrigin> {
+    pub(crate) fn explain_label(&self, audience: ReportAudience, locale: &Locale) -> Option<LabelOrigin> {
         let top = Some(self.tlp()).filter(|top| *top > Tlp::Clear)?;
         let wider = self.parts.keys().map(|(tlp, _)| *tlp).rfind(|tlp| *tlp < top).unwrap_or(Tlp::Clear);
-        let parts = self.parts.iter().filter(|((tlp, _), _)| *tlp == top).map(|(_, part)| match audience.is_shared {
-            true => LabelledPart { examples: Vec::new(), ..part.clone() },
-            false => part.clone(),
+        let parts = self.parts.iter().filter(|((tlp, _), _)| *tlp == top).map(|((_, kind), part)| LabelledPart {
+            name: locale.text(kind.message_id()),
+            examples: if audience.is_shared { Vec::new() } else { part.examples.clone() },
+            ..part.clone()
         });
         let left_out_by = (!self.parts.contains_key(&(top, ReportPart::Assessment))).then(|| tlp_name(wider));
         Some(LabelOrigin { parts: parts.collect(), left_out_by })

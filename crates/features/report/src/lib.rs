@@ -15,6 +15,7 @@ mod audience;
 mod bursts;
 pub mod commands;
 mod compose;
+mod concerned;
 mod control;
 mod correlation;
 mod developments;
@@ -39,10 +40,10 @@ mod service;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod warnings;
 
 pub use audience::ReportAudience;
 pub use bursts::{Burst, BurstDimension, Bursts, HISTORY_WEEKS_MIN};
+pub use cresset_constituents::list_open_warnings;
 pub use draft::{DraftChange, DraftView, EntryChange, EntryState, ReportEntry, TextChange};
 pub use html::{OBJECTS_PATH, ReportSections};
 pub use listing::{ListedObject, PAGE_SIZE, ReportObjectPage};
@@ -55,4 +56,3 @@ pub use pages::ReportPlanner;
 pub use request::{ASSESSMENT_BYTES_MAX, DAYS_MAX, REQUEST_BYTES_MAX, ReportRequest};
 pub use selection::{ActivitySelection, LinkedCount};
 pub use service::{COUNT_WAIT, ReportService};
-pub use warnings::list_open_warnings;

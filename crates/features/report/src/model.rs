@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use cresset_alerts::Severity;
-use cresset_hub::access::SourceGroups;
 use cresset_hub::inputs::DerivationInputs;
 use cresset_interop::alert::tlp_label;
+use cresset_messages::Locale;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
 use crate::bursts::Bursts;
@@ -24,6 +23,17 @@ pub struct Report {
     pub hub: String,
     /// The console's base URL, for links from counts to their objects.
     pub console: Option<String>,
+    /// The language of the hub's texts, unless it is English.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
+    /// The time zone in which warnings and withdrawals are dated, if the reader has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// The operator's catalogue for the language. Only the control route sends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) catalogue: Option<String>,
+    #[serde(skip)]
+    pub(crate) locale: Locale,
     /// The first day of the period.
     pub first_day: String,
     /// The last day of the period.
@@ -198,6 +208,9 @@ pub struct Campaign {
     pub kind: String,
     /// The preferred name in the reference data, or else as spelled in one of the objects.
     pub name: String,
+    /// The other actors, malware families and campaigns that exactly the same objects name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_names: Vec<String>,
     /// The countries and objects that mention the name.
     pub spread: Occurrences,
 }
@@ -236,22 +249,41 @@ pub struct ReportedWithdrawal {
 }
 
 impl Report {
+    /// Restores the language of a report that was read from the control route.
+    pub(crate) fn restore_locale(&mut self) {
+        self.locale = Locale::from_parts(self.language.as_deref(), self.time_zone.as_deref(), self.catalogue.take());
+    }
+
     /// The title, such as `Situation report, 2027-03-01 to 2027-03-07`.
     pub fn title(&self) -> String {
-        format!("Situation report, {} to {}", self.first_day, self.last_day)
+        self.locale.message("report-title").with("period", self.format_period()).to_string()
+    }
+
+    pub(crate) fn format_period(&self) -> String {
+        let period = self.locale.message("report-period").with("first", self.locale.format_day(&self.first_day));
+        period.with("last", self.locale.format_day(&self.last_day)).to_string()
     }
 
     /// The author, such as `National cyber hub of Austria`.
     pub fn author(&self) -> String {
-        format!("National cyber hub of {}", text::look_up_country_name(&self.country))
+        self.locale.message("report-author").with("country", self.locale.term("country", &self.country)).to_string()
     }
 
     pub(crate) fn key_points_heading(&self) -> String {
-        format!("Key points{}", if self.suggests_key_points { " (automatic)" } else { "" })
+        self.format_heading("report-key-points", self.suggests_key_points)
     }
 
     pub(crate) fn actions_heading(&self) -> String {
-        format!("What to do{}", if self.suggests_actions { " (automatic)" } else { "" })
+        self.format_heading("what-to-do", self.suggests_actions)
+    }
+
+    fn format_heading(&self, id: &str, is_automatic: bool) -> String {
+        let heading = self.locale.text(id);
+        if is_automatic {
+            self.locale.message("report-automatic").with("heading", heading).to_string()
+        } else {
+            heading
+        }
     }
 
     pub(crate) fn find_entry(&self, id: &str) -> Option<&ReportEntry> {
@@ -284,51 +316,66 @@ impl<T> TruncatedList<T> {
     }
 }
 
+/// The name of the country that shared something.
+pub(crate) fn format_source_country(code: Option<&str>, locale: &Locale) -> String {
+    code.map_or_else(|| locale.text("report-unnamed"), |code| locale.term("country", code))
+}
+
 impl CitedObject {
     /// The name of the sharing hub's country.
-    pub fn source_country_name(&self) -> String {
-        text::format_source_country(self.country.as_deref())
+    pub fn source_country_name(&self, locale: &Locale) -> String {
+        format_source_country(self.country.as_deref(), locale)
     }
 }
 
 impl ReportedAlert {
     /// The affected countries and sectors, by name.
-    pub fn format_affected_countries_and_sectors(&self) -> String {
-        let names = self
-            .countries
-            .iter()
-            .map(text::look_up_country_name)
-            .chain(self.sectors.iter().map(text::humanise_sector_name));
-        names.collect::<Vec<_>>().join(", ")
+    pub fn format_affected_countries_and_sectors(&self, locale: &Locale) -> String {
+        let countries = self.countries.iter().map(|code| locale.term("country", code));
+        Vec::from_iter(countries.chain(self.sectors.iter().map(|name| locale.term("sector", name)))).join(", ")
     }
 }
 
 impl Development {
     /// Who shared it and when, and what it names.
-    pub fn format_detail(&self) -> String {
-        let origin = format!(
-            "{}, {}{}",
-            self.object.source_country_name(),
-            if self.is_undated { "received " } else { "" },
-            self.day
-        );
+    pub fn format_detail(&self, locale: &Locale) -> String {
+        let mut day = locale.format_day(&self.day);
+        if self.is_undated {
+            day = locale.message("report-received").with("day", day).to_string();
+        }
+        let origin = format!("{}, {day}", self.object.source_country_name(locale));
         let parts = [origin, self.subjects.join(", "), self.sectors.join(", ")];
         Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(" · ")
     }
 }
 
+impl Campaign {
+    /// Its kind, and the other names of its objects.
+    pub(crate) fn format_kind_and_other_names(&self, locale: &Locale) -> String {
+        let kind = locale.term("topic", &self.kind);
+        if self.other_names.is_empty() {
+            return kind;
+        }
+        format!("{kind} · {}", locale.message("report-campaign-with").with("names", self.other_names.join(", ")))
+    }
+}
+
 impl Occurrences {
     /// The countries, and how many sources their objects have.
-    pub fn format_reporters(&self) -> String {
-        match self.independent_sources {
-            0 => self.format_countries(),
-            sources => format!("{}: {}", self.format_countries(), SourceGroups::describe_counts(sources, self.hubs)),
+    pub fn format_reporters(&self, locale: &Locale) -> String {
+        if self.independent_sources == 0 {
+            return self.format_countries(locale);
         }
+        let mut sources = locale.message("report-sources").with_count(self.independent_sources).to_string();
+        if self.hubs > self.independent_sources {
+            sources = locale.message("report-sources-held").with("sources", sources).with_count(self.hubs).to_string();
+        }
+        locale.label(self.format_countries(locale), sources)
     }
 
     /// The comma-separated country names.
-    pub fn format_countries(&self) -> String {
-        let names: Vec<String> = self.countries.iter().map(text::look_up_country_name).collect();
-        if names.is_empty() { text::format_source_country(None) } else { names.join(", ") }
+    pub fn format_countries(&self, locale: &Locale) -> String {
+        let names = Vec::from_iter(self.countries.iter().map(|code| locale.term("country", code)));
+        if names.is_empty() { format_source_country(None, locale) } else { names.join(", ") }
     }
 }

@@ -1,6 +1,6 @@
 //! The first page of a report as data: key points, who is affected, and what to do.
 
-use cresset_ui::text;
+use cresset_messages::Locale;
 use serde::{Deserialize, Serialize};
 
 use crate::selection::LinkedCount;
@@ -45,48 +45,37 @@ pub struct AffectedSector {
 /// Numbers of constituent organisations.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConstituentCount {
-    /// Those whose products, networks or domains are named by a warning, a report or an exploited vulnerability.
+    /// Those whose products, networks or domains are named by an object of the period, by the related objects of an
+    /// open warning, or by an exploited vulnerability.
     pub concerned: usize,
     /// Those that have registered any.
     pub with_assets: usize,
     /// Those in one of the sectors.
     pub in_sectors: usize,
-    /// Whether the period has more objects than were compared, so that `concerned` may be too low.
+    /// Always `false`, because all objects are compared. Released clients expect the field.
     pub is_partial: bool,
 }
 
 impl AffectedSector {
     /// Why it is listed, such as `1 open warning, 3 objects`.
-    pub fn format_mentions(&self) -> String {
-        let counts = [(self.warnings as u64, "open warning"), (self.objects.count, "object")];
-        let parts = Vec::from_iter(
-            counts
-                .iter()
-                .filter(|(count, _)| *count > 0)
-                .map(|(count, noun)| text::format_count_with_noun(count, noun)),
-        );
-        if parts.is_empty() { "a key point".to_owned() } else { parts.join(", ") }
+    pub fn format_mentions(&self, locale: &Locale) -> String {
+        let counts = [(self.warnings as u64, "report-warning-count"), (self.objects.count, "report-object-count")];
+        let named = counts.into_iter().filter(|(count, _)| *count > 0);
+        let parts = Vec::from_iter(named.map(|(count, id)| locale.message(id).with_count(count).to_string()));
+        if parts.is_empty() { locale.text("report-a-key-point") } else { parts.join(", ") }
     }
 }
 
 impl ConstituentCount {
     /// The numbers in one or two sentences.
-    pub fn to_sentences(&self) -> String {
-        let bound = if self.is_partial { "at least " } else { "" };
+    pub fn to_sentences(&self, locale: &Locale) -> String {
         let concerned = match self.with_assets {
-            0 => "The number of constituents concerned is not known: none has registered products or networks."
-                .to_owned(),
-            all => format!(
-                "Constituents concerned: {bound}{} of the {} with registered products or networks.",
-                text::format_number(self.concerned),
-                text::format_number(all)
-            ),
+            0 => locale.message("report-concerned-unknown"),
+            all => locale.message("report-concerned").with_count(self.concerned).with_number("all", all),
         };
         match self.in_sectors {
-            0 => concerned,
-            count => {
-                format!("{concerned} The sectors named have {}.", text::format_count_with_noun(count, "constituent"))
-            }
+            0 => concerned.to_string(),
+            count => format!("{concerned} {}", locale.message("report-in-sectors").with_count(count)),
         }
     }
 }

@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use cresset_messages::Locale;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_ui::text;
 
 use crate::activity::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
-use crate::model::CountRow;
+use crate::model::{CountRow, format_source_country};
 use crate::request::ValidatedReportRequest;
 use crate::selection::ActivitySelection;
 
@@ -22,6 +23,7 @@ pub(crate) struct ReportPeriod {
     pub(crate) selection: ActivitySelection,
     /// All counts up to `last_day`, oldest first.
     counts: Vec<DailyCount>,
+    locale: Locale,
 }
 
 /// A sum for the period, and for as many days before it.
@@ -41,6 +43,7 @@ impl ReportPeriod {
             first_known_day: (now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS),
             selection: ActivitySelection::default().for_audience(audience).with_reported_span(span),
             counts: snapshot.count_by_day(Some(audience), last_day + 1, now),
+            locale: request.locale.clone(),
         }
     }
 
@@ -75,11 +78,11 @@ impl ReportPeriod {
     }
 
     pub(crate) fn build_object_total_row(&self) -> CountRow {
-        self.build_total_row("Objects", &self.selection, |count| count.objects)
+        self.build_total_row("report-objects", &self.selection, |count| count.objects)
     }
 
     pub(crate) fn build_indicator_total_row(&self) -> CountRow {
-        self.build_total_row("Indicators", &self.selection.with_indicators(), |count| count.indicators)
+        self.build_total_row("report-indicators", &self.selection.with_indicators(), |count| count.indicators)
     }
 
     pub(crate) fn count_objects_by_day(&self) -> Vec<CountRow> {
@@ -99,23 +102,23 @@ impl ReportPeriod {
     pub(crate) fn rank_sectors(&self) -> Vec<CountRow> {
         self.rank_by(
             |count| count.sectors.iter(),
-            |sector| (text::humanise_sector_name(sector), self.selection.with_sectors([sector])),
+            |sector| (self.locale.term("sector", sector), self.selection.with_sectors([sector])),
         )
     }
 
     pub(crate) fn rank_countries(&self, countries: &HubCountries) -> Vec<CountRow> {
         self.rank_by(
             |count| [countries.get(count.hub)],
-            |country| (text::format_source_country(country), self.selection.with_countries([country])),
+            |country| (format_source_country(country, &self.locale), self.selection.with_countries([country])),
         )
     }
 
-    fn build_total_row(&self, name: &str, selection: &ActivitySelection, value: fn(&DailyCount) -> u64) -> CountRow {
+    fn build_total_row(&self, message: &str, selection: &ActivitySelection, value: fn(&DailyCount) -> u64) -> CountRow {
         let mut sums = PeriodSums::default();
         for count in self.counts_since(self.first_compared_day()) {
             self.add_to_sums(&mut sums, count.day, value(count));
         }
-        self.build_row(name.to_owned(), selection, &sums)
+        self.build_row(self.locale.text(message), selection, &sums)
     }
 
     /// Counts objects per key, in descending order. `describe` gives a key's display name and selects its objects.

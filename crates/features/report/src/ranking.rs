@@ -16,7 +16,7 @@ const CANDIDATES_MAX: usize = 500;
 /// More countries first, then more objects; then a hash, so that the order is total.
 type Rank = (Reverse<usize>, Reverse<usize>, u64);
 
-/// A set of objects (by snapshot index), with the keys of the values in exactly those objects, or of the names of one topic.
+/// A set of objects (by snapshot index), with the keys of the values in exactly those objects, or of the names of their topics.
 pub(crate) struct CorrelationCandidate {
     /// Its id as an entry.
     pub(crate) id: String,
@@ -104,18 +104,29 @@ impl CandidateRanking {
     }
 }
 
-/// Ranks the topics that objects from several countries mention.
+/// Ranks the topics that objects from several countries mention. Topics of exactly the same objects, such as an actor and
+/// its malware, form one candidate.
 pub(crate) fn rank_topics(
     opener: &ReportObjectReader<'_>,
     mentions_by_topic: BTreeMap<ActivityTermKey, TopicMentions>,
 ) -> CandidateRanking {
-    let mut ranking = CandidateRanking::default();
+    let mut topics_by_objects = BTreeMap::<Vec<u32>, Vec<(ActivityTermKey, Vec<ActivityTermKey>)>>::new();
     for (topic, TopicMentions { keys, mut objects }) in mentions_by_topic {
         objects.sort_unstable();
         objects.dedup();
-        if let Some(countries) = count_countries_if_several(opener, &objects) {
-            ranking.add(countries, topic.0, || format!("topic:{:x}", topic.0), &keys, &objects);
-        }
+        topics_by_objects.entry(objects).or_default().push((topic, keys));
+    }
+
+    let entry_id = |topic: &ActivityTermKey| format!("topic:{:x}", topic.0);
+    let mut ranking = CandidateRanking::default();
+    for (objects, topics) in topics_by_objects {
+        let Some(countries) = count_countries_if_several(opener, &objects) else { continue };
+
+        // The analyst may have decided about a topic before another one joined it.
+        let decided = topics.iter().find(|(topic, _)| opener.draft.find_choice(&entry_id(topic)).is_some());
+        let Some((topic, _)) = decided.or(topics.first()) else { continue };
+        let keys = Vec::from_iter(topics.iter().flat_map(|(_, keys)| keys).copied());
+        ranking.add(countries, topic.0, || entry_id(topic), &keys, &objects);
     }
     ranking
 }

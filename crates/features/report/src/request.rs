@@ -1,6 +1,9 @@
 //! Report requests and their validation.
 
+use cresset_gateway::accounts::Accounts;
+use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
+use cresset_messages::Locale;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
@@ -34,6 +37,9 @@ pub struct ReportRequest {
     pub label: Option<String>,
     /// Use the hub's stored draft. Only for the hub's own staff.
     pub draft: bool,
+    /// The language, such as `de`; by default that of the account. A report for other hubs is always in English.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
 }
 
 pub(crate) struct ValidatedReportRequest {
@@ -43,6 +49,7 @@ pub(crate) struct ValidatedReportRequest {
     pub(crate) audience: ReportAudience,
     pub(crate) assessment: String,
     pub(crate) label: Tlp,
+    pub(crate) locale: Locale,
 }
 
 impl Default for ReportRequest {
@@ -55,6 +62,7 @@ impl Default for ReportRequest {
             assessment: String::new(),
             label: None,
             draft: false,
+            language: None,
         }
     }
 }
@@ -62,7 +70,12 @@ impl Default for ReportRequest {
 impl ReportRequest {
     /// Checks the period and the assessment, and resolves the defaults. Fails if the assessment's label is stricter
     /// than the report may be.
-    pub(crate) fn validate(&self, now: u64) -> Result<ValidatedReportRequest, ServiceError> {
+    pub(crate) fn validate(
+        &self,
+        now: u64,
+        accounts: &Accounts,
+        reader: &AccountId,
+    ) -> Result<ValidatedReportRequest, ServiceError> {
         let (first_day, last_day) = self.resolve_period(now)?;
 
         if self.assessment.len() > ASSESSMENT_BYTES_MAX {
@@ -80,7 +93,22 @@ impl ReportRequest {
         let label = self.resolve_label(&assessment, ceiling)?;
 
         let audience = ReportAudience { ceiling, is_shared: self.shared };
-        Ok(ValidatedReportRequest { first_day, last_day, audience, assessment, label })
+        let locale = self.resolve_locale(accounts, reader)?;
+        Ok(ValidatedReportRequest { first_day, last_day, audience, assessment, label, locale })
+    }
+
+    /// Returns the language that was asked for or else the reader's, with the reader's time zone.
+    fn resolve_locale(&self, accounts: &Accounts, reader: &AccountId) -> Result<Locale, ServiceError> {
+        let catalogues = accounts.catalogues();
+        let asked = self.language.as_deref().map(|tag| catalogues.resolve_language(tag)).transpose();
+        let asked = asked.map_err(|error| ServiceError::usage_error(error.to_string()))?;
+        if self.shared {
+            return Ok(Locale::default());
+        }
+
+        let account = accounts.snapshot().get(reader).cloned();
+        let language = asked.or_else(|| account.as_ref()?.language.clone());
+        Ok(catalogues.locale(language.as_deref(), account.as_ref().and_then(|account| account.time_zone.as_deref())))
     }
 
     /// Returns the period's first and last day, which must be within the history that is kept.

@@ -54,10 +54,10 @@ impl ReportService {
         Self {
             activity: Arc::new(ActivityTracker::new(context)),
             context: context.clone(),
-            alerts,
             exploited: ExploitedListStore::new(context),
             aliases: AliasCache::default(),
-            concerns: ConcernService::new(context),
+            concerns: ConcernService::new(context).with_alerts(alerts.clone()),
+            alerts,
             draft: DraftStore::new(context),
             console: OnceLock::new(),
             report_permits: Arc::new(Semaphore::new(CONCURRENT_MAX)),
@@ -93,7 +93,7 @@ impl ReportService {
         wait: Duration,
     ) -> Result<ComposedReport, ServiceError> {
         let now = self.context.hub.now().0;
-        let scope = request.validate(now)?;
+        let scope = request.validate(now, &self.context.accounts, &principal.account)?;
         let uses_draft = request.draft;
         if uses_draft && author != Author::Staff {
             return Err(ServiceError::usage_error("only the hub's own staff may use the draft"));
@@ -136,6 +136,7 @@ impl ReportService {
         // Load the known exploited vulnerabilities, and the alternative names of topics such as threat actors.
         let exploited = self.exploited.load_catalogue()?;
         let aliases = self.aliases.get_or_rebuild(context)?;
+        let locale = scope.locale.clone();
         let opener = ReportObjectReader {
             context,
             reader,
@@ -149,6 +150,7 @@ impl ReportService {
             // Matching objects to constituents is of use only if some have registered assets, such as networks.
             concerns: (counts_constituents && has_assets).then_some(&self.concerns),
             audience: scope.audience,
+            locale: &locale,
             now,
         };
 
@@ -166,7 +168,7 @@ impl ReportService {
     ) -> Result<(), ServiceError> {
         let request = ReportRequest { draft: true, ..change.report.clone() };
         let now = self.context.hub.now().0;
-        request.validate(now)?;
+        request.validate(now, &self.context.accounts, &principal.account)?;
         let entry = match &change.entry {
             Some(entry) => Some(entry.validate_and_normalise()?),
             None => None,

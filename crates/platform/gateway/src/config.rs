@@ -35,6 +35,8 @@ pub struct GatewayConfig {
     pub oidc: Option<OidcConfig>,
     /// Directory of tag taxonomies, for gateways that list them.
     pub taxonomies: Option<PathBuf>,
+    /// Directory of message catalogues that add languages, or correct the shipped ones.
+    pub languages: Option<PathBuf>,
     /// Formats that are converted to MISP events for pulling MISP servers and for the feed.
     pub misp_formats: Vec<EventFormat>,
     /// PAP of objects that state none, by source.
@@ -58,6 +60,7 @@ impl Default for GatewayConfig {
             connections_per_address: 64,
             oidc: None,
             taxonomies: None,
+            languages: None,
             misp_formats: Vec::new(),
             default_pap: DefaultPap::default(),
             mcp: false,

@@ -187,6 +187,8 @@ impl TestGateway {
             assistant: rights.contains(&TestPermission::Assistant),
             arrival_times: rights.contains(&TestPermission::ArrivalTimes),
             stix_version: rights.contains(&TestPermission::Stix21).then_some(StixVersion::V21),
+            language: None,
+            time_zone: None,
             subject: None,
             read_only: rights.contains(&TestPermission::ReadOnly),
             days: 365,

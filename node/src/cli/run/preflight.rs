@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
+use cresset_messages::Catalogues;
 use cresset_misp::MispGateway;
 
 use crate::cli::error::NodeError;
@@ -22,6 +23,7 @@ pub(in crate::cli) fn validate_startup_files(config: &Config) -> Result<(), Node
     config.check_same_oidc_provider()?;
     config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     config.national.taxonomies.as_deref().map(MispGateway::check_taxonomies).transpose()?;
+    config.national.languages.as_deref().map(Catalogues::load).transpose()?;
     cresset_console::server::check_config(&config.console)?;
     Ok(Listener::check_config(&config.national)?)
 }

@@ -147,6 +147,8 @@ impl Bench {
             assistant: has("assistant"),
             arrival_times: false,
             stix_version: None,
+            language: None,
+            time_zone: None,
             subject: rights.iter().find_map(|right| right.strip_prefix("subject ")).map(str::to_owned),
             read_only: has("read only"),
             days: 1,

@@ -13,7 +13,8 @@ use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::present::{
-    KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, parse_key_days, render_new_api_key,
+    KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options, parse_key_days,
+    render_new_api_key,
 };
 use super::{assets, rights};
 use crate::navigation;
@@ -29,6 +30,7 @@ struct NewAccountPage {
     rights: Vec<(&'static str, &'static str)>,
     sectors: Vec<(String, String)>,
     groups: Vec<(String, String)>,
+    languages: Vec<(String, String)>,
 }
 
 pub(super) async fn show_form(viewer: Viewer, query: FormFields) -> PageResult {
@@ -102,6 +104,8 @@ fn parse_add_request(
         assistant: form.has("assistant", "yes"),
         arrival_times: form.has("polls", "yes"),
         stix_version: form.has("polls", "yes").then_some(StixVersion::V21),
+        language: form.optional_text("language"),
+        time_zone: form.optional_text("time_zone"),
         subject: form.optional_text("subject"),
         read_only: form.has("read_only", "yes"),
         days: parse_key_days(form),
@@ -169,6 +173,7 @@ fn render_form(viewer: &Viewer, form: FormFields) -> PageResult {
         rights: rights::list_grantable_rights(&viewer.account, kind),
         sectors: std::iter::once((String::new(), "None".to_owned())).chain(sectors).collect(),
         groups: list_group_options(viewer),
+        languages: list_language_options(viewer),
         form,
     };
     render_with_status(page.form.status(), &page)

@@ -18,8 +18,8 @@ use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::present::{
-    AccountRow, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, parse_key_days,
-    render_new_api_key,
+    AccountRow, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
+    parse_key_days, render_new_api_key,
 };
 use super::{assets, rights};
 use crate::navigation;
@@ -40,8 +40,10 @@ struct DetailPage {
     obstacle: Option<&'static str>,
     may_give_key: bool,
     may_disable: bool,
+    is_own: bool,
     rights: Vec<(&'static str, &'static str)>,
     groups: Vec<(String, String)>,
+    languages: Vec<(String, String)>,
     previews: Vec<ProductPreview>,
 }
 
@@ -138,6 +140,12 @@ fn parse_account_request(target: &Account, action: &str, form: &mut FormFields) 
         "disable" => Ok(AccountRequest::Disable { account }),
         "enable" => Ok(AccountRequest::Enable { account }),
         "email" => Ok(AccountRequest::Email { account, email: assets::parse_email(form) }),
+        "locale" => Ok(AccountRequest::Locale {
+            account,
+            language: form.optional_text("language"),
+            time_zone: form.optional_text("time_zone"),
+            clear: true,
+        }),
         "key" => {
             let at_once = form.has("at_once", "yes");
             let read_only = form.has("read_only", "yes");
@@ -150,6 +158,8 @@ fn parse_account_request(target: &Account, action: &str, form: &mut FormFields) 
 fn authorise_action(operator: &Account, account: &Account, action: &str) -> Result<(), PageError> {
     let (is_allowed, refusal) = match action {
         "grant" | "revoke" => (operator.handles_alerts(), "Your account does not have the alert role."),
+        // A language permits nothing, so operators may choose their own.
+        "locale" if operator.id == account.id => return Ok(()),
         "disable" => (rights::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
         _ => {
             if let Some(reason) = rights::explain_why_account_is_unmanageable(operator, account) {
@@ -224,6 +234,10 @@ fn append_stored_values(submitted: FormFields, account: &Account) -> FormFields 
     let mut form = submitted.with_value("networks", networks.join("\n")).with_value("domains", domains.join("\n"));
     form = form.with_value("products", products.join("\n")).with_value("days", KEY_DAYS_DEFAULT.to_string());
     form = form.with_value("email", account.email.clone().unwrap_or_default());
+    if !form.has("action", "locale") {
+        form = form.with_value("language", account.language.clone().unwrap_or_default());
+        form = form.with_value("time_zone", account.time_zone.clone().unwrap_or_default());
+    }
 
     let mut copy = account.clone();
     for (right, is_held) in rights::permission_flags_mut(&mut copy) {
@@ -265,10 +279,12 @@ fn render_account(
         obstacle: rights::explain_why_account_is_unmanageable(operator, &account),
         may_give_key: rights::may_issue_api_key(operator, &account),
         may_disable: rights::may_disable(operator, &account),
+        is_own: operator.id == account.id,
         rights: rights::list_grantable_rights(operator, account.kind),
 
         // Groups are offered only for constituents, the outside organisations that the hub serves.
         groups: if account.is_constituent() { list_group_options(viewer) } else { Vec::new() },
+        languages: list_language_options(viewer),
         is_saved,
         previews,
         account,

@@ -139,6 +139,12 @@ pub(super) fn list_group_options(viewer: &Viewer) -> Vec<(String, String)> {
     membership.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect()
 }
 
+/// The hub's languages, by tag and name, after the choice of none.
+pub(super) fn list_language_options(viewer: &Viewer) -> Vec<(String, String)> {
+    let languages = viewer.context().accounts.catalogues().list_languages();
+    std::iter::once((String::new(), "Not set (English)".to_owned())).chain(languages).collect()
+}
+
 /// Renders a new API key. No other page ever shows the key.
 pub(super) fn render_new_api_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
     let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;

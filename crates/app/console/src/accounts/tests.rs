@@ -69,6 +69,23 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_account_gets_a_language_and_a_time_zone_that_exist() {
+    let hub = TestGateway::start().await;
+    let operator = browser(&hub, &[TestPermission::Publishes]);
+    operator.post("/accounts/new", &[("name", "grid"), ("organisation", "Grid"), ("language", "de-AT")]).await;
+    let chosen = || named(&hub, "grid").map(|grid| (grid.language.clone(), grid.time_zone.clone())).unwrap();
+    assert_eq!(chosen(), (Some("de".to_owned()), None));
+
+    let path = format!("/accounts/{}", named(&hub, "grid").unwrap().id);
+    let form = |language, zone| [("action", "locale"), ("language", language), ("time_zone", zone)];
+    assert!(operator.post(&path, &form("xx", "")).await.text().contains("this hub has de, en, fr"));
+    assert!(operator.post(&path, &form("fr", "Paris")).await.text().contains("Unknown time zone"));
+    assert_eq!(chosen(), (Some("de".to_owned()), None));
+    operator.post(&path, &form("", "europe/paris")).await;
+    assert_eq!(chosen(), (None, Some("Europe/Paris".to_owned())));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn registering_a_product_shows_what_it_matches() {
     let hub = TestGateway::start().await;
     let operator = browser(&hub, &[TestPermission::Publishes]);

@@ -15,6 +15,7 @@ use cresset_hub::log::two_person::derive_user_number;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
 
+use super::constituents::{Concerns, ConstituentsCard};
 use super::forms::{Alerts, to_page_error};
 use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, AttachmentsExtension};
@@ -37,12 +38,14 @@ struct DetailPage {
     /// Who has acknowledged the alert for this hub.
     acknowledger: Option<String>,
     handover: Option<HandoverCard>,
+    constituents: Option<ConstituentsCard>,
 }
 
 pub(super) async fn show_alert(
     State(alerts): Alerts,
     files: AttachmentsExtension,
     Extension(queue): Queue,
+    concerns: Concerns,
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> PageResult {
@@ -64,9 +67,10 @@ pub(super) async fn show_alert(
             attached,
             acknowledger,
             handover: None,
+            constituents: None,
         });
     }
-    render_alert_including_tlp_red(alerts, files, queue, &viewer, &entry.id).await
+    render_alert_including_tlp_red(alerts, files, queue, concerns, &viewer, &entry.id).await
 }
 
 /// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
@@ -74,11 +78,12 @@ pub(super) async fn open_red_alert(
     State(alerts): Alerts,
     files: AttachmentsExtension,
     Extension(queue): Queue,
+    concerns: Concerns,
     viewer: Viewer,
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    render_alert_including_tlp_red(alerts, files, queue, &viewer, &id).await
+    render_alert_including_tlp_red(alerts, files, queue, concerns, &viewer, &id).await
 }
 
 /// Acknowledges an alert, and gives it to the viewer unless it has an owner, so that it stays in the inbox.
@@ -119,6 +124,7 @@ async fn render_alert_including_tlp_red(
     alerts: Arc<AlertService>,
     files: AttachmentsExtension,
     queue: Arc<WorkQueue>,
+    concerns: Concerns,
     viewer: &Viewer,
     id: &str,
 ) -> PageResult {
@@ -141,6 +147,7 @@ async fn render_alert_including_tlp_red(
     let acknowledger = name_acknowledger(&alerts, viewer, &detail.entry).await?;
     let handover = work.map(|entry| HandoverCard::new(viewer, entry));
 
+    let constituents = ConstituentsCard::load(concerns, viewer, id).await?;
     let map = draw_sensor_map(&detail.entry);
     detail.entry.title().clone_into(&mut page.title);
     render(&DetailPage {
@@ -152,6 +159,7 @@ async fn render_alert_including_tlp_red(
         attached,
         acknowledger,
         handover,
+        constituents,
     })
 }
 

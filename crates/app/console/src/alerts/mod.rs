@@ -1,6 +1,7 @@
 //! The pages about alerts, early warnings and requests.
 
 mod compose;
+mod constituents;
 mod detail;
 mod early_warning;
 pub(crate) mod forms;

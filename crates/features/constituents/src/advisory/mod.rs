@@ -201,7 +201,7 @@ impl Advisory {
             asset: asset.to_owned(),
             status,
             value: label.to_owned(),
-            detail: doubt.map(MatchUncertainty::description).unwrap_or_default().to_owned(),
+            detail: doubt.map(MatchUncertainty::description).unwrap_or_default(),
             time: None,
             exercise: self.is_exercise,
             vulnerabilities: Vec::new(),

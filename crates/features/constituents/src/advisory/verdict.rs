@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use cresset_messages::Locale;
+
 use super::comparison::ProductComparison;
 use super::tree::ComponentRelation;
 use crate::product::NameFit;
@@ -73,19 +75,20 @@ impl Hit<'_> {
 }
 
 impl MatchUncertainty {
-    pub(super) const fn description(self) -> &'static str {
-        match self {
-            Self::Model => "only some models of this name are affected, so register the order number",
-            Self::Fix => "the advisory also lists a fix that this version may have",
-            Self::Update => "the advisory lists only the fix, so check that it is installed",
-            Self::Version => "the versions cannot be compared",
-            Self::Bound => "the advisory gives only the first or last affected version",
-            Self::Platform => "applies only if the affected component is installed on the registered product",
-            Self::Name => "the registered name is only a part of the product's name",
-            Self::Series => "the advisory names a series to which the registered product may belong",
-            Self::Title => "only the title of the advisory names the registered product",
-            Self::NoStatus => "the advisory gives no status for this product",
-        }
+    /// In English, as the JSON has it.
+    pub(super) fn description(self) -> String {
+        Locale::default().text(match self {
+            Self::Model => "doubt-model",
+            Self::Fix => "doubt-fix",
+            Self::Update => "doubt-update",
+            Self::Version => "doubt-version",
+            Self::Bound => "doubt-bound",
+            Self::Platform => "doubt-platform",
+            Self::Name => "doubt-name",
+            Self::Series => "doubt-series",
+            Self::Title => "doubt-title",
+            Self::NoStatus => "doubt-no-status",
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Feeds and audiences on a real hub.
 
+mod own_page;
 mod products;
 
 use std::sync::Arc;

@@ -3,19 +3,19 @@
 use cresset_constituents::ConcernItem;
 use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
-use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
+use cresset_messages::Locale;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use crate::config::{ChannelConfig, NotificationTopic};
+use crate::destination::find_destination;
 use crate::notice::{Notice, sanitise_text};
 use crate::sources::ChannelSources;
 
 /// Limits per object in the message text. The constituent's feed has the full lists.
 const REASONS_MAX: usize = 50;
 const FIXES_MAX: usize = 5;
-/// Undelivered digests for contact addresses expire, because some of the thousands of addresses are always invalid.
-const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
 
 /// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by
 /// id and label, without content.
@@ -33,29 +33,17 @@ pub(super) fn compose_digest(
         return Ok(None);
     };
 
-    // The configuration may have changed while the digest waited, and the destination with it.
-    let to = match &config.account {
-        _ if !config.is_subscribed_to(NotificationTopic::Concerns) => return Ok(None),
-
-        // The channel serves this one account: no address is needed, as it has its own recipients.
-        Some(only) if only == id => None,
-
-        // The channel serves all accounts: mail this one directly.
-        None if account.email.is_some() => account.email.clone(),
-
-        // The channel now serves another account, or this one has no address.
-        _ => return Ok(None),
-    };
+    let Some(to) = find_destination(config, &account) else { return Ok(None) };
 
     // Give up on an account's mailbox once the digest, queued at `since`, is too old.
-    if to.is_some() && sources.hub.now().0.saturating_sub(since) > AGE_MAX_S {
+    if to.has_expired(since, sources.hub.now().0) {
         tracing::warn!(channel = config.name, account = id, "dropping a digest that could not be delivered for a week");
         return Ok(None);
     }
 
     // Read the objects only now, so that nothing is sent that was withdrawn in the meantime.
     let Some(mut notice) = compose_asset_match_notice(config, sources, &account, id, objects)? else { return Ok(None) };
-    notice.to = to;
+    notice.to = to.into_address();
     Ok(Some(notice))
 }
 
@@ -78,7 +66,13 @@ fn compose_asset_match_notice(
         items.iter().filter(|item| item.object.parse_tlp_or_red() <= config.ceiling).collect();
 
     let Some(tlp) = choose_notice_tlp(&items, !exploited.is_empty(), config.ceiling) else { return Ok(None) };
-    let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Concerns, tlp, format_heading(items.len()));
+    let locale = sources.concerns.locale_of(account);
+    let heading = match items.len() {
+        0 => locale.text("mail-exploited"),
+        count => locale.message("mail-reports").with_count(count).to_string(),
+    };
+    let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Concerns, tlp, heading);
+    notice.locale = locale.clone();
 
     // One real match is enough to make the notice more than an exercise.
     notice.is_exercise =
@@ -87,12 +81,11 @@ fn compose_asset_match_notice(
     notice.set_title(&account.organisation.name);
 
     // The text for people lists every match.
-    let mut entries: Vec<String> = items.iter().map(|item| format_digest_entry(item, config.ceiling)).collect();
-    entries.extend(exploited.iter().map(|vulnerability| sanitise_text(&vulnerability.reason.to_string())));
+    let mut entries: Vec<String> =
+        items.iter().map(|item| format_digest_entry(item, config.ceiling, &locale)).collect();
+    entries.extend(exploited.iter().map(|vulnerability| sanitise_text(&vulnerability.reason.describe(&locale))));
     notice.add_list(&entries);
-    notice.add_paragraph(
-        "Full details are on the hub at /feeds/mine/page, and machine-readable at /feeds/mine. Use your API key.",
-    );
+    notice.add_paragraph(locale.text("mail-details"));
 
     // The machine-readable content has only what the channel may carry.
     if !notice.is_withheld {
@@ -133,32 +126,32 @@ fn load_objects_concerning_account(
     Ok(items)
 }
 
-fn format_heading(reports: usize) -> String {
-    match reports {
-        0 => "A vulnerability in one of your products is being exploited".to_owned(),
-        1 => "A report concerns your organisation".to_owned(),
-        count => format!("{count} reports concern your organisation"),
-    }
-}
-
-fn format_digest_entry(ConcernItem { object, reasons, .. }: &ConcernItem, ceiling: Tlp) -> String {
-    let exercise = if reasons.iter().all(|reason| reason.exercise) { ", EXERCISE" } else { "" };
+/// Lists an object's matches and their remediations or, above the ceiling, only its id and label.
+pub(super) fn format_digest_entry(
+    ConcernItem { object, reasons, .. }: &ConcernItem,
+    ceiling: Tlp,
+    locale: &Locale,
+) -> String {
+    let is_exercise = reasons.iter().all(|reason| reason.exercise);
+    let exercise = if is_exercise { format!(", {}", locale.text("exercise")) } else { String::new() };
     let name = format!("{} ({}{exercise})", object.uuid, object.tlp);
     if object.parse_tlp_or_red() > ceiling {
-        return format!("{name}: this channel does not carry its content");
+        return locale.message("mail-withheld-entry").with("entry", name).to_string();
     }
 
-    let mut lines = vec![format!("{name}: {}", sanitise_text(&object.title))];
+    let more = |count: usize| locale.message("and-more").with_count(count).to_string();
+    let mut lines = vec![locale.label(name, sanitise_text(&object.title))];
     for reason in reasons.iter().take(REASONS_MAX) {
-        lines.push(sanitise_text(&reason.to_string()));
-        let fixes = reason.fixes.iter().take(FIXES_MAX).map(|fix| fix.to_string().replace(['\r', '\n', '\t'], " "));
+        lines.push(sanitise_text(&reason.describe(locale)));
+        let fixes =
+            reason.fixes.iter().take(FIXES_MAX).map(|fix| fix.describe(locale).replace(['\r', '\n', '\t'], " "));
         lines.extend(fixes.map(|fix| format!("  {}", sanitise_text(&fix))));
         if reason.fixes.len() > FIXES_MAX {
-            lines.push(format!("  and {} more", reason.fixes.len() - FIXES_MAX));
+            lines.push(format!("  {}", more(reason.fixes.len() - FIXES_MAX)));
         }
     }
     if reasons.len() > REASONS_MAX {
-        lines.push(format!("and {} more", reasons.len() - REASONS_MAX));
+        lines.push(more(reasons.len() - REASONS_MAX));
     }
     lines.join("\n    ")
 }

@@ -2,6 +2,7 @@
 
 mod alert;
 mod digest;
+mod warning;
 mod watched;
 
 use cresset_alerts::{MessageEntry, MessageKind};
@@ -61,6 +62,9 @@ pub(crate) fn compose_notice(
         OutboxItem::Digest { account, objects, since } => {
             digest::compose_digest(config, sources, account, objects, *since)
         }
+
+        // A warning that an operator has passed on to one organisation.
+        OutboxItem::Warning(passed) => warning::compose_warning(config, sources, passed),
 
         // States that need an operator, such as waiting reviews. Report only those that still hold.
         OutboxItem::Conditions { topic, keys } => {

@@ -1,5 +1,7 @@
 //! Console pages for channel subscriptions. Destinations and ceilings can only be set in the configuration.
 
+mod pass_on;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -61,6 +63,7 @@ pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new()
         .route("/subscriptions", get(show_channel_list))
         .route("/subscriptions/{name}", get(show_channel_page).post(handle_channel_form))
+        .route("/alerts/{id}/pass-on", get(pass_on::show_recipients).post(pass_on::pass_on))
         .with_state(notifier)
 }
 

@@ -5,6 +5,7 @@ use cresset_gateway::fixture::TestPermission;
 use cresset_hub::state::orders::OperatorDecision;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_test_support::smtp::{NEEDS, SmtpServer};
+use cresset_ui::fixture::Browser;
 use serde_json::json;
 
 use super::*;
@@ -153,5 +154,47 @@ async fn digests_wait_during_an_emergency_stop() {
     set_stop(None);
     let running = Running::start(&hub.context, &settings);
     assert!(receiver.accepted(1).await[0].to_string().contains("vpn.grid.example"));
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warning_is_passed_on_once_and_counts_as_sent_only_when_a_server_has_it() {
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
+    let grid = constituent(&hub, "grid", &[TestPermission::NeedToKnow]);
+    let rail = constituent(&hub, "rail", &[]);
+    let id = cresset_hub::access::AccountId::parse(&grid).unwrap();
+    hub.context.accounts.update_account(&id, |account| account.language = Some("fr".to_owned())).unwrap();
+    publish(&hub, (1, 0), "amber", &["secret.grid.example", "secret.rail.example"]).await;
+
+    let channel = |name: &str, id: &str| receiver.channel(name, &format!("subscribe = ['concerns']\naccount = '{id}'"));
+    let settings = channel("grid", &grid) + &channel("rail", &rail);
+    receiver.respond(503);
+    let running = Running::start(&hub.context, &settings);
+    let related = vec!["0b1c2d3e-0000-4000-8000-000000000001".to_owned()];
+    let warning = running.send(AlertForm { related, ..alert("Wiper", "green") }).await;
+    let path = format!("/alerts/{}/pass-on", warning.hyphenated());
+
+    let analyst = Browser::for_feature(&hub, running.notifier.clone(), &[]);
+    assert_eq!(analyst.post(&path, &[]).await.status, StatusCode::FORBIDDEN);
+    let operator = Browser::for_feature(&hub, running.notifier.clone(), &[TestPermission::Publishes]);
+    let page = operator.get(&path).await.text();
+    assert!(["Not sent", "May not read it", "Pass on to 1 account"].iter().all(|text| page.contains(text)), "{page}");
+
+    operator.post(&path, &[]).await;
+    operator.post(&path, &[]).await;
+    assert_eq!(running.until(|target| target.error.is_some()).await.backlog, 1);
+    let page = operator.get(&path).await.text();
+    assert!(page.contains("Queued") && !page.contains("The server accepted it"), "{page}");
+    running.stop().await;
+
+    receiver.respond(200);
+    let running = Running::start(&hub.context, &settings);
+    running.until(|target| target.backlog == 0).await;
+    let bodies = receiver.accepted(1).await;
+    assert!(bodies.len() == 1 && !bodies[0].to_string().contains("secret"), "{bodies:?}");
+    let expected = ["Une alerte concerne votre organisation", "Wiper", "ce canal ne transmet pas", "modèle de langue"];
+    assert!(expected.iter().all(|part| text(&bodies[0]).contains(part)), "{bodies:?}");
+    assert!(operator.get(&path).await.text().contains("The server accepted it"));
     running.stop().await;
 }

@@ -14,6 +14,7 @@ use cresset_api::{CommandError, CommandResult, Output, Table, files, inputs};
 use cresset_hub::duration;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::text::{format_origin_via_hub, format_utc_time};
+use cresset_messages::Locale;
 use serde::Serialize;
 
 use self::draft::DraftCommand;
@@ -29,6 +30,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset report --days 7 --account ministry --assessment week.txt --out week.html",
     "cresset report --assessment week.txt --publish --dry-run",
     "cresset report --draft --max-tlp green --out week.html",
+    "cresset report --language de --out woche.html",
     "cresset report draft",
     "cresset report write --key-point \"Attacks on firewalls continue.\" --action \"Patch this week.\"",
     "cresset report pin CVE-2024-3400 --position 1",
@@ -55,6 +57,9 @@ pub struct ReportArguments {
     /// The TLP of the assessment [default: green].
     #[arg(long, value_name = "TLP")]
     label: Option<String>,
+    /// The language: en, de, fr, or one that you have added [default: that of the account].
+    #[arg(long, value_name = "TAG", conflicts_with_all = ["sharing", "objects"])]
+    language: Option<String>,
     /// Write the report as one printable HTML file.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -109,8 +114,9 @@ pub fn run_report_command(client: &ControlClient, arguments: &ReportArguments, o
     }
 
     let request = build_request(arguments)?;
-    let report: Report =
+    let mut report: Report =
         post_retrying_while_busy(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
+    report.restore_locale();
     write_files(&report, arguments)?;
 
     let published = if arguments.publish { Some(publish_report(client, arguments, &report)?) } else { None };
@@ -133,6 +139,7 @@ fn build_request(arguments: &ReportArguments) -> Result<ReportRequest, CommandEr
         assessment,
         label: arguments.label.clone(),
         draft: arguments.draft,
+        language: arguments.language.clone(),
         ..arguments.scope.to_request()
     })
 }
@@ -189,22 +196,29 @@ fn format_report(ReportOutput { report, published }: &ReportOutput, arguments: &
 
 /// Formats a report's title and the sections of its first page as lines.
 fn format_first_page(report: &Report) -> Vec<String> {
+    let locale = &report.locale;
     let mut lines = vec![format!("{}  {}", report.title(), report.tlp)];
 
     let key_points = Vec::from_iter(report.key_points.iter().map(format_key_point));
     push_section(&mut lines, &report.key_points_heading(), &key_points);
-    push_section(&mut lines, "Who is affected", &describe_affected_constituents_and_sectors(&report.affected));
+    push_section(
+        &mut lines,
+        &locale.text("report-affected"),
+        &describe_affected_constituents_and_sectors(&report.affected, locale),
+    );
     push_section(&mut lines, &report.actions_heading(), &report.actions);
 
     let mut brief = report.summarise_in_sentences();
     if report.bursts.found.is_empty() {
-        brief.push(report.bursts.explain_empty_result());
+        brief.push(report.bursts.explain_empty_result_in(locale));
     }
     brief.extend_from_slice(&report.notes);
-    push_section(&mut lines, "In brief", &brief);
+    brief.extend(locale.translation_note());
+    push_section(&mut lines, &locale.text("report-brief"), &brief);
 
     if let Some(origin) = &report.label_origin {
-        push_section(&mut lines, &format!("Why it is {}", report.tlp), &explain_label(origin));
+        let heading = locale.message("report-label-heading").with("tlp", report.tlp).to_string();
+        push_section(&mut lines, &heading, &explain_label(origin, locale));
     }
     lines
 }
@@ -229,29 +243,30 @@ fn format_key_point(point: &KeyPoint) -> String {
     }
 }
 
-fn describe_affected_constituents_and_sectors(affected: &Affected) -> Vec<String> {
+fn describe_affected_constituents_and_sectors(affected: &Affected, locale: &Locale) -> Vec<String> {
     let mut items = Vec::new();
     if let Some(constituents) = &affected.constituents {
-        items.push(constituents.to_sentences());
+        items.push(constituents.to_sentences(locale));
     }
 
-    let sectors =
-        Vec::from_iter(affected.sectors.iter().map(|sector| format!("{} ({})", sector.name, sector.format_mentions())));
+    let sectors = Vec::from_iter(
+        affected.sectors.iter().map(|sector| format!("{} ({})", sector.name, sector.format_mentions(locale))),
+    );
     if !sectors.is_empty() {
-        items.push(format!("Sectors named: {}.", sectors.join(", ")));
+        items.push(locale.message("report-sectors-named").with("sectors", sectors.join(", ")).to_string());
     }
     items
 }
 
 /// Says which parts and objects give the report its label, and how to leave them out.
-fn explain_label(origin: &LabelOrigin) -> Vec<String> {
-    let mut items = vec![format!("It comes from {}.", origin.describe_parts())];
+fn explain_label(origin: &LabelOrigin, locale: &Locale) -> Vec<String> {
+    let mut items = vec![locale.message("report-label-parts").with("parts", origin.describe_parts(locale)).to_string()];
 
     let examples = origin.parts.iter().flat_map(|part| &part.examples);
     items.extend(BTreeSet::from_iter(examples.map(|object| format!("{} ({})", object.title, object.uuid))));
 
     if let Some(ceiling) = &origin.left_out_by {
-        items.push(format!("To leave that out, add --max-tlp {ceiling}."));
+        items.push(locale.message("report-label-leave-out").with("option", format!("--max-tlp {ceiling}")).to_string());
     }
     items
 }

@@ -1,8 +1,8 @@
 //! The draft as an analyst sees it.
 
 use cresset_interop::alert::tlp_label;
+use cresset_messages::Locale;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
 use super::content::EntryState;
@@ -48,10 +48,16 @@ pub struct ReportEntry {
 
 impl ReportEntry {
     /// The detail, and whom the entry concerns.
-    pub(crate) fn format_detail(&self) -> String {
-        match self.constituents {
-            0 => self.detail.clone(),
-            count => format!("{} · Concerns {}", self.detail, text::format_count_with_noun(count, "constituent")),
+    pub(crate) fn format_detail(&self, locale: &Locale) -> String {
+        match self.describe_constituents(locale) {
+            Some(concerned) => format!("{} · {concerned}", self.detail),
+            None => self.detail.clone(),
         }
+    }
+
+    /// Says how many constituents the entry concerns, if any.
+    pub(crate) fn describe_constituents(&self, locale: &Locale) -> Option<String> {
+        let whom = locale.message("report-constituent-count").with_count(self.constituents);
+        (self.constituents > 0).then(|| locale.message("report-concerns").with("whom", whom).to_string())
     }
 }

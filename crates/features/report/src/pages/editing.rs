@@ -8,8 +8,8 @@ use crate::selection::tlp_name;
 
 /// The `audience` form value for other hubs. All other values are TLP ceilings.
 pub(super) const HUBS: &str = "hubs";
-/// The fields that select the period and the audience.
-pub(super) const SCOPE: [&str; 3] = ["days", "until", "audience"];
+/// The fields that select the period, the audience and the language.
+pub(super) const SCOPE: [&str; 4] = ["days", "until", "audience", "language"];
 
 pub(super) fn parse_request(form: &mut FormFields) -> ReportRequest {
     let choose = |days: &str| days.parse::<u64>().map_err(|_| "Choose an option from the list.");
@@ -21,6 +21,7 @@ pub(super) fn parse_request(form: &mut FormFields) -> ReportRequest {
         shared: audience.as_deref() == Some(HUBS),
         max_tlp: audience.filter(|audience| audience != HUBS),
         draft: true,
+        language: form.optional_text("language"),
         ..ReportRequest::default()
     }
 }

@@ -62,6 +62,7 @@ struct ReportPage {
     periods: &'static [(&'static str, &'static str)],
     audiences: &'static [(&'static str, &'static str)],
     labels: &'static [(&'static str, &'static str)],
+    languages: Vec<(String, String)>,
     may_share: bool,
     may_clear: bool,
     /// `None` while the hub is counting, or if the period or audience is invalid.
@@ -171,6 +172,7 @@ fn build_page_url(form: &FormFields, entry: Option<&EntryChange>) -> String {
         ("days", form.optional_text("days")),
         ("until", form.optional_text("until")),
         ("audience", editing::read_audience(form)),
+        ("language", form.optional_text("language")),
     ];
     let pairs = scope.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
@@ -215,12 +217,14 @@ async fn render_page(
         Err(error) => form.add_service_error("", error)?,
     }
 
+    let languages = viewer.context().accounts.catalogues().list_languages();
     let page = ReportPage {
         page: viewer.new_page(REPORT, "Situation report"),
         form,
         periods: &PERIODS,
         audiences: &AUDIENCES,
         labels: &LABELS,
+        languages: std::iter::once((String::new(), "That of my account".to_owned())).chain(languages).collect(),
         may_share: can_release && viewer.may_make_changes(),
         may_clear: viewer.may_make_changes(),
         shown,

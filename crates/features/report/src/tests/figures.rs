@@ -87,12 +87,12 @@ async fn what_an_audience_may_not_have_changes_no_byte() {
 async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_from_them() {
     let bench = Bench::start().await;
     let values = || ["a", "b", "benign"].map(|name| domain(name, &[])).to_vec();
-    bench.publish(1, "Here", &["tlp:green", ACTOR, "malware:Lonely"], values()).await;
+    bench.publish(1, "Here", &["tlp:green", ACTOR, "malware:Lonely", "malware:Beak"], values()).await;
     bench.publish(2, "Here again", &["tlp:green", "malware:Lonely"], vec![domain("c", &[])]).await;
     let peer = bench.hub.peer("LU").await;
     let everybody = || PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
-    let there =
-        event(&peer, 3, "There [x](y)", &["tlp:green", "actor:grey-heron", "cresset:purpose=\"defence\""], values());
+    let tags = ["tlp:green", "malware:Beak", "actor:grey-heron", "cresset:purpose=\"defence\""];
+    let there = event(&peer, 3, "There [x](y)", &tags, values());
     publish(&peer, there, everybody()).await;
     let terms = BenignEntryOptions { by: "test".into(), reason: "ours".into(), lifetime_s: None };
     let add = || peer.publisher.benign().mark_benign_or_allowed(&["benign.ferry-login.net".to_owned()], false, &terms);
@@ -110,6 +110,8 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     let report = reports.build_report(bench.reader.clone(), &request, WAIT).await.unwrap();
     assert_eq!((report.campaigns.total, report.overlaps.total), (1, 1), "{report:?}");
     assert_eq!(report.campaigns.entries[0].spread.countries, ["AT", "LU"]);
+    let campaign = &report.campaigns.entries[0];
+    assert_eq!((&*campaign.kind, campaign.other_names.join(",").to_lowercase()), ("actor", "beak".to_owned()));
     let overlap = &report.overlaps.entries[0];
     assert_eq!(overlap.values.entries, ["a.ferry-login.net", "b.ferry-login.net"]);
     let selection = ActivitySelection::parse(&overlap.spread.objects.query).unwrap();

@@ -88,6 +88,12 @@ pub struct Account {
     /// The version in which TAXII serves all STIX objects. Without one, each keeps its own.
     #[n(20)]
     pub stix_version: Option<StixVersion>,
+    /// The language of its page, mails and situation report, as a tag such as `de`. Without one, they are in English.
+    #[n(21)]
+    pub language: Option<String>,
+    /// The IANA name of the time zone of those. Without one, they are in UTC.
+    #[n(22)]
+    pub time_zone: Option<String>,
     /// The constituent organisation's assets, if any. Stored once for all of its accounts.
     #[cbor(skip)]
     pub assets: Option<Arc<Assets>>,
@@ -203,6 +209,8 @@ impl Account {
             officer: false,
             arrival_times: false,
             stix_version: None,
+            language: None,
+            time_zone: None,
             assets: None,
         }
     }
@@ -249,6 +257,8 @@ impl Account {
             // These choose the form of a response, and permit nothing.
             arrival_times: _,
             stix_version: _,
+            language: _,
+            time_zone: _,
             // The same for all accounts of one organisation and kind.
             assets: _,
         } = self;

@@ -15,6 +15,7 @@ use rustls::pki_types::pem::PemObject;
 
 use super::api_key::ApiKey;
 use super::error::Result;
+use super::locale::LocaleChoice;
 use super::recording::{record_account_change, remember_keys};
 use super::{
     Account, AccountError, AccountIndex, AccountKey, AccountKind, AccountList, AccountOrganisation, AccountRequest,
@@ -89,6 +90,8 @@ impl AccountAdmin {
                 assistant,
                 arrival_times,
                 stix_version,
+                language,
+                time_zone,
                 subject,
                 read_only,
                 days,
@@ -99,6 +102,7 @@ impl AccountAdmin {
                 let expires = compute_expiry(now, days, max_key_lifetime_days(officer))?;
                 let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
                 let organisation = resolve_organisation(organisation, kind, &accounts.snapshot())?;
+                let locale = LocaleChoice::resolve(&accounts.catalogues(), language.as_deref(), time_zone.as_deref())?;
 
                 let account = Account {
                     cleared,
@@ -115,6 +119,8 @@ impl AccountAdmin {
                     officer,
                     arrival_times,
                     stix_version,
+                    language: locale.language,
+                    time_zone: locale.time_zone,
                     ..Account::new(AccountId::generate()?, &name, organisation, to_client_kind(kind), now)
                 };
                 ("added", accounts.add(account)?, Some(key))
@@ -133,6 +139,12 @@ impl AccountAdmin {
             }
             AccountRequest::Email { account, email } => {
                 ("given another e-mail address", self.set_email(&account, email.as_deref())?, None)
+            }
+            AccountRequest::Locale { account, language, time_zone, clear } => {
+                let locale = LocaleChoice::resolve(&accounts.catalogues(), language.as_deref(), time_zone.as_deref())?;
+                let id = parse_account_id(&account)?;
+                let changed = accounts.update_account(&id, |account| locale.apply_to(account, clear))?;
+                ("given another language or time zone", changed, None)
             }
             AccountRequest::Disable { account } => ("disabled", self.disable_account(&account, now)?, None),
             AccountRequest::Enable { account } => ("enabled", self.enable_account(&account)?, None),
@@ -398,6 +410,8 @@ pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot
         assistant: account.assistant,
         arrival_times: account.arrival_times,
         stix_version: account.stix_version,
+        language: account.language.clone(),
+        time_zone: account.time_zone.clone(),
         subject: account.subject.clone(),
         disabled: account.disabled.map(|since| since.0),
         email: account.email.clone(),

@@ -71,6 +71,8 @@ impl AccountAdmin {
             contributes: request.contributes,
             arrival_times: request.arrival_times,
             stix_version: request.stix_version,
+            language: administrator.language.clone(),
+            time_zone: administrator.time_zone.clone(),
             ..Account::new(AccountId::generate()?, &request.name, organisation, administrator.kind, now)
         };
 

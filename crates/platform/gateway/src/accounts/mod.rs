@@ -12,6 +12,7 @@ mod files;
 mod import;
 mod index;
 mod listing;
+mod locale;
 mod own_names;
 mod recording;
 mod registry;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use cresset_hub::access::AccountId;
 use cresset_hub::state::data_dir;
 use cresset_hub::state::folder::StateDirectory;
+use cresset_messages::{Catalogues, Locale};
 use parking_lot::{Mutex, RwLock};
 
 use super::error::Result;
@@ -28,6 +29,8 @@ pub struct Accounts {
     files: Mutex<AccountFiles>,
     revocations: Option<RevocationFiles>,
     unsaved: Mutex<UnsavedAccounts>,
+    /// The languages that an account can have.
+    catalogues: RwLock<Catalogues>,
 }
 
 impl Accounts {
@@ -41,7 +44,23 @@ impl Accounts {
             files: Mutex::new(files),
             revocations: None,
             unsaved: Mutex::default(),
+            catalogues: RwLock::default(),
         })
+    }
+
+    /// The languages that an account can have.
+    pub fn catalogues(&self) -> Catalogues {
+        self.catalogues.read().clone()
+    }
+
+    /// Replaces the languages. An account whose language is not among them gets English.
+    pub fn set_catalogues(&self, catalogues: Catalogues) {
+        *self.catalogues.write() = catalogues;
+    }
+
+    /// The language and time zone in which an account is addressed.
+    pub fn locale_of(&self, account: &Account) -> Locale {
+        self.catalogues().locale(account.language.as_deref(), account.time_zone.as_deref())
     }
 
     /// Like [`Accounts::open`], for the process that changes accounts. It records revoked accounts and keys, with a copy in

@@ -71,6 +71,12 @@ pub enum AccountRequest {
         /// The version in which TAXII serves all STIX objects.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         stix_version: Option<StixVersion>,
+        /// Its language, as a tag such as `de`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        language: Option<String>,
+        /// Its time zone, such as `Europe/Vienna`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time_zone: Option<String>,
         /// Its subject at the identity provider in `[national.oidc]`.
         subject: Option<String>,
         /// The key is read-only.
@@ -112,6 +118,20 @@ pub enum AccountRequest {
         /// The address; `None` removes it.
         email: Option<String>,
     },
+    /// Set an account's language or time zone.
+    Locale {
+        /// Name or hexadecimal id.
+        account: String,
+        /// Its language, as a tag such as `de`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        language: Option<String>,
+        /// Its time zone, such as `Europe/Vienna`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time_zone: Option<String>,
+        /// Remove what is not given, instead of keeping it.
+        #[serde(default)]
+        clear: bool,
+    },
     /// Disable an account.
     Disable {
         /// Name or hexadecimal id.
@@ -139,6 +159,7 @@ impl AccountRequest {
             Self::Grant { .. } => "grant",
             Self::Revoke { .. } => "revoke",
             Self::Email { .. } => "email",
+            Self::Locale { .. } => "locale",
             Self::Disable { .. } => "disable",
             Self::Enable { .. } => "enable",
             Self::Remove { .. } => "remove",
@@ -153,6 +174,7 @@ impl AccountRequest {
             | Self::Grant { account, .. }
             | Self::Revoke { account, .. }
             | Self::Email { account, .. }
+            | Self::Locale { account, .. }
             | Self::Disable { account }
             | Self::Enable { account }
             | Self::Remove { account } => Some(account),
@@ -289,6 +311,12 @@ pub struct AccountSummary {
     /// The version in which TAXII serves all STIX objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stix_version: Option<StixVersion>,
+    /// Its language, as a tag such as `de`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
+    /// Its time zone, such as `Europe/Vienna`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
     /// Its subject at the identity provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,

@@ -43,6 +43,20 @@ pub enum AccountCommand {
         #[arg(long, conflicts_with = "address")]
         clear: bool,
     },
+    /// Set the language and time zone of an account's page, mails and situation report.
+    Locale {
+        /// Name or id of the account.
+        account: String,
+        /// The language: en, de, fr, or one that you have added.
+        #[arg(long, value_name = "TAG", required_unless_present_any = ["time_zone", "clear"])]
+        language: Option<String>,
+        /// The time zone, such as Europe/Vienna.
+        #[arg(long, value_name = "ZONE")]
+        time_zone: Option<String>,
+        /// Return to English and UTC, except for what the other options set.
+        #[arg(long)]
+        clear: bool,
+    },
     /// Create and update constituents' accounts from a CSV file. One invalid row cancels the import.
     Import(ImportArguments),
     /// Write the constituents' accounts as CSV, without their keys.
@@ -122,6 +136,12 @@ pub struct AccountAddArguments {
     /// Serve all STIX objects over TAXII in this version [default: the version of each object].
     #[arg(long, value_enum, value_name = "VERSION")]
     pub(crate) stix_version: Option<StixVersion>,
+    /// The language of its page, mails and situation report: en, de, fr, or one that you have added [default: en].
+    #[arg(long, value_name = "TAG")]
+    pub(crate) language: Option<String>,
+    /// The time zone of those, such as Europe/Vienna [default: UTC].
+    #[arg(long, value_name = "ZONE")]
+    pub(crate) time_zone: Option<String>,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
     pub(crate) subject: Option<String>,
@@ -186,6 +206,15 @@ pub fn run_account_command(client: &ControlClient, command: &AccountCommand, out
             AccountRequest::Email { account: account.clone(), email: address.clone() },
             if *clear { "has no e-mail address" } else { "has this e-mail address now" },
         ),
+        AccountCommand::Locale { account, language, time_zone, clear } => (
+            AccountRequest::Locale {
+                account: account.clone(),
+                language: language.clone(),
+                time_zone: time_zone.clone(),
+                clear: *clear,
+            },
+            "has this language and time zone now",
+        ),
         &AccountCommand::Key { ref account, days, at_once, read_only } => {
             (AccountRequest::Key { account: account.clone(), days, at_once, read_only }, "has a new key")
         }
@@ -242,6 +271,8 @@ fn build_add_request(arguments: &AccountAddArguments) -> Result<AccountRequest, 
         assistant: arguments.assistant,
         arrival_times: arguments.arrival_times,
         stix_version: arguments.stix_version,
+        language: arguments.language.clone(),
+        time_zone: arguments.time_zone.clone(),
         subject: arguments.subject.clone(),
         read_only: arguments.read_only,
         days: arguments.days,
@@ -362,6 +393,8 @@ fn format_permissions(account: &AccountSummary) -> String {
     let assets = account.assets.map(|count| format!("; {}", pluralise_count(count, "asset"))).unwrap_or_default();
     let times = if account.arrival_times { "; arrival times" } else { "" };
     let stix = if account.stix_version == Some(StixVersion::V21) { "; STIX 2.1" } else { "" };
+    let language = account.language.as_ref().map(|tag| format!("; language {tag}")).unwrap_or_default();
+    let zone = account.time_zone.as_ref().map(|zone| format!("; {zone}")).unwrap_or_default();
 
-    format!("{groups}{writes}{alerts}{administers}{assistant}{assets}{times}{stix}")
+    format!("{groups}{writes}{alerts}{administers}{assistant}{assets}{times}{stix}{language}{zone}")
 }

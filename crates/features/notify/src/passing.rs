@@ -1,0 +1,120 @@
+//! Passes a warning on to the constituents that it concerns, through the channels with the topic `concerns`.
+
+use std::sync::Arc;
+
+use cresset_constituents::WarnedAccount;
+use cresset_gateway::accounts::Account;
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::channel::Channel;
+use crate::destination::find_destination;
+use crate::outbox::{OutboxItem, PassedWarning, encode_state_row};
+use crate::service::Notifier;
+
+/// How far the current version of a warning has reached one account, from least to most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reach {
+    /// The account may not read the warning, or why it is concerned.
+    Hidden,
+    /// It is on the account's page, but no channel serves the account.
+    NoChannel,
+    /// It is on the account's page, and can be passed on.
+    NotSent,
+    Queued,
+    /// At this time, a server accepted a notice without the content.
+    Announced(u64),
+    /// At this time, a server accepted the notice.
+    Accepted(u64),
+}
+
+pub(crate) struct Recipient {
+    pub(crate) warned: WarnedAccount,
+    pub(crate) reach: Reach,
+    /// What passing on would queue, each with the position of its channel.
+    unsent: Vec<(usize, PassedWarning)>,
+}
+
+impl Recipient {
+    pub(crate) fn has_unsent_notice(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+}
+
+impl Notifier {
+    /// The constituents that a warning concerns by what `reader` sees. `None` if it is hidden, cleared or TLP:RED. Blocking.
+    pub(crate) fn list_recipients(
+        &self,
+        reader: &Reader<'_>,
+        id: &ObjectUuid,
+    ) -> Result<Option<Vec<Recipient>>, ServiceError> {
+        let Some(concerned) = self.concerns.find_warned_accounts(reader, id)? else { return Ok(None) };
+        let channels = self.current_channels();
+
+        let mut recipients = Vec::new();
+        for warned in concerned {
+            let mut unsent = Vec::new();
+            let reach = self.find_reach(&channels, &warned.account, id, &mut unsent)?;
+            recipients.push(Recipient { warned, reach, unsent });
+        }
+        Ok(Some(recipients))
+    }
+
+    /// Queues the warning for each recipient and channel that does not have this version yet. Returns the number of
+    /// accounts, or `None` like [`Self::list_recipients`]. Blocking.
+    pub(crate) fn pass_on(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<usize>, ServiceError> {
+        let _passing = self.passing.lock();
+        let Some(recipients) = self.list_recipients(reader, id)? else { return Ok(None) };
+
+        for (position, channel) in self.current_channels().iter().enumerate() {
+            let unsent = recipients.iter().flat_map(|recipient| &recipient.unsent).filter(|(at, _)| *at == position);
+            let (items, rows): (Vec<_>, Vec<_>) = unsent
+                .map(|(_, passed)| (OutboxItem::Warning(passed.clone()), encode_state_row(passed.row_name(), passed)))
+                .unzip();
+            if !items.is_empty() {
+                channel.outbox.enqueue_with_state(items, rows)?;
+            }
+        }
+        Ok(Some(recipients.iter().filter(|recipient| recipient.has_unsent_notice()).count()))
+    }
+
+    /// The furthest that any channel has got. Adds a notice to `unsent` for each channel that serves the account and has none.
+    fn find_reach(
+        &self,
+        channels: &[Arc<Channel>],
+        account: &Account,
+        id: &ObjectUuid,
+        unsent: &mut Vec<(usize, PassedWarning)>,
+    ) -> Result<Reach, ServiceError> {
+        let Some(warning) = self.concerns.find_open_warning(account, id)? else { return Ok(Reach::Hidden) };
+
+        let mut furthest = Reach::NoChannel;
+        for (position, channel) in channels.iter().enumerate() {
+            let notice = PassedWarning {
+                alert: warning.entry.id.clone(),
+                version: warning.entry.version,
+                account: account.id.to_string(),
+                since: channel.sources.hub.now().0,
+                accepted: None,
+                is_withheld: false,
+            };
+            let reach = match channel.outbox.load_state::<PassedWarning>(&notice.row_name())? {
+                Some(PassedWarning { accepted: Some(at), is_withheld: false, .. }) => Reach::Accepted(at),
+                Some(PassedWarning { accepted: Some(at), .. }) => Reach::Announced(at),
+                Some(_) => Reach::Queued,
+                None if find_destination(&channel.config, account).is_some() => {
+                    unsent.push((position, notice));
+                    Reach::NotSent
+                }
+                None => Reach::NoChannel,
+            };
+            furthest = furthest.max(reach);
+        }
+        Ok(furthest)
+    }
+
+    fn current_channels(&self) -> Vec<Arc<Channel>> {
+        self.channels.iter().map(|slot| slot.current()).collect()
+    }
+}
