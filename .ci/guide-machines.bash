@@ -156,13 +156,28 @@ cresset-pki() {
   esac
 }
 cresset() {
-  if [ "$1 ${2:-}" = "enrol request" ]; then set -- "$@" --so-pin-file pin; fi
+  if [ "$1 ${2:-} ${3:-}" = "hub enrol request" ]; then set -- "$@" --so-pin-file pin; fi
   if [ "$1 ${2:-}" = "roster consent" ]; then second_operator "$@"; fi
-  if [ "$1 ${2:-}" = "plan approve" ]; then
+  if [ "$1 ${2:-} ${3:-}" = "review plan approve" ]; then
     as_somebody_else "$@"
     return
   fi
-  "$(programs)/cresset" --config "$home/cresset.toml" "$@"
+  local words=("$@")
+  if [ "$(programs)" != "$CRESSET_BIN" ]; then mapfile -d '' words < <(earlier_spelling "$@"); fi
+  "$(programs)/cresset" --config "$home/cresset.toml" "${words[@]}"
+}
+
+earlier_spelling() { # ARGUMENT...: as every release takes them, each ended by a null byte
+  "$CRESSET_BIN/cresset" --json commands | python3 -c '
+import json, sys
+words = sys.argv[1:]
+start = int(words[0] == "--json")
+for command in sorted(json.load(sys.stdin)["commands"], key=lambda command: -len(command["shown"])):
+    shown = command["shown"].split()
+    if words[start : start + len(shown)] == shown:
+        words[start : start + len(shown)] = command["declared"].split()
+        break
+print(*words, sep="\0", end="\0")' "$@"
 }
 
 second_operator() { # who says the same first, and is told to wait: exit code 3

@@ -203,12 +203,9 @@ def run(config: Path, *arguments: str) -> str:
     return (done.stdout + done.stderr).decode(errors="replace")
 
 
-def commands(hub: Hub) -> Iterator[str]:
-    """Every command and subcommand, from the completions that clap generates."""
-    names = {"cresset": ""}
-    for parent, word, key in sorted(re.findall(r'(\w+),([\w-]+)\)\s+cmd="(\w+)"', run(hub.config, "completions", "bash"))):
-        names[key] = f"{names[parent]} {word}".strip()
-    return (name for name in names.values() if name and "help" not in name.split())
+def commands(hub: Hub) -> dict[str, str]:
+    """Every command and subcommand, hidden or not: its name in commands.toml, and its spelling in the help."""
+    return {command["declared"]: command["shown"] for command in hub.run("commands")["commands"]}
 
 
 def read_files(path: Path) -> str:
@@ -219,15 +216,17 @@ def read_files(path: Path) -> str:
 
 def check_commands(hub: Hub, subjects: list[Subject], findings: Findings) -> None:
     table = OUTPUTS["command"]
+    shown = commands(hub)
     for name, templates in (table["content"] | table["other"]).items():
         for request, counted in filled(templates or [""], subjects).items():
             audience = next((account for account in ACCOUNTS if f"--account {account}" in request), "operator")
-            for form in ([], ["--json"]):
+            forms = [shown.get(name, name), f"--json {name}", *([f"-v {name}"] if name in table["content"] else [])]
+            for form in forms:
                 with TemporaryDirectory() as folder:
-                    text = run(hub.config, *form, *name.split(), *shlex.split(request.replace("OUT", f"{folder}/out")))
+                    text = run(hub.config, *form.split(), *shlex.split(request.replace("OUT", f"{folder}/out")))
                     check("Usage:" not in text, f"{name} {request}: {text}")
                     findings.inspect(f"command {name}", audience, text + read_files(Path(folder)), request, counted)
-    findings.compare("command", commands(hub))
+    findings.compare("command", shown)
 
 
 def check_console(hub: Hub, subjects: list[Subject], findings: Findings) -> None:

@@ -9,6 +9,7 @@ mod attachment;
 mod audit;
 mod browser;
 mod cli;
+mod command_list;
 mod consortium;
 mod control;
 mod crash;

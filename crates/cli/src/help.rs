@@ -162,8 +162,8 @@ mod tests {
 
     #[test]
     fn completions_know_the_commands() {
-        let script =
-            String::from_utf8(crate::generate_completions(Shell::Bash, HELP.add_help_and_completions(tool()))).unwrap();
-        assert!(script.contains("--json") && script.contains("new"), "{script}");
+        let tool = HELP.add_help_and_completions(tool().subcommand(Command::new("keygen").hide(true)));
+        let script = String::from_utf8(crate::generate_completions(Shell::Bash, tool)).unwrap();
+        assert!(script.contains("--json") && script.contains("new") && !script.contains("keygen"), "{script}");
     }
 }

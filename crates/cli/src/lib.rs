@@ -16,7 +16,7 @@ use std::io::Write;
 use clap::{ArgMatches, Command, Parser};
 use clap_complete::Shell;
 
-pub use error::{has_json_flag, print_error};
+pub use error::{exit_with_usage, has_json_flag, print_error};
 pub use file_kind::FileKind;
 pub use help::HelpLayout;
 
@@ -41,9 +41,30 @@ pub fn convert_matches_or_exit<C: Parser>(matches: &ArgMatches) -> C {
     C::from_arg_matches(matches).unwrap_or_else(|error| error::exit_with_usage(&error))
 }
 
-fn generate_completions(shell: Shell, mut command: Command) -> Vec<u8> {
+fn generate_completions(shell: Shell, command: Command) -> Vec<u8> {
+    let mut command = remove_hidden_subcommands(command);
     let name = command.get_name().to_owned();
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, name, &mut script);
     script
+}
+
+/// Completions would offer hidden commands too. clap cannot remove a subcommand, so its parent is built again.
+fn remove_hidden_subcommands(command: Command) -> Command {
+    let command = command.mut_subcommands(remove_hidden_subcommands);
+    if !command.get_subcommands().any(Command::is_hide_set) {
+        return command;
+    }
+
+    // clap takes static names, and the process ends after printing the script.
+    let leak = |text: &str| -> &'static str { text.to_owned().leak() };
+    let rebuilt = Command::new(leak(command.get_name()))
+        .about(command.get_about().cloned().unwrap_or_default())
+        .args(command.get_arguments().cloned())
+        .groups(command.get_groups().cloned())
+        .subcommands(command.get_subcommands().filter(|sub| !sub.is_hide_set()).cloned());
+    match command.get_version() {
+        Some(version) => rebuilt.version(leak(version)).disable_version_flag(command.is_disable_version_flag_set()),
+        None => rebuilt,
+    }
 }

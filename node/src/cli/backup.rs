@@ -81,7 +81,7 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
     // Without a deadline: copying attachments may take hours.
     let response: BackupResponse = match client.upload_stream("/v1/backup", QueryStringBuilder::default(), request) {
         Err(ClientError::Unreachable { .. }) => {
-            super::refuse_running_as_root(config)?;
+            super::owner::refuse_running_as_root(config)?;
             let (store, data_dir) = open_store_and_data_dir(&config.hub)?;
             let made =
                 back_up(&store, &data_dir, &config.attachments_dir(), &directory, system_clock()(), arguments.keep)?;

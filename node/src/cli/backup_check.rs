@@ -187,7 +187,7 @@ fn open_keys(
 ) -> Result<Option<Arc<dyn KeyStore>>, NodeError> {
     if arguments.token {
         let config = Config::load(config_file)?;
-        super::refuse_running_as_root(&config)?;
+        super::owner::refuse_running_as_root(&config)?;
         return Ok(Some(key_stores::open(&config)?));
     }
     let Some(file) = &arguments.recovery_key else { return Ok(None) };

@@ -87,7 +87,7 @@ fn check_or_repair_stopped_hub(
     arguments: &FsckArguments,
     bar: &ProgressBar,
 ) -> Result<FsckResponse, NodeError> {
-    super::refuse_running_as_root(config)?;
+    super::owner::refuse_running_as_root(config)?;
     let backend = storage::open_for_writing(&config.hub)?;
     let data_dir = DataDir::from_backend(&backend, &config.hub);
 

@@ -28,17 +28,11 @@ const EXAMPLES: &[&[&str]] = &[
 ];
 
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Set up", &["init", "enrol", "config", "run", "migrate"]),
-    ("Share", &["publish", "attachment", "plan", "marking", "policy", "transfer"]),
-    ("Withdraw and erase", &["withdraw", "withdrawals", "legal-hold", "subject"]),
-    ("Find", &["list", "search", "lookup", "related", "match", "show", "exploited", "reference", "report", "log"]),
-    ("Review", &["inbox", "review", "held", "contribution", "benign", "sites", "blocklist"]),
-    ("Connect your tools", &["account", "misp", "taxii", "csaf", "siem", "lake", "openapi"]),
-    ("Monitor", &["console", "status", "peers", "doctor", "notify"]),
-    ("Respond to an incident", &["alert", "case", "note", "release", "peer", "impact", "concerns", "contacts"]),
-    ("Back up and recover", &["backup", "restore", "recover", "gate", "next-generation"]),
-    ("Membership", &["keys", "renew", "proposals", "roster", "crl", "history", "leave"]),
-    ("Audit", &["export", "evidence", "orders", "activity"]),
+    ("Find", &["list", "search", "lookup", "show", "object", "match", "report"]),
+    ("Respond", &["inbox", "alert", "case", "sharing"]),
+    ("Share", &["publish", "review", "withdraw", "subject", "policy", "transfer"]),
+    ("Connect your tools", &["account", "connector", "blocklist", "reference"]),
+    ("Operate", &["status", "doctor", "run", "hub", "peer", "roster", "log", "audit"]),
 ];
 
 const NODE_EXAMPLES: &[&str] = &[

@@ -12,6 +12,7 @@ use super::http::{Session, connect, send_https_request, send_request};
 use super::transcript::Facts;
 use super::workspace::Workspace;
 use super::{facts, files, lake};
+use crate::command_list::list_commands;
 use crate::process::{capture_output, run_expecting_exit_codes as run_program};
 
 /// Prefix for calls whose response depends on background work.
@@ -58,6 +59,7 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
         // Querying the hub's interfaces.
         ["signin", account] => sign_in(workspace, account).map(no_facts),
         ["console", method, path, form @ ..] => call_console(workspace, &format!("{method} {path}"), form, pinned),
+        ["help", "cresset"] => collect_facts_of_all_spellings(workspace),
         ["help", program] => collect_help_facts(workspace, &[program]),
         ["openapi"] => collect_openapi_facts(workspace),
         ["metrics"] => collect_metrics_facts(workspace),
@@ -172,6 +174,19 @@ fn run_command_for_facts(command: &mut Command, call: &str, pinned: &[&str]) -> 
 
     let mut facts = facts::from_json_text(&ended.stdout, pinned);
     facts.insert(format!("exit {}", ended.status.code().unwrap_or(-1)));
+    Ok(facts)
+}
+
+/// The facts of the help of `cresset`, and of the earlier spellings that it takes and does not list.
+fn collect_facts_of_all_spellings(workspace: &Workspace) -> Result<Facts> {
+    let mut facts = collect_help_facts(workspace, &["cresset"])?;
+    for command in list_commands(workspace.command("cresset"))? {
+        let line = format!("cresset {}", command.declared);
+        if !facts.contains(&line) {
+            facts.extend(collect_help_facts(workspace, &Vec::from_iter(line.split(' ')))?);
+        }
+        facts.extend(command.hidden_options.iter().map(|option| format!("{line} {option}")));
+    }
     Ok(facts)
 }
 

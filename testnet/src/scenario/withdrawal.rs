@@ -277,7 +277,8 @@ impl WithdrawalScenario<'_> {
     fn find_outputs_containing_canary(&self, n: usize) -> Result<Vec<String>> {
         let hub = self.network.hub(n);
         let mut found = Vec::new();
-        for command in [&["list"][..], &["show", &self.uuid], &["review", "list"], &["withdrawals"], &["orders"]] {
+        let show = ["show", &self.uuid, "-v"];
+        for command in [&["list"][..], &show, &["review", "list"], &["withdrawals"], &["orders"]] {
             if has_canary(&hub.run_cli(command, &[0, NOT_FOUND])?.stdout) {
                 found.push(command.join(" "));
             }

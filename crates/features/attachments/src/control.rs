@@ -36,8 +36,8 @@ pub struct AttachmentQuery {
     /// Only attachments about this object, such as an alert.
     #[arg(long, value_name = "UUID")]
     pub(crate) about: Option<String>,
-    /// Number of attachments to skip.
-    #[arg(long, value_name = "NUMBER")]
+    /// Continue at a cursor that an earlier call printed.
+    #[arg(long, value_name = "CURSOR")]
     pub(crate) offset: Option<usize>,
     /// Maximum number of attachments to list [default: 100].
     #[arg(long, value_name = "NUMBER")]

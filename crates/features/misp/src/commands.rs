@@ -67,7 +67,7 @@ pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> Com
         MispCommand::Withdraw { server, event } => {
             let path = route(server, &format!("/withdraw/{}", percent_encode(event)));
             let response: PublishResponse = client.post(&path, &())?;
-            output.print(&response, publish::format_publish_response);
+            output.print(&response, |response| publish::PublishText::new(output).format_response(response));
             Ok(exit_code(&response))
         }
     }

@@ -131,7 +131,7 @@ impl<'a> DeadTokenDrill<'a> {
     fn restore_and_try_wrong_files(&self) -> Result<()> {
         let hub = self.austria();
         self.lose_disk()?;
-        check_refused(hub, NEW_TOKEN, 1, "`cresset restore` a backup first")?;
+        check_refused(hub, NEW_TOKEN, 1, "restore` a backup first")?;
         run_expecting(hub, &format!("restore without-escrow --consortium {}", self.consortium), &[0], "has no escrow")?;
         check_refused(hub, NEW_TOKEN, 1, "has no escrow")?;
 

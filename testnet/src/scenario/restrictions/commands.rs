@@ -6,7 +6,8 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 
 use super::cases::RestrictionCase;
-use crate::process::{Programs, run_expecting_exit_codes};
+use crate::command_list::list_commands;
+use crate::process::Programs;
 
 pub(crate) const TABLES: &[&str] = &[
     include_str!("../../../../crates/app/control/commands.toml"),
@@ -42,9 +43,9 @@ pub(super) fn check_all_commands_are_classified<'c>(
     programs: &Programs,
     cases: impl Iterator<Item = &'c RestrictionCase>,
 ) -> Result<usize> {
-    let mut commands = BTreeSet::new();
-    collect_commands(programs, "", &mut commands)?;
-    let commands: BTreeSet<&str> = commands.iter().map(String::as_str).collect();
+    let listed = list_commands(programs.command("cresset"))?;
+    let commands = listed.iter().filter(|command| !command.group);
+    let commands: BTreeSet<&str> = commands.map(|command| command.declared.as_str()).collect();
 
     let tested = cases.filter_map(|case| find_command(&commands, &case.command)).collect();
     let tables = TABLES.iter().copied().map(toml::from_str).collect::<Result<Vec<CommandTable>, _>>()?;
@@ -70,25 +71,4 @@ fn list_classified_commands<'a>(tested: &BTreeSet<&'a str>, tables: &'a [Command
         known.extend(covered.map(|(command, _)| command).chain(&table.not_restricting).map(String::as_str));
     }
     known
-}
-
-/// Adds a command and all below it, as their help lists them.
-fn collect_commands(programs: &Programs, command: &str, commands: &mut BTreeSet<String>) -> Result<()> {
-    let output =
-        run_expecting_exit_codes(programs.command("cresset").args(command.split_whitespace()).arg("--help"), &[0])?;
-    let help = String::from_utf8(output.stdout)?;
-
-    let is_group = help.lines().any(|line| line.starts_with("Usage:") && line.ends_with("<COMMAND>"));
-    if !is_group && !command.is_empty() {
-        commands.insert(command.to_owned());
-    }
-
-    let sections = help.split("\n\n").filter(|section| command.is_empty() || section.starts_with("Commands:"));
-    let rows = sections.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
-    for (name, _) in rows {
-        if name.starts_with(char::is_lowercase) && !name.contains(' ') && name != "help" {
-            collect_commands(programs, format!("{command} {name}").trim(), commands)?;
-        }
-    }
-    Ok(())
 }

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use self::cases::{DataLossExtent, Probe, RestrictionCase};
+use crate::command_list::{list_commands, to_shown_spelling};
 use crate::eventually::poll_until_some;
 use crate::hub::PENDING;
 use crate::misp::client::Client;
@@ -274,12 +275,13 @@ impl<'a> RestrictionsScenario<'a> {
         loss: DataLossExtent,
         warnings: &str,
     ) -> Result<()> {
+        let commands = list_commands(self.network.hub(AT).programs.command("cresset"))?;
         let mut undone = Vec::new();
         for AppliedRestrictionCase { case, id, expected } in applied {
             let is_right = if case.survives >= Some(loss) {
                 self.run_probe(&case.probe, id)? == *expected
             } else {
-                is_quoted_in_warnings(&case.command, warnings)
+                is_quoted_in_warnings(&to_shown_spelling(&commands, &case.command), warnings)
             };
             if !is_right {
                 undone.push((&case.command, &case.probe));

@@ -24,7 +24,7 @@ pub enum ContributionCommand {
         #[arg(long, short, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// Publish a contribution, under the same rules as `cresset publish`.
+    /// Approve a contribution and publish it, under the same rules as `cresset publish`.
     Publish {
         /// Its number in `cresset contribution list`.
         id: u64,
@@ -66,7 +66,7 @@ pub fn run_contribution_command(
         ContributionCommand::Publish { id, group, to, dry_run } => {
             let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
             let answer: PublishResponse = client.post("/v1/contributions/publish", &request)?;
-            output.print(&answer, publish::format_publish_response);
+            output.print(&answer, |answer| publish::PublishText::new(output).format_response(answer));
             Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
         }
         ContributionCommand::Refuse { id, reason } => {

@@ -245,8 +245,8 @@ pub fn describe_lost_journal(fence_dir: &Path) -> Option<String> {
         format!(
             "the journal in {} is missing or incomplete, so operator actions after the newest backup may be undone. \
              Withdrawals, rosters and suspensions come back if another hub has received them. Repeat every other change made \
-             with `account`, `benign`, `blocklist`, `crl`, `leave`, `legal-hold`, `match`, `peer`, `policy`, `release`, \
-             `sites`, `subject` or `transfer import-roster`, and to subscriptions. To keep the journal next time, put `[log] \
+             with `account`, `blocklist`, `hub leave`, `match`, `object legal-hold`, `peer`, `policy`, `roster crl`, \
+             `sharing`, `subject` or `transfer import-roster`, and to subscriptions. To keep the journal next time, put `[log] \
              fence_dir` on another disk",
             fence_dir.display()
         )
@@ -288,14 +288,14 @@ fn describe_missing_data(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Stri
 /// Lists the commands that an operator must repeat, because the restore undid them.
 fn describe_undone_decisions(restored: &RestoreOutcome) -> Vec<String> {
     let mut warnings = vec![
-        "items that were pending at the time of the backup are pending again: repeat any later `review drop`, `review \
-         answer`, `contribution refuse` and `withdrawals confirm`"
+        "items that were pending at the time of the backup are pending again: repeat any later `review reject`, `review \
+         answer`, `review contribution reject` and `object withdrawals confirm`"
             .to_owned(),
     ];
     if restored.data_keys {
         warnings.push(
-            "the data keys are those of the backup: repeat any later `contacts state`, `contacts erase` and `match refresh`. \
-             Publishes on hold do not go out"
+            "the data keys are those of the backup: repeat any later `peer contacts state`, `peer contacts erase` and \
+             `match refresh`. Publishes on hold do not go out"
                 .to_owned(),
         );
     }

@@ -1,6 +1,7 @@
 //! The files and folders that `cresset publish` is given. All of them are checked before any is sent.
 
 pub(crate) mod folder;
+mod titles;
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -305,6 +306,20 @@ impl ValidatedFiles {
             return Err(CommandError::input_error(path, cause, "publish it again"));
         }
         Ok(Cow::Owned(imported.document))
+    }
+
+    /// The title of each object in a file. The file's path stands in for one that is missing or too costly to find.
+    pub(crate) fn read_titles(&self, file: usize) -> Vec<String> {
+        let Some(document) = self.files.get(file) else { return Vec::new() };
+        let format = self.formats.for_document(document.media_type);
+        let mut titles =
+            document.text.as_deref().and_then(|text| titles::extract_titles(format, text)).unwrap_or_default();
+
+        titles.resize(document.objects, String::new());
+        for title in titles.iter_mut().filter(|title| title.is_empty()) {
+            *title = document.path.display().to_string();
+        }
+        titles
     }
 
     pub fn path(&self, file: usize) -> &Path {

@@ -20,8 +20,8 @@ pub struct ListArguments {
     /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "WHEN", value_parser = parse_since)]
     since: Option<u64>,
-    /// Only objects from this hub: a country code, a hub's domain, `self`, or `others`.
-    #[arg(long, value_name = "HUB")]
+    /// Only objects from these hubs: country codes, domains, `self` or `others`, such as `EE,LU`.
+    #[arg(long, value_name = "HUB,..")]
     from: Option<String>,
     /// Only objects whose strictest label is one of these, such as `amber,red`.
     #[arg(long, value_name = "TLP", value_parser = validate_tlps)]

@@ -58,7 +58,8 @@ pub struct ObjectListService {
 
 struct ObjectListFilter {
     since: u64,
-    origins: Option<OriginFilter>,
+    /// Any of these may match.
+    origins: Option<Vec<OriginFilter>>,
     tlps: Option<Vec<Tlp>>,
     /// The required tag, in lower case.
     tag: Option<String>,
@@ -365,7 +366,11 @@ impl ObjectListService {
         }
         Ok(ObjectListFilter {
             since: query.since.unwrap_or(0),
-            origins: query.from.as_deref().map(|name| self.resolve_origins(name)).transpose()?,
+            origins: query
+                .from
+                .as_deref()
+                .map(|names| names.split(',').map(|name| self.resolve_origins(name)).collect())
+                .transpose()?,
             tlps: query.tlp.as_deref().map(parse_tlps).transpose().map_err(ServiceError::usage_error)?,
             tag: query.tag.as_ref().map(|tag| tag.trim().to_lowercase()),
             media_type: query.format.as_deref().map(|name| self.resolve_media_type(name)).transpose()?,
@@ -419,12 +424,12 @@ impl ObjectListService {
 impl ObjectListFilter {
     /// Checks time, origin and format: the fields that a record keeps after erasure.
     fn matches_time_origin_and_format(&self, record: &ObjectRecord, catalog: &Catalog) -> bool {
-        let is_from = |origins: &OriginFilter| match origins {
+        let is_from = |origin: &OriginFilter| match origin {
             OriginFilter::Only(hubs) => hubs.contains(&record.origin),
             OriginFilter::Others => record.origin != catalog.me,
         };
         record.stored.0 >= self.since
-            && self.origins.as_ref().is_none_or(is_from)
+            && self.origins.as_ref().is_none_or(|origins| origins.iter().any(is_from))
             && match &self.media_type {
                 Some(media_type) => record.format.eq_ignore_ascii_case(media_type),
                 // Hide messages by default: every hub sends two for each alert, which would flood the list.

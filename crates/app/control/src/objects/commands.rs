@@ -14,7 +14,7 @@ use crate::log::static_log;
 
 #[derive(Debug, Args)]
 pub struct ShowArguments {
-    /// UUID of the object.
+    /// UUID of the object, or enough of its first digits to name only one.
     pub(crate) uuid: String,
     /// Wait up to this many seconds for the object to arrive (at most 300).
     #[arg(long, value_name = "SECONDS")]
@@ -48,7 +48,8 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
 
     // A conversion takes the place of the usual output.
     if let Some(format) = &arguments.convert_to {
-        let conversion: Conversion = client.get(&format!("{path}/as/{format}"))?;
+        let conversion: Conversion =
+            client.get(&format!("/v1/objects/{}/as/{format}", percent_encode(&answer.summary.uuid)))?;
         write_conversion(&conversion, arguments.out.as_deref(), output)?;
         return Ok(exit_code);
     }
@@ -57,7 +58,7 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
         write_content(&answer, path)?;
     }
 
-    output.print(&answer, text::render_object);
+    output.print(&answer, |answer| text::render_object(answer, output.verbose));
     Ok(exit_code)
 }
 

@@ -2,6 +2,8 @@
 
 pub mod commands;
 pub mod convert;
+mod overview;
+mod prefix;
 pub mod text;
 pub mod types;
 
@@ -52,13 +54,14 @@ async fn handle_show(
 }
 
 impl ObjectQueryService {
-    /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive.
+    /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive. `uuid` may be
+    /// a prefix.
     pub async fn wait_for_and_load_object(
         &self,
         uuid: &str,
         query: ObjectQuery,
     ) -> Result<ObjectResponse, ServiceError> {
-        let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage_error("invalid UUID"))?;
+        let uuid = prefix::resolve_uuid(&self.catalog, uuid)?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let record = self.wait_for_record(&uuid, version, max_wait).await?;
@@ -100,6 +103,10 @@ impl ObjectQueryService {
         let native = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label_unit(position, &unit)).collect();
 
+        let summary = self.catalog.load_summary(record)?;
+        let is_exercise = summary.is_some_and(|summary| summary.classes.iter().any(|class| class.exercise));
+        let overview = overview::build_overview(self.catalog.formats.schema(&record.format), view.units(), is_exercise);
+
         // Inputs are the objects from which this one was derived.
         let inputs = self.catalog.load_inputs(record.origin, &record.object)?.into_iter();
         let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
@@ -107,6 +114,7 @@ impl ObjectQueryService {
 
         Ok(ObjectResponse {
             summary: self.summarise_record(record),
+            overview,
             units,
             native,
             anchoring: self.logs.find_witnessing_states(&record.object.log, record.object.index)?,

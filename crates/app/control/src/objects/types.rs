@@ -56,6 +56,9 @@ pub struct ObjectQuery {
 pub struct ObjectResponse {
     /// Summary.
     pub summary: ObjectSummary,
+    /// What an analyst reads first.
+    #[serde(default)]
+    pub overview: ObjectOverview,
     /// Each unit held, with its marking.
     pub units: Vec<UnitLabel>,
     /// The native document rebuilt from what this hub holds.
@@ -73,6 +76,37 @@ pub struct ObjectResponse {
     /// The origin of an object imported from another consortium. The summary then names the hub that imported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transferred: Option<TransferOrigin>,
+}
+
+/// An object's title, tags and first values.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ObjectOverview {
+    /// The shortened title; empty if it has none.
+    pub title: String,
+    /// Whether it has exercise data; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exercise: bool,
+    /// The first tags on the object as a whole.
+    pub tags: Vec<String>,
+    /// The first indicators, names and texts.
+    pub values: Vec<ObjectValue>,
+    /// How many more it has.
+    pub more_values: usize,
+}
+
+/// An indicator, a name or a text in an object.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ObjectValue {
+    /// The format's name for its type, such as `ip-dst`.
+    #[serde(rename = "type")]
+    pub type_name: String,
+    /// The shortened value.
+    pub value: String,
+    /// Its label.
+    pub tlp: String,
+    /// Its shortened comment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
 /// A version that an object is derived from.

@@ -51,8 +51,7 @@ pub fn show_or_approve_plan(client: &ControlClient, command: &PlanCommand, outpu
         let all = documents.require_single_batch()?;
         body = documents.append_batch(body, all)?;
     }
-    output.print_success(
-        &client.upload(route, query.with_parameter("reason", reason), body)?,
-        plans::format_plan_response,
-    )
+    output.print_success(&client.upload(route, query.with_parameter("reason", reason), body)?, |plan| {
+        plans::format_plan_response(plan, output)
+    })
 }

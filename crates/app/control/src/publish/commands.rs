@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::publish::{FileOutcome, choose_pending_or_ok_code, exit_code};
+use cresset_api::output::publish::{FileOutcome, PublishText, choose_pending_or_ok_code, exit_code};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
 use cresset_hub::config::UnreadTextAction;
 use cresset_hub::inputs::DerivationInputs;
@@ -60,6 +60,9 @@ struct PublishCommandReport {
     /// The outcome per file. Empty if all files are valid MISP files.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     files: Vec<FileOutcome>,
+    /// The index of each file that the hub has answered, with the UUIDs of its objects.
+    #[serde(skip)]
+    uuids_by_file: Vec<(usize, Vec<String>)>,
 }
 
 /// Validates the files, sends them to the hub in batches, and prints the combined result.
@@ -99,6 +102,7 @@ fn send_batches_and_print_report(
         answer: PublishResponse { objects: Vec::new(), plan: None, hold: None },
         further_holds: Vec::new(),
         files: documents.failed.iter().map(FileOutcome::from_error).collect(),
+        uuids_by_file: Vec::new(),
     };
     let outcome = match sender.send_batches(batches, &mut report) {
         Err(error) if report.answer.objects.is_empty() => return Err(error),
@@ -113,7 +117,7 @@ fn send_batches_and_print_report(
         report.write_plan(path)?;
     }
 
-    output.print(&report, PublishCommandReport::render);
+    output.print(&report, |report| report.render(documents, output));
     outcome?;
     Ok(report.choose_exit_code(arguments))
 }
@@ -137,8 +141,15 @@ impl PublishCommandReport {
         }
     }
 
-    fn render(&self) -> String {
-        let mut text = output::publish::format_response_with_files(&self.answer, &self.files);
+    fn render(&self, documents: &ValidatedFiles, output: Output) -> String {
+        let mut renderer = PublishText::new(output);
+        for (file, uuids) in &self.uuids_by_file {
+            for (uuid, title) in uuids.iter().zip(documents.read_titles(*file)) {
+                renderer.add_title(uuid, &title);
+            }
+        }
+
+        let mut text = renderer.format_response_with_files(&self.answer, &self.files);
         text.extend(self.further_holds.iter().map(output::publish::format_hold_notice));
         text
     }
@@ -147,7 +158,7 @@ impl PublishCommandReport {
     fn merge_batch_response(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
         // The response lists the objects in the order of the files.
         let mut objects = answer.objects.iter_mut();
-        for document in sender.documents.files.get(batch).unwrap_or_default() {
+        for (file, document) in batch.clone().zip(sender.documents.files.get(batch).unwrap_or_default()) {
             let mut uuids = Vec::new();
             for object in objects.by_ref().take(document.objects) {
                 sender.add_file_details(object, document);
@@ -155,6 +166,7 @@ impl PublishCommandReport {
             }
 
             let layout = if sender.arguments.dry_run { document.layout.clone() } else { None };
+            self.uuids_by_file.push((file, uuids.clone()));
             self.files.push(FileOutcome::from_success(&document.path, document.format, uuids, layout));
         }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
+use cresset_api::output::publish::PublishText;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 
 use super::text;
@@ -63,6 +64,6 @@ fn answer_case(client: &ControlClient, arguments: &ReviewAnswerArguments, output
         let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;
         files::write_private(path, document.as_bytes())?;
     }
-    output.print(&answer, text::render_answered_case);
+    output.print(&answer, |answer| text::render_answered_case(answer, &PublishText::new(output)));
     Ok(answer.published.as_ref().map_or(ExitCode::Ok, cresset_api::output::publish::exit_code))
 }

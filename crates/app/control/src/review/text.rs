@@ -66,7 +66,7 @@ pub(crate) fn render_decision(case: &CaseSummary, consequence: &str) -> String {
     format!("{} version {}: {consequence}\n", escape_untrusted(&case.uuid), case.version)
 }
 
-pub(crate) fn render_answered_case(answer: &AnsweredCase) -> String {
+pub(crate) fn render_answered_case(answer: &AnsweredCase, text: &publish::PublishText) -> String {
     let reminder = match escape_untrusted(&answer.at_the_source).to_string() {
         change if change.is_empty() => {
             "This hub remembers the answer for as long as that content does not change.\n".to_owned()
@@ -74,7 +74,7 @@ pub(crate) fn render_answered_case(answer: &AnsweredCase) -> String {
         change => format!("At the source, {change}; otherwise its next version is held again.\n"),
     };
     match &answer.published {
-        Some(published) => format!("{}\n{reminder}", publish::format_publish_response(published)),
+        Some(published) => format!("{}\n{reminder}", text.format_response(published)),
         None => format!("The corrected document is written and not published.\n{reminder}"),
     }
 }

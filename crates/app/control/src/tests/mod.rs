@@ -3,6 +3,7 @@
 mod intake;
 mod queues;
 mod search;
+mod show;
 mod supersede;
 mod upgrade;
 mod warnings;

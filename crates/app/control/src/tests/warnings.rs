@@ -1,6 +1,6 @@
 //! What a hub without connections says about its releases and deadlines.
 
-use cresset_api::output::publish::format_published_object as publish_text;
+use cresset_api::output::publish::PublishText;
 use cresset_cli::deadlines::DeadlineKind;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::renewal::request::{RenewalOptions, prepare_renewal};
@@ -18,7 +18,8 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
     const QUEUED: &str = "queued for LU, which is not connected";
     let hub = TestNode::start(|_| ()).await;
     for (line, verb) in [("--to LU --dry-run", "would be"), ("--to LU --hold 0", "is"), ("--to LU --hold 0", "is")] {
-        let text = publish_text(&publish(&hub.control, event(1_700_000_000, "tlp:red", 3), line).await);
+        let text = PublishText::default()
+            .format_object(&publish(&hub.control, event(1_700_000_000, "tlp:red", 3), line).await);
         assert!(text.contains(&format!("It {verb} {QUEUED}.")), "{text}");
     }
     // Entries without an object fill more than the first page of the outbox.
@@ -29,6 +30,7 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
     let hub = hub.restart().await;
     let shown = objects::text::render_object(
         &hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap(),
+        false,
     );
     assert!(shown.contains(&format!("NOT DELIVERED: {QUEUED}")), "{shown}");
     let warnings = hub.control.status.collect_status().await.unwrap().warnings.join("\n");

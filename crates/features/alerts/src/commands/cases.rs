@@ -156,7 +156,7 @@ fn submit_form_and_print_result(
     output: Output,
 ) -> CommandResult {
     let response: PublishResponse = client.post(path, form)?;
-    output.print(&response, publish::format_publish_response);
+    output.print(&response, |response| publish::PublishText::new(output).format_response(response));
     Ok(publish::exit_code(&response))
 }
 

@@ -190,10 +190,15 @@ fn parse_sector(name: &str) -> Result<SearchTerm, String> {
     known.map(|known| SearchTerm::Sector(known.to_owned())).ok_or_else(|| format_choices(SECTORS))
 }
 
+/// Also takes the other names of `cresset list --from`: a domain, `self` and `others`.
 fn find_hubs_in_country(context: &GatewayContext, country: &str) -> Result<Vec<HubId>, String> {
     let snapshot = context.hub.membership();
     let hubs = snapshot.roster.hubs();
-    let named = hubs.iter().filter(|hub| hub.country.as_str().eq_ignore_ascii_case(country));
+    let named = hubs.iter().filter(|hub| match country {
+        "self" => hub.id == context.hub.id(),
+        "others" => hub.id != context.hub.id(),
+        _ => hub.country.as_str().eq_ignore_ascii_case(country) || hub.domain.eq_ignore_ascii_case(country),
+    });
     let named = Vec::from_iter(named.map(|hub| hub.id));
     if named.is_empty() {
         return Err(format_choices(BTreeSet::from_iter(hubs.iter().map(|hub| hub.country.as_str()))));

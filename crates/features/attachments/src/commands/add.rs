@@ -238,7 +238,7 @@ fn reject_unknown_object(client: &ControlClient, about: &str) -> Result<(), Clie
 }
 
 fn print_response(answer: &PublishResponse, output: Output) -> ExitCode {
-    output.print(answer, output::publish::format_publish_response);
+    output.print(answer, |answer| output::publish::PublishText::new(output).format_response(answer));
     exit_code(answer)
 }
 

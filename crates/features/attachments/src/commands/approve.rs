@@ -36,8 +36,7 @@ pub(super) fn run_approve_command(
     let query = QueryStringBuilder::default()
         .with_parameter("sha256", Some(sha256))
         .with_parameter("reason", arguments.reason.as_ref());
-    output.print_success(
-        &client.upload_stream("/v1/attachment-uploads/approve", query, Cursor::new(plan))?,
-        plans::format_plan_response,
-    )
+    output.print_success(&client.upload_stream("/v1/attachment-uploads/approve", query, Cursor::new(plan))?, |plan| {
+        plans::format_plan_response(plan, output)
+    })
 }

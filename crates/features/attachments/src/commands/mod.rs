@@ -85,7 +85,7 @@ fn format_list(list: &AttachmentList) -> String {
         out.push_str(&format_attachment(attachment));
     }
     if let Some(next) = list.next {
-        out.push_str(&format!("There are more: add --offset {next}.\n"));
+        out.push_str(&format!("There are more: add --cursor {next}.\n"));
     }
 
     if out.is_empty() { "No attachments.".to_owned() } else { out }

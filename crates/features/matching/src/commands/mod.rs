@@ -198,7 +198,7 @@ mod tests {
         let client = ControlClient::new(&directory.path().join("socket"));
         let file = Some(directory.path().join("typo.txt"));
         let ask = MatchCommand::Ask(AskArguments { values: Vec::new(), file, reason: None, to: Vec::new(), wait: 0 });
-        let error = run(&client, &ask, Output { json: false }).unwrap_err();
+        let error = run(&client, &ask, Output::TEXT).unwrap_err();
         assert_eq!(error.exit_code(), ExitCode::Failure);
         assert!(error.to_string().contains("typo.txt"), "{error}");
     }

@@ -4,6 +4,7 @@ pub mod affected;
 pub mod plans;
 pub mod publish;
 mod quality;
+mod recipients;
 pub mod table;
 pub mod target;
 
@@ -23,9 +24,14 @@ pub const COLUMNS: usize = 100;
 pub struct Output {
     /// One JSON document instead of text.
     pub json: bool,
+    /// Text also gives leaves, units and whole documents.
+    pub verbose: bool,
 }
 
 impl Output {
+    /// Text without details.
+    pub const TEXT: Self = Self { json: false, verbose: false };
+
     /// Prints the result of a successful command.
     pub fn print_success<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> CommandResult {
         self.print(answer, text);

@@ -2,12 +2,13 @@
 
 use cresset_hub::text::format_utc_time;
 
-use super::publish;
+use super::Output;
+use super::publish::PublishText;
 use super::table::Table;
 use crate::plans::PlanResponse;
 
 /// Renders a plan's status and what it would release.
-pub fn format_plan_response(response: &PlanResponse) -> String {
+pub fn format_plan_response(response: &PlanResponse, output: Output) -> String {
     let mut facts = Table::new(0);
     facts.add_row(["plan", &response.digest]);
     facts.add_row([
@@ -25,7 +26,8 @@ pub fn format_plan_response(response: &PlanResponse) -> String {
         facts.add_row(["OUTDATED", outdated]);
     }
 
-    let objects: Vec<_> = response.objects.iter().map(publish::format_published_object).collect();
+    let text = PublishText::new(output);
+    let objects: Vec<_> = response.objects.iter().map(|object| text.format_object(object)).collect();
     format!("{}\n{}", facts.render(), objects.join("\n"))
 }
 

@@ -170,8 +170,8 @@ pub struct AccountListArguments {
     /// List at most N accounts.
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
-    /// Skip the first N accounts.
-    #[arg(long, value_name = "N")]
+    /// Continue at a cursor that an earlier call printed.
+    #[arg(long, value_name = "CURSOR")]
     offset: Option<usize>,
 }
 
@@ -314,7 +314,7 @@ fn render_account_page(answer: &AccountList, skipped: usize, is_filtered: bool) 
             let first = skipped + 1;
             let last = skipped + count;
             format!(
-                "{}\nAccounts {first} to {last} of {total}. For more, use --offset {last}.\n",
+                "{}\nAccounts {first} to {last} of {total}. For more, use --cursor {last}.\n",
                 render_accounts(answer)
             )
         }

@@ -48,8 +48,8 @@ pub(super) struct SearchFilterArguments {
     /// Aliases, sub-techniques and former ids count too.
     #[arg(long, value_name = "KIND:NAME")]
     pub(super) topic: Vec<String>,
-    /// Only objects from a hub in one of these countries, such as `EE,LU`.
-    #[arg(long, value_name = "CODE", value_delimiter = ',')]
+    /// Only objects from these hubs: country codes, domains, `self` or `others`, such as `EE,LU`.
+    #[arg(long, value_name = "HUB,..", value_delimiter = ',')]
     pub(super) country: Vec<String>,
     /// Only objects that name one of these sectors, such as `energy,health`.
     #[arg(long, value_delimiter = ',')]

@@ -62,7 +62,7 @@ fn print_page(page: &SearchPage, arguments: &SearchArguments, output: Output) {
     if arguments.csv {
         // Notes go to standard error, so that standard output is valid CSV.
         eprint!("{}{}", describe_search_fallback(page), render_paging_hints(page));
-        Output { json: false }.print(page, SearchPage::to_csv);
+        Output::TEXT.print(page, SearchPage::to_csv);
     } else {
         output.print(page, render_page);
         if !output.json && conditions.text.is_some() && conditions.sort.is_none() && page.hits.len() > 1 {

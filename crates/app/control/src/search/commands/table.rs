@@ -28,7 +28,7 @@ pub(super) fn show_value_lookup_table(
     let table: LookupTable =
         client.post(VALUES_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
     if arguments.csv {
-        Output { json: false }.print(&table, LookupTable::to_csv);
+        Output::TEXT.print(&table, LookupTable::to_csv);
     } else {
         output.print(&table, render_table);
     }
