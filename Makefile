@@ -49,7 +49,7 @@ console: programs ## three hubs with a month of invented traffic; prints a link 
 	@[ ! -e "$(CONSOLE_DIR)" ] || $(CRESSET_BIN)/cresset-testnet down --dir "$(CONSOLE_DIR)"
 	@$(CRESSET_BIN)/cresset-testnet up --month --dir "$(CONSOLE_DIR)"
 	@echo
-	@$(CRESSET_BIN)/cresset --config "$(CONSOLE_DIR)/at/cresset.toml" console link duty-officer
+	@$(CRESSET_BIN)/cresset --config "$(CONSOLE_DIR)/at/cresset.toml" account link duty-officer
 
 test-install: package ## lintian, then the packages and the Ansible role in a fresh Debian 12 (root); OLDER=DIRECTORY has packages to upgrade from
 	@./.ci/setup lintian debootstrap systemd-container iproute2 procps ansible-core ansible-lint openssh-client pebble chromium \

@@ -134,7 +134,7 @@ struct LogKeysArgs {
 
 #[derive(Subcommand)]
 enum ForkEvidenceCommand {
-    /// Verify a file from `cresset evidence --write`.
+    /// Verify a file from `cresset audit evidence --out`.
     ///
     /// Exit codes: 0 if it proves that the log signed two histories, 9 if it does not.
     Verify(EvidenceVerifyArgs),

@@ -59,7 +59,7 @@ impl EventRecords {
                     let cause = restore.take().unwrap_or_else(|| format!("its disk was restored or lost before {at}"));
                     let message = format!(
                         "the hub states that {cause}, and got leaves {from} to {} back from other hubs without their private \
-                         records: ask it to run `cresset recover`; if some stay lost, audit the time since with `--since {}`",
+                         records: ask it to run `cresset hub recover`; if some stay lost, audit the time since with `--since {}`",
                         to.0 - 1,
                         format_rfc3339(dated.at.0.saturating_add(1))
                     );

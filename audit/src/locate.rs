@@ -29,7 +29,7 @@ const COMPRESSED: [(usize, &[u8]); 7] = [
     (0, b"Rar!"),
 ];
 const UNPACK: &str = "unpack it, and specify each extracted bundle";
-const PERMISSIONS: &str = "check the permissions: `cresset export` writes as the hub's user";
+const PERMISSIONS: &str = "check the permissions: `cresset audit export` writes as the hub's user";
 
 /// The exit code that all Cresset programs use for a usage error.
 const USAGE: u8 = 2;
@@ -178,7 +178,7 @@ fn convert_io_to_usage_error(path: &Path, error: &std::io::Error) -> AuditUsageE
         ErrorKind::NotFound | ErrorKind::NotADirectory => AuditUsageError::new(
             path,
             "does not exist",
-            "check the path; a bundle is the archive or directory that `cresset export` wrote",
+            "check the path; a bundle is the archive or directory that `cresset audit export` wrote",
         ),
         kind => AuditUsageError::new(path, format_args!("cannot be read: {kind}"), PERMISSIONS),
     }
@@ -197,7 +197,7 @@ fn suggest_bundle_path(path: &Path) -> String {
     match absolute.ancestors().find(|parent| parent.join(MANIFEST_PATH).is_file()) {
         Some(bundle) => format!("name the whole bundle: {}", bundle.display()),
         None if path.join("logs").is_dir() => "the export or the copy was interrupted: get the bundle again".to_owned(),
-        None => "name the archive or directory that `cresset export` wrote".to_owned(),
+        None => "name the archive or directory that `cresset audit export` wrote".to_owned(),
     }
 }
 

@@ -57,7 +57,7 @@ impl ObjectTitles {
     /// Returns notes for the report on the reliability or absence of titles.
     pub(crate) fn list_reliability_notes(&self) -> Vec<String> {
         let general = if self.is_empty() {
-            "There are no titles. A hub can add them with `cresset export --titles`."
+            "There are no titles. A hub can add them with `cresset audit export --titles`."
         } else {
             "Titles are the exporting hub's unverified claims, as of the export. Withdrawn objects have none, and TLP:RED \
              objects have one only if the hub included it."

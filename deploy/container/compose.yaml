@@ -1,6 +1,6 @@
 # Three hubs for a trial, with all keys in files on one volume. Not for real data.
 #   make package && docker compose -f deploy/container/compose.yaml up
-#   docker compose -f deploy/container/compose.yaml exec hub-at cresset --config hub-at/cresset.toml peers
+#   docker compose -f deploy/container/compose.yaml exec hub-at cresset --config hub-at/cresset.toml peer list
 name: cresset
 
 x-image: &image

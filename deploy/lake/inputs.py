@@ -79,7 +79,7 @@ def opened(lake: str) -> Iterator[duckdb.DuckDBPyConnection]:
             raise SystemExit(f"the lake {printable(lake)} does not fit into memory. Use a machine with more.") from None
         except duckdb.Error as error:
             cause = printable(str(error).partition("\n")[0])
-            advice = "Name a directory that `cresset lake export` wrote. If it was being updated, run this again."
+            advice = "Name a directory that `cresset connector lake export` wrote. If it was being updated, run this again."
             raise SystemExit(f"cannot read the lake {printable(lake)}: {cause}\n{advice}") from None
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Proposes ATT&CK techniques and similar reports for objects of a lake, as JSON. It publishes nothing.
 
-Give it a lake from `cresset lake export --training`. It needs DuckDB and scikit-learn: pip install duckdb scikit-learn
+Give it a lake from `cresset connector lake export --training`. It needs DuckDB and scikit-learn: pip install duckdb scikit-learn
 """
 
 import argparse

@@ -165,7 +165,7 @@ tests:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: []
-  - name: a hub on PostgreSQL that never ran `cresset backup` raises nothing
+  - name: a hub on PostgreSQL that never ran `cresset hub backup` raises nothing
     interval: 1h
     input_series:
       - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x60}

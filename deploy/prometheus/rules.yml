@@ -76,7 +76,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.peer }} signed two different histories."
-          description: "Send the output of `cresset evidence --write DIRECTORY` to the officers."
+          description: "Send the output of `cresset audit evidence --out DIRECTORY` to the officers."
       - alert: CressetIsolated
         expr: cresset_peers_connected == 0 and cresset_peers_known > 0
         for: 10m
@@ -90,14 +90,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Nothing arrives from {{ $labels.peer }}."
-          description: "Call its operator; `cresset contacts` lists them."
+          description: "Call its operator; `cresset peer contacts` lists them."
       - alert: CressetReplicationLag
         expr: cresset_replication_lag_leaves + cresset_envelopes_missing > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "The hub is behind the other hubs."
-          description: "`cresset peers` shows which log is behind."
+          description: "`cresset peer list` shows which log is behind."
       - alert: CressetRosterExpiring
         expr: cresset_deadline_level{kind="roster"} > 0
         for: 10m
@@ -196,7 +196,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A withdrawal waits for confirmation here, or is overdue at another hub."
-          description: "Run `cresset withdrawals`."
+          description: "Run `cresset object withdrawals`."
       - alert: CressetPatchesWaiting
         expr: cresset_patches_waiting > 0
         for: 10m
@@ -217,4 +217,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "An operator stopped all releases."
-          description: "`cresset orders` says who and why; `cresset release start` resumes them."
+          description: "`cresset audit orders` says who and why; `cresset sharing start` resumes them."

@@ -34,7 +34,7 @@ pub(crate) use error::ConfigError;
 
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 
-/// The commented file that `cresset init` writes; a test parses it.
+/// The commented file that `cresset hub init` writes; a test parses it.
 pub(crate) const EXAMPLE: &str = include_str!("../../deploy/config/cresset.toml");
 
 /// The parsed configuration file, with the core hub's sections grouped in `hub`.

@@ -203,7 +203,7 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
         figures.certificate_expires,
     );
     gauge("roster_expires_timestamp_seconds", "POSIX time at which the roster expires", figures.roster_expires);
-    gauge("last_backup_timestamp_seconds", "POSIX time of the last good `cresset backup`; 0 for none", last_backup);
+    gauge("last_backup_timestamp_seconds", "POSIX time of the last good `cresset hub backup`; 0 for none", last_backup);
     gauge(
         "backup_overdue",
         "Whether the last good backup is missing, older than two days or dated in the future, or a verification failed",

@@ -35,7 +35,7 @@ pub(crate) struct IssueArguments {
     pub(crate) authority: AuthorityArguments,
     #[command(flatten)]
     pub(crate) chain: ChainArguments,
-    /// The hub's request to join, its renewal request (from `cresset renew`), or its recovery request.
+    /// The hub's request to join, its renewal request (from `cresset hub renew`), or its recovery request.
     #[arg(long, value_name = "FILE")]
     pub(crate) request: PathBuf,
     /// Where to write the certificate chain (PEM).
@@ -69,8 +69,11 @@ pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<Comman
     }
 
     let is_recovery = FileKind::RecoveryRequest.matches_content(&request);
-    let command =
-        if is_recovery { "cresset recover --recovery-key FILE --welcome WELCOME" } else { "cresset enrol finish" };
+    let command = if is_recovery {
+        "cresset hub recover --recovery-key FILE --welcome WELCOME"
+    } else {
+        "cresset hub enrol finish"
+    };
     Ok(report_issued_certificate(arguments, hub, &authority, command))
 }
 

@@ -130,7 +130,7 @@ class Campaigns(Case):
 
     def test_empty_and_missing_lakes(self) -> None:
         self.assertEqual([self.events(method) for method in campaigns.METHODS], [[], []])
-        with self.assertRaisesRegex(SystemExit, "cresset lake export"):
+        with self.assertRaisesRegex(SystemExit, "cresset connector lake export"):
             self.call(campaigns, self.folder / "absent", self.folder / "out")
         self.assertFalse((self.folder / "out").exists())
 

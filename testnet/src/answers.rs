@@ -75,7 +75,7 @@ pub(crate) struct Status {
     pub(crate) envelopes_missing: u64,
 }
 
-/// `cresset peers`.
+/// `cresset peer list`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Peers {
     pub(crate) peers: Vec<Peer>,
@@ -90,7 +90,7 @@ pub(crate) struct Peer {
     pub(crate) log: String,
 }
 
-/// `cresset evidence`.
+/// `cresset audit evidence`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Evidence {
     pub(crate) evidence: Vec<EvidenceItem>,
@@ -201,14 +201,14 @@ pub(crate) struct RepairOutput {
     pub(crate) set_aside: Option<PathBuf>,
 }
 
-/// `cresset export`.
+/// `cresset audit export`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct ExportOutput {
     pub(crate) files: u64,
     pub(crate) leaves: u64,
 }
 
-/// `cresset recover`.
+/// `cresset hub recover`.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct RecoverOutput {
     pub(crate) leaves: u64,

@@ -76,7 +76,7 @@ pub(crate) fn hash_file_sha256(path: &Path) -> Result<String> {
     }
 }
 
-/// The entry of `cresset attachment list`.
+/// The entry of `cresset object attachment list`.
 pub(crate) fn find_listed_attachment(hub: Hub<'_>, id: &str) -> Result<Option<Value>> {
     let list: Value = serde_json::from_slice(&hub.run_cli(&["--json", "attachment", "list"], &[0])?.stdout)?;
     Ok(list["attachments"].as_array().context("no list")?.iter().find(|one| one["id"] == id).cloned())

@@ -32,11 +32,11 @@ pub(crate) fn suggest_commands(topology: &Topology, has_samples: bool) -> Vec<St
     let from = first.country.to_lowercase();
     let to = last.country.to_lowercase();
     let mut lines =
-        vec![format!("cd {}", topology.root.display()), format!("cresset --config {from}/cresset.toml peers")];
-    lines.push(format!("cresset --config {from}/cresset.toml console link {DUTY_OFFICER}"));
+        vec![format!("cd {}", topology.root.display()), format!("cresset --config {from}/cresset.toml peer list")];
+    lines.push(format!("cresset --config {from}/cresset.toml account link {DUTY_OFFICER}"));
     if has_samples {
         lines.extend([
-            format!("cresset --config {from}/cresset.toml marking beacon-event.json"),
+            format!("cresset --config {from}/cresset.toml policy marking beacon-event.json"),
             format!("cresset --config {to}/cresset.toml search {GREEN_VALUE}"),
             format!("cresset --config {to}/cresset.toml show {BEACON_UUID}"),
             format!("curl --cacert {to}/data/national/certificate.pem -H \"Authorization: $(cat {to}/misp.key)\" \\"),

@@ -33,7 +33,7 @@ pub(crate) fn demonstrate_withdrawal_and_legal_hold(
     wait_for_withdrawal_receipts(network, 0, &uuid, &[(1, "destroyed"), (2, "held")])?;
     story.print_text(
         "After `cresset withdraw`, no hub serves the event. Each hub would destroy its copy within 72 hours; here the \
-         operators confirm at once. Estonia keeps its copy under a legal hold. `cresset withdrawals` shows the receipts:",
+         operators confirm at once. Estonia keeps its copy under a legal hold. `cresset object withdrawals` shows the receipts:",
     );
     print_withdrawal_receipts(network.hub(0), &uuid)
 }
@@ -68,7 +68,7 @@ pub(crate) fn wait_for_withdrawal_receipts(
     })
 }
 
-/// Prints what `cresset withdrawals UUID` shows.
+/// Prints what `cresset object withdrawals UUID` shows.
 pub(crate) fn print_withdrawal_receipts(hub: Hub<'_>, uuid: &str) -> Result<()> {
     let output = hub.run_cli(&["withdrawals", uuid], &[0])?;
     String::from_utf8_lossy(&output.stdout).lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));

@@ -127,7 +127,7 @@ def check_series(options: argparse.Namespace) -> int:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="cresset-verify", description="Verify Cresset audit bundles, offline.")
     add = parser.add_argument
-    add("bundles", metavar="BUNDLE", nargs="+", type=Path, help="what `cresset export` wrote, or a folder of archives")
+    add("bundles", metavar="BUNDLE", nargs="+", type=Path, help="what `cresset audit export` wrote, or a folder of archives")
     add("--consortium", metavar="ID", type=consortium_id, help="from a source that you trust: hexadecimal, or a file")
     add("--confirmed-by", choices=["any", "majority", "full"], default="majority", help="of the other Member States")
     add("--public-only", action="store_true", help="audit only the public records")

@@ -106,7 +106,7 @@ impl BundleReadError {
     /// What the auditor should do about a bundle that could be read, but not opened.
     pub(crate) fn remedy(&self) -> &'static str {
         match self.root_fault() {
-            Self::Gap { .. } => "add it to the directory, or an archive of that time from `cresset export`",
+            Self::Gap { .. } => "add it to the directory, or an archive of that time from `cresset audit export`",
             Self::Conflict { .. } => "keep both, and let `cresset-audit watch --once` tell whether both are signed",
             _ => "get a fresh copy of the bundle",
         }

@@ -29,7 +29,7 @@ const ID_FILE_BYTES_MAX: usize = 256;
 /// The bundles to audit, and the requirements that they must meet.
 #[derive(Args)]
 pub(super) struct AuditArgs {
-    /// Archives or directories that `cresset export` wrote, or directories of archives, such as scheduled bundles.
+    /// Archives or directories that `cresset audit export` wrote, or directories of archives, such as scheduled bundles.
     #[arg(required = true, value_name = "BUNDLE")]
     bundles: Vec<PathBuf>,
     #[command(flatten)]

@@ -90,7 +90,7 @@ impl AuditLimitations {
         // out.
         for log in logs.iter().filter(|log| is_unaudited_earlier_log_generation(log, logs)) {
             list.push(format!(
-                "The earlier generation {} is not in scope. `--hub` includes it, and `cresset export --generation` \
+                "The earlier generation {} is not in scope. `--hub` includes it, and `cresset audit export --generation` \
                  exports its private records.",
                 log.origin
             ));

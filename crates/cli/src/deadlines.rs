@@ -115,19 +115,19 @@ impl DeadlineKind {
         match self {
             Self::Certificate => {
                 "the issuing service renews it; without one, the issuing CA runs `cresset-pki continue` and the hub \
-                 `cresset enrol finish FILE`"
+                 `cresset hub enrol finish FILE`"
             }
             Self::IssuingCa => "the issuing CA and the root renew it with `cresset-pki continue`",
             Self::Root => "the root and the officers replace it: docs/guides/replace-the-root.md",
             Self::Roster => "the officers renew it with `cresset-pki continue`",
             Self::RevocationList => {
                 "hubs keep working; without an issuing service, the issuing CA runs `cresset-pki crl` and the hub \
-                 `cresset crl import FILE`"
+                 `cresset roster crl import FILE`"
             }
             Self::Vetting => {
                 "the officers vet a hub and run `cresset-pki roster next --vetted HUB=DATE`; an associate applies again"
             }
-            Self::EncryptionKeys => "the hub runs `cresset renew`, and keeps using its last key until then",
+            Self::EncryptionKeys => "the hub runs `cresset hub renew`, and keeps using its last key until then",
             Self::IssuingService => "tell the issuing CA, and check this hub's firewall or proxy",
             Self::HttpsCertificate => keys::HTTPS.replacement.text(),
             Self::LogKeyPair => keys::LOG.replacement.text(),

@@ -9,7 +9,7 @@ pub(crate) const ENCRYPTION_PERIOD_S: u64 = 31 * SECONDS_PER_DAY;
 pub(crate) const YEAR_DAYS: u64 = 366;
 
 /// One request replaces all four, because a hub's later request overtakes its earlier one.
-const RENEW_ALL: &str = "`cresset renew --keys log,encryption,tls,authentication --recovery-out FILE`";
+const RENEW_ALL: &str = "`cresset hub renew --keys log,encryption,tls,authentication --recovery-out FILE`";
 
 /// What an algorithm does, in the terms of CycloneDX.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -193,7 +193,7 @@ pub(crate) const RECOVERY: HubKey = HubKey {
     algorithms: HYBRID_KEM,
     custody: Custody::Elsewhere("in the recovery file, offline"),
     lifetime: Lifetime::Days(5 * YEAR_DAYS),
-    replacement: Replacement::Operator("`cresset renew --keys recovery --recovery-key-out FILE`"),
+    replacement: Replacement::Operator("`cresset hub renew --keys recovery --recovery-key-out FILE`"),
 };
 
 pub(crate) const TRANSFER: HubKey = HubKey {
@@ -310,5 +310,7 @@ pub(crate) const CSAF: HubKey = HubKey {
     algorithms: &[ED25519],
     custody: Custody::Store,
     lifetime: Lifetime::Days(2 * YEAR_DAYS),
-    replacement: Replacement::Operator("`cresset csaf key --replace`, and tell the provider's clients the fingerprint"),
+    replacement: Replacement::Operator(
+        "`cresset connector csaf key --replace`, and tell the provider's clients the fingerprint",
+    ),
 };

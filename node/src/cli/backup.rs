@@ -1,4 +1,4 @@
-//! `cresset backup` and `cresset restore`.
+//! `cresset hub backup` and `cresset hub restore`.
 
 use std::fs::DirEntry;
 use std::io::Cursor;
@@ -108,7 +108,7 @@ fn open_store_and_data_dir(hub: &HubConfig) -> Result<(Store, DataDir), NodeErro
     Ok((Store::open_postgres(&lease, &hub.database_dir())?, DataDir::from_backend(&backend, hub)))
 }
 
-/// Runs `cresset restore`: verifies the named backup, or else the newest, and installs it as the hub's data.
+/// Runs `cresset hub restore`: verifies the named backup, or else the newest, and installs it as the hub's data.
 ///
 /// The fence, a record of the last log state that this machine signed, is kept, unless a move to PostgreSQL has
 /// outdated it. From it the hub notices at start-up that its database has gone back in time, and avoids signing a

@@ -1,4 +1,4 @@
-//! `cresset backup --verify`. It changes nothing in the backup directory, and needs no hub, so it can check an
+//! `cresset hub backup --verify`. It changes nothing in the backup directory, and needs no hub, so it can check an
 //! off-site copy.
 
 use std::fs::Permissions;

@@ -1,4 +1,4 @@
-//! `cresset config check`.
+//! `cresset hub config check`.
 
 use std::path::Path;
 
@@ -33,7 +33,7 @@ struct ConfigCheckReport {
     warnings: Vec<String>,
 }
 
-/// Runs `cresset config check`, with which an operator tests the configuration at `path` before starting the hub.
+/// Runs `cresset hub config check`, with which an operator tests the configuration at `path` before starting the hub.
 /// Returns the first error found. Otherwise prints the effective settings, including defaults, and warns of those
 /// that are valid but risky or unusable.
 pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeCommandResult {
@@ -115,7 +115,7 @@ fn build_local_attachments_warning(backend: BackendKind, attachments: &Path, dat
     })
 }
 
-/// Lists the settings that every hub has, as `(key, value)` in the order in which `cresset config check` prints
+/// Lists the settings that every hub has, as `(key, value)` in the order in which `cresset hub config check` prints
 /// them. The values are the effective ones, with defaults filled in and absent ones spelt out as "none" or
 /// "nowhere". `detectors` and `routing` were loaded from the same configuration.
 fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> Vec<(&'static str, String)> {
@@ -186,7 +186,7 @@ fn build_assistant_audience_warning(config: &Config) -> Option<String> {
     oidc.assistant_audience.is_none().then(|| warning.to_owned())
 }
 
-/// Checks the external servers from which the hub fetches threat data, for `cresset config check`. Adds each one to
+/// Checks the external servers from which the hub fetches threat data, for `cresset hub config check`. Adds each one to
 /// the printed `settings`, and returns a warning for each that is unusable, for example because its key file cannot
 /// be read. Only the local setup is checked: nothing is sent.
 fn list_and_check_sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {

@@ -225,7 +225,7 @@ pub(super) fn dispatch_command(command: &Command, config: &Path, output: Output)
     Ok(outcome?)
 }
 
-/// Runs a command that changes a stopped hub, and records it for `cresset orders` unless it fails.
+/// Runs a command that changes a stopped hub, and records it for `cresset audit orders` unless it fails.
 fn run_and_record(config: &Path, order: &str, run: impl FnOnce(&Config) -> NodeCommandResult) -> NodeCommandResult {
     let config = load_config_for_writing(config)?;
     let code = run(&config)?;

@@ -1,4 +1,4 @@
-//! `cresset enrol`: the hub's side of joining a consortium.
+//! `cresset hub enrol`: the hub's side of joining a consortium.
 
 pub(super) mod finish;
 mod recovery_key;
@@ -21,7 +21,7 @@ pub(crate) enum EnrolCommand {
     Finish(finish::EnrolFinishArguments),
     /// Check that a recovery file has the key that the roster lists for this hub.
     CheckRecoveryKey {
-        /// The recovery file, from `cresset enrol request --recovery-key-out`.
+        /// The recovery file, from `cresset hub enrol request --recovery-key-out`.
         file: PathBuf,
     },
 }

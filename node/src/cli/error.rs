@@ -115,7 +115,7 @@ pub(crate) enum NodeError {
     Root(PathBuf),
     #[error("a change of data_dir, fence_dir, backend, [tls], [keys] or [former_keys] needs a restart")]
     NeedsRestart,
-    /// `cresset init` has not run.
+    /// `cresset hub init` has not run.
     #[error("this hub does not know its consortium yet")]
     NotInitialised,
     #[error("the data directory has no consortium id")]
@@ -231,7 +231,9 @@ impl NodeError {
         let hint = match self {
             Self::Command(error) => return error.hint(),
             Self::Enrol(error) => return error.hint().map(str::to_owned),
-            Self::Config(ConfigError::Read { .. }) => "`cresset init` creates the file; use --config for another path",
+            Self::Config(ConfigError::Read { .. }) => {
+                "`cresset hub init` creates the file; use --config for another path"
+            }
             Self::Config(ConfigError::Parse { .. }) => "docs/reference/configuration.md explains every key",
             Self::Socket(error) => error.hint(),
 
@@ -246,7 +248,7 @@ impl NodeError {
                 "run this at a terminal to type the PIN, or set CREDENTIALS_DIRECTORY to a directory with the PIN file"
             }
             Self::KeyStore(KeyStoreError::NoToken { .. }) => {
-                "correct [keys] token; for a new hub, `cresset enrol request` initialises an empty token at a terminal or with --so-pin-file"
+                "correct [keys] token; for a new hub, `cresset hub enrol request` initialises an empty token at a terminal or with --so-pin-file"
             }
             Self::KeyStore(error) if error.is_transient() => {
                 "the device is locked, starting or out of sessions; run the command again when it is ready"
@@ -258,13 +260,13 @@ impl NodeError {
                 "try again when the officers have signed the roster and a running hub or the issuing CA has it"
             }
             Self::Desk { .. } => "check the address and [network] proxy, or ask the issuing CA for a file",
-            Self::NotEnrolled => "run `cresset enrol finish` first",
+            Self::NotEnrolled => "run `cresset hub enrol finish` first",
             Self::Root(_) => "run it as that user: `sudo -u cresset cresset ...`",
             Self::DataDir(DataDirError::OtherConsortium(_)) => {
                 "each hub needs its own data directory; use another data_dir"
             }
             Self::NotInitialised => {
-                "give `cresset init` or `cresset enrol request` the officers' id with --consortium ID"
+                "give `cresset hub init` or `cresset hub enrol request` the officers' id with --consortium ID"
             }
             Self::ConsortiumUnknown => "add --consortium ID, with the id that the officers gave you",
             Self::ConsortiumId { .. } => {
@@ -283,10 +285,12 @@ impl NodeError {
                 "repeat --recovery-key with the file that was in force when the supplement was written"
             }
             Self::DaemonRuns => "`systemctl stop cresset`, then the same command again",
-            Self::RecoveryFile(_) => "use the file that `cresset enrol request` completed when the request was made",
+            Self::RecoveryFile(_) => {
+                "use the file that `cresset hub enrol request` completed when the request was made"
+            }
             Self::WelcomeMissing => "pass the welcome file with --welcome; the officers can create it again",
             Self::SoftwareKeysMissing => {
-                "`cresset restore` a backup first, name a newer --supplement, or put a copy of the `software_keys` directory back; \
+                "`cresset hub restore` a backup first, name a newer --supplement, or put a copy of the `software_keys` directory back; \
                  without any, follow docs/guides/lose-a-token.md"
             }
 

@@ -1,4 +1,4 @@
-//! `cresset export`, which also works while the hub is stopped.
+//! `cresset audit export`, which also works while the hub is stopped.
 
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;

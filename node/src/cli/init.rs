@@ -1,4 +1,4 @@
-//! `cresset init`: a commented configuration and an empty data directory. Never overwrites anything.
+//! `cresset hub init`: a commented configuration and an empty data directory. Never overwrites anything.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -82,7 +82,7 @@ fn format_report(report: &InitReport) -> String {
     let state = if report.config_written { "written, with every key explained" } else { "found and kept" };
     format!(
         "configuration  {} ({state})\ndata           {}\nconsortium     {}\n\nNext: read the configuration, then `cresset doctor` \
-         and `cresset enrol request`.\n",
+         and `cresset hub enrol request`.\n",
         report.config, report.data_dir, report.consortium
     )
 }

@@ -1,4 +1,4 @@
-//! `cresset keys`: the cryptographic inventory of this hub.
+//! `cresset hub keys`: the cryptographic inventory of this hub.
 
 mod cbom;
 mod inventory;

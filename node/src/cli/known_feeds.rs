@@ -1,4 +1,4 @@
-//! `cresset config feeds`.
+//! `cresset hub config feeds`.
 
 use std::path::Path;
 
@@ -24,7 +24,7 @@ struct ListedFeed<'f> {
     terms: Option<&'f str>,
 }
 
-/// Prints the built-in feeds and those in the configuration. It also works before `cresset init`.
+/// Prints the built-in feeds and those in the configuration. It also works before `cresset hub init`.
 pub(crate) fn list_known_feeds(path: &Path, output: Output) -> NodeCommandResult {
     let is_unconfigured = path == Path::new(DEFAULT_PATH) && matches!(path.try_exists(), Ok(false));
     // The file is not validated, because the error for a misspelt feed recommends this command.

@@ -1,4 +1,4 @@
-//! `cresset migrate`: moves a stopped hub between RocksDB and PostgreSQL.
+//! `cresset hub migrate`: moves a stopped hub between RocksDB and PostgreSQL.
 
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! `cresset recover`: rebuilds a lost data directory from the recovery file, the token and the other hubs.
+//! `cresset hub recover`: rebuilds a lost data directory from the recovery file, the token and the other hubs.
 
 mod key_files;
 mod requests;
@@ -51,7 +51,7 @@ pub(crate) struct RecoverArguments {
     /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE", requires = "new_token")]
     pub(crate) recovery_out: Option<PathBuf>,
-    /// A file from `cresset renew --recovery-out`; repeat for each renewal.
+    /// A file from `cresset hub renew --recovery-out`; repeat for each renewal.
     #[arg(long, value_name = "FILE")]
     pub(crate) supplement: Vec<PathBuf>,
     /// Welcome file from the officers. Needed if the roster and certificates are lost, or older than the keys.
@@ -62,7 +62,7 @@ pub(crate) struct RecoverArguments {
     pub(crate) desk: Option<String>,
 }
 
-/// Runs `cresset recover`, which rebuilds a hub after the loss of its disk. It draws on the recovery file that the
+/// Runs `cresset hub recover`, which rebuilds a hub after the loss of its disk. It draws on the recovery file that the
 /// operator kept offline, the key device (token), and the copies that other hubs hold. Exits with `Pending` if
 /// something is still missing.
 pub(crate) fn recover_hub_or_request_welcome(
@@ -237,7 +237,7 @@ fn format_report(report: &HubRecoveryReport) -> String {
     table.add_row(["published views", &format!("{back} recovered, {missing} that no connected hub keeps")]);
     report.warnings.iter().for_each(|warning| table.add_row(["warning", warning]));
     format!(
-        "{}\nNext: `systemctl start cresset` or `cresset run`, and then `cresset backup`.\nObjects of other hubs are fetched again automatically.\n",
+        "{}\nNext: `systemctl start cresset` or `cresset run`, and then `cresset hub backup`.\nObjects of other hubs are fetched again automatically.\n",
         table.render()
     )
 }

@@ -55,7 +55,7 @@ mod tests {
                 Err(reason) => assert!(feed.url.is_none() && reason.contains("add `url`"), "{reason}"),
             }
         }
-        assert!(complete("name = 'other'").unwrap_err().contains("cresset config feeds"));
+        assert!(complete("name = 'other'").unwrap_err().contains("cresset hub config feeds"));
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub(crate) enum StorageError {
 
 impl Diagnostic for StorageError {
     /// Describes the error for an operator, with a hint on what to do. A hub keeps its data either in an embedded
-    /// database in its data directory or in PostgreSQL, and `cresset migrate` moves it between the two. Most of
+    /// database in its data directory or in PostgreSQL, and `cresset hub migrate` moves it between the two. Most of
     /// these errors stop the hub from using, or overwriting, the wrong one.
     fn problem(&self) -> Problem {
         match self {
@@ -41,18 +41,18 @@ impl Diagnostic for StorageError {
             Self::Migrated(path) => Problem::hinted(
                 "this hub has moved to PostgreSQL",
                 format!(
-                    "set [storage] backend = \"postgres\", or bring it back with `cresset migrate --to embedded`. \
+                    "set [storage] backend = \"postgres\", or bring it back with `cresset hub migrate --to embedded`. \
                  Only if that database is gone for good, delete `{}`",
                     path.display()
                 ),
             ),
             Self::NotMigrated => Problem::hinted(
                 "the data directory holds an embedded store",
-                "move it with `cresset migrate --to postgres`",
+                "move it with `cresset hub migrate --to postgres`",
             ),
             Self::NoHub => Problem::hinted(
                 "PostgreSQL holds no hub",
-                "check [storage.database]; enrol or migrate a hub, or use `cresset recover` if the database \
+                "check [storage.database]; enrol or migrate a hub, or use `cresset hub recover` if the database \
                  was lost",
             ),
             Self::OtherHub => Problem::hinted(

@@ -187,7 +187,7 @@ fn a_missing_configuration_names_init() {
     let hub = Hub::new();
     fs::remove_file(hub.path("cresset.toml")).unwrap();
     let (_, stderr) = hub.run(&["status"], 2);
-    assert!(stderr.contains("hint: `cresset init`"), "{stderr}");
+    assert!(stderr.contains("hint: `cresset hub init`"), "{stderr}");
 }
 
 #[test]
@@ -380,9 +380,14 @@ fn the_daemon_does_not_start_before_enrolment() {
 fn the_doctor_names_what_is_missing_and_what_to_do() {
     let hub = Hub::initialised();
     let (stdout, _) = hub.run(&["doctor"], 1);
-    for line in
-        ["FAIL  keys", "-> `cresset enrol request`", "FAIL  roster", "not enrolled yet", "warn  daemon", "not running"]
-    {
+    for line in [
+        "FAIL  keys",
+        "-> `cresset hub enrol request`",
+        "FAIL  roster",
+        "not enrolled yet",
+        "warn  daemon",
+        "not running",
+    ] {
         assert!(stdout.contains(line), "no `{line}` in\n{stdout}");
     }
     assert!(stdout.lines().all(|line| line.chars().count() <= 130), "{stdout}");

@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: usize = HUBS_MAX * CONTACTS_BYTES_MAX + (4 << 10);
 
 #[derive(Debug, Args)]
 pub(crate) struct OpenArguments {
-    /// File written by `cresset contacts copy`.
+    /// File written by `cresset peer contacts copy`.
     file: PathBuf,
     /// Configuration of the member's key store.
     #[arg(long, value_name = "CONFIG")]

@@ -46,10 +46,10 @@ pub(crate) struct NextArguments {
     /// Accept a hub's request to start a new log that continues its old one.
     #[arg(long, value_name = "FILE")]
     pub(crate) generation: Vec<PathBuf>,
-    /// Accept a hub's request for new keys (from `cresset renew`).
+    /// Accept a hub's request for new keys (from `cresset hub renew`).
     #[arg(long, value_name = "FILE")]
     pub(crate) renewal: Vec<PathBuf>,
-    /// Replace the keys of a hub that has lost its token, at once (from `cresset recover --new-token`).
+    /// Replace the keys of a hub that has lost its token, at once (from `cresset hub recover --new-token`).
     #[arg(long, value_name = "FILE")]
     pub(crate) recovery: Vec<PathBuf>,
     /// Time until new log keys take over (`72h`, `90m`). Every hub must have this version by then.
@@ -61,7 +61,7 @@ pub(crate) struct NextArguments {
     /// Remove an associate (a member without a hub).
     #[arg(long, value_name = "NAME")]
     pub(crate) remove_associate: Vec<String>,
-    /// Record that a hub has left (the file from `cresset leave`).
+    /// Record that a hub has left (the file from `cresset hub leave`).
     #[arg(long, value_name = "FILE")]
     pub(crate) left: Vec<PathBuf>,
     /// Suspend a hub until it is reinstated.

@@ -131,7 +131,7 @@ pub(super) fn fetch_and_print_last_signatures(chain: &RosterChain, body: &Roster
 fn describe_last_signature(domain: &str, last_signed: Option<UnixSeconds>, proposed: UnixSeconds) -> String {
     let Some(last_signed) = last_signed else {
         return format!(
-            "warning: no hub has told you whether {domain} still signs: ask another member's operator for its HEAD time in `cresset peers`"
+            "warning: no hub has told you whether {domain} still signs: ask another member's operator for its HEAD time in `cresset peer list`"
         );
     };
 

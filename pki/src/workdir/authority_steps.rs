@@ -114,9 +114,9 @@ fn issue_hub_certificate(
     // Tell the user to send the result to this hub, and which command its operator must run.
     let is_recovery = state.pending.is_recovered_tls_key(key);
     let command = if is_recovery {
-        "cresset recover --recovery-key FILE --welcome PACKET"
+        "cresset hub recover --recovery-key FILE --welcome PACKET"
     } else {
-        "cresset enrol finish PACKET"
+        "cresset hub enrol finish PACKET"
     };
     outcome.add_packet_recipient(domain, command);
     Ok(())

@@ -297,7 +297,7 @@ impl TaskOverview {
             } else if is_issuing && !has_certificate {
                 // The member list has only the hash of the hub's key. Without the hub's request, the CA has no key
                 // to certify.
-                let remedy = if has_desk { ", or let it run `cresset enrol finish --desk`" } else { "" };
+                let remedy = if has_desk { ", or let it run `cresset hub enrol finish --desk`" } else { "" };
                 self.warnings.push(format!(
                     "{domain} has no certificate, and its request is missing: pass that or an officer's packet{remedy}"
                 ));

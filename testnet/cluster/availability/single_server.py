@@ -32,7 +32,7 @@ def dump(host: str) -> str:
 
 def migrate(hub: Hub, hosts: list[str]) -> None:
     hub.configure(storage(hosts, *POSTGRES))
-    refuses(hub, "run", 1, "cresset migrate --to postgres")
+    refuses(hub, "run", 1, "cresset hub migrate --to postgres")
     hub.configure(storage(hosts))
     refuses(hub, "migrate --to postgres", 1, "no synchronous standby")
     hub.configure(storage(hosts, "single_server = true"))

@@ -58,10 +58,10 @@ def enrol(pod: Pod, country: str) -> bytes:
     name = f"hub-{country.lower()}"
     pod.execute("cat >consortium.id; echo designated >act.pdf", (CONSORTIUM / "ceremony/consortium.id").read_bytes())
     pod.execute(
-        f"cresset enrol request --consortium consortium.id --country {country} --domain {name}.example --endpoint {name}.example:7443"
+        f"cresset hub enrol request --consortium consortium.id --country {country} --domain {name}.example --endpoint {name}.example:7443"
         " --evidence act.pdf --recovery-key-out recovery.key -o hub.request"
     )
-    pod.execute("cat >welcome; cresset enrol finish welcome; cresset doctor", admit(name, pod.execute("cat hub.request")))
+    pod.execute("cat >welcome; cresset hub enrol finish welcome; cresset doctor", admit(name, pod.execute("cat hub.request")))
     return pod.execute("cat recovery.key")
 
 
@@ -144,7 +144,7 @@ def on_a_volume() -> None:
 
     step("a changed configuration replaces the pod, which keeps its data and its backup schedule")
     pod = await_writer([upgrade(pod, config="[storage]\nrelay_retention_days = 3")])
-    assert ["storage.relay_retention_days", "3"] in json.loads(pod.execute("cresset --json config check"))["settings"]
+    assert ["storage.relay_retention_days", "3"] in json.loads(pod.execute("cresset --json hub config check"))["settings"]
     share(pod, "second.example")
     pod.execute("cresset search first.example")
     assert pod.log("backup") == ""
@@ -154,15 +154,15 @@ def on_a_volume() -> None:
     shutil.rmtree(claim_directory(release, "data-cresset-0"))
     pod = upgrade(pod, maintenance=True)
     pod.execute("cat >consortium.id", (CONSORTIUM / "ceremony/consortium.id").read_bytes())
-    pod.execute("cresset restore /var/backups/cresset/hub --consortium consortium.id")
+    pod.execute("cresset hub restore /var/backups/cresset/hub --consortium consortium.id")
     # Exit code 3: other hubs did not yet have the openings of the last minutes.
-    pod.execute("cat >recovery.key; cresset recover --recovery-key recovery.key || [ $? = 3 ]", recovery_file)
+    pod.execute("cat >recovery.key; cresset hub recover --recovery-key recovery.key || [ $? = 3 ]", recovery_file)
     pod = await_writer([upgrade(pod, maintenance=False)])
     eventually("what was shared after the backup", lambda: pod.attempt("cresset search second.example").returncode == 0)
 
     step("moves to PostgreSQL")
     pod = upgrade(pod, maintenance=True, **database(release, "austria"))
-    pod.execute("cresset migrate --to postgres")
+    pod.execute("cresset hub migrate --to postgres")
     pod = await_writer([upgrade(pod, maintenance=False)])
     share(pod, "third.example")
     pod.execute("cresset search first.example")
@@ -201,7 +201,7 @@ def on_postgres() -> None:
     step("the standby is alive but not ready, and only the writer makes backups")
     eventually("the standby's role", lambda: "standby: another process is the writer" in standby.log())
     assert standby.passes("startup") and standby.passes("liveness") and not standby.passes("readiness")
-    assert b"warning" not in writer.execute("cresset config check")
+    assert b"warning" not in writer.execute("cresset hub config check")
     eventually("a backup", lambda: "Backed up" in writer.log("backup"))
     assert standby.log("backup") == ""
 

@@ -74,7 +74,7 @@ fn publish_batches(hub: Hub<'_>, recipient: &str, accounts: usize) -> Result<Vec
     Ok(batches)
 }
 
-/// Runs `cresset concerns`, and parses its output.
+/// Runs `cresset object concerns`, and parses its output.
 fn run_concerns_command(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_slice(&hub.run_cli(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
 }

@@ -272,7 +272,7 @@ fn recover_on_new_token(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     Ok(std::fs::rename(recovery.supplement, build_supplement_path(hubs, member, hubs.officers.version))?)
 }
 
-/// Runs `cresset recover` at a restored hub, and keeps its output in a log file.
+/// Runs `cresset hub recover` at a restored hub, and keeps its output in a log file.
 fn recover_from_peers(hubs: &Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
 

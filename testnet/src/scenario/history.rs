@@ -117,7 +117,7 @@ fn check_history_delivery_and_withdrawal(
 }
 
 fn test_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<'_>) -> Result<()> {
-    let waiting = "1 with TLP:AMBER waiting for `cresset history approve demo`";
+    let waiting = "1 with TLP:AMBER waiting for `cresset sharing history approve demo`";
     wait_for_command_output(&mut consortium.network, AT, "history", 0, waiting)?;
     wait_for_command_output(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
     consortium.hub(AT).run_text(&["history"])?.lines().for_each(|line| story.print_text(line));

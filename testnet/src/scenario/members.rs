@@ -111,7 +111,7 @@ struct Contact {
 fn list_contact_names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
     let answer = hub.run_cli(&["--json", "contacts"], &[0])?;
     let contacts: Contacts =
-        serde_json::from_slice(&answer.stdout).context("unexpected output of `cresset contacts`")?;
+        serde_json::from_slice(&answer.stdout).context("unexpected output of `cresset peer contacts`")?;
     let names_with_country =
         |hub: HubContacts| hub.contacts.into_iter().map(move |contact| (hub.country.clone(), contact.name));
     Ok(contacts.hubs.into_iter().flat_map(names_with_country).collect())

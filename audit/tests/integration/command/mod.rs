@@ -111,7 +111,7 @@ fn a_usage_mistake_gets_cause_and_remedy_and_no_verdict() {
     std::fs::write(at("at.tar"), [&[0; 257][..], b"ustar"].concat()).unwrap();
     refused("at.tar", "is damaged", "copy the archive again");
     std::fs::create_dir(at("empty")).unwrap();
-    refused("empty", "no manifest.cbor", "cresset export");
+    refused("empty", "no manifest.cbor", "cresset audit export");
     std::fs::remove_file(at("interrupted/manifest.cbor")).unwrap();
     refused("interrupted", "no manifest.cbor", "was interrupted");
     for (name, part) in [("linked-file", "roster/00000000.cbor"), ("linked-directory", "roster")] {

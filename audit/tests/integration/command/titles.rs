@@ -35,7 +35,7 @@ fn titles_are_shown_as_unverified_text_and_change_no_result() {
     let page = std::fs::read_to_string(months.path("page.html")).unwrap();
     assert!(page.contains("Title, unverified") && page.contains("=Wiper &#60;b&#62;wave"), "{page}");
 
-    let plain = months.run("releases at.tar --json").expect(0, &["cresset export --titles"]);
+    let plain = months.run("releases at.tar --json").expect(0, &["cresset audit export --titles"]);
     assert_eq!(plain.rows(&["format", "unverified_title"])[0], "misp null");
 }
 

@@ -1,4 +1,4 @@
-//! The control routes behind `cresset alert`, `cresset case` and `cresset note`.
+//! The control routes behind `cresset alert`, `cresset case` and `cresset object note`.
 
 use std::sync::Arc;
 

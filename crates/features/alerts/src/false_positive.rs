@@ -13,7 +13,7 @@ const SOURCE: &str = "false-positive report";
 const NO_UNIT: &str =
     "the object's values stay in block lists and streams: to remove one, report the unit (attribute) that contains it";
 const RESTRICTED: &str = "the value stays in block lists and streams, because a sighting would reach more hubs than this report; \
-                          `cresset benign add` removes it here without telling anybody";
+                          `cresset blocklist benign add` removes it here without telling anybody";
 
 /// The subject of a false-positive report, and the restrictions that its author set.
 pub(crate) struct FalsePositiveTarget {

@@ -1,4 +1,4 @@
-//! The control routes behind `cresset attachment`. Content is streamed.
+//! The control routes behind `cresset object attachment`. Content is streamed.
 
 use std::sync::Arc;
 
@@ -99,7 +99,7 @@ pub(crate) struct DropContentResponse {
 const LISTED: usize = 100;
 /// Maximum size of a `NewUpload` request, including its geometry and inputs.
 const NEW_UPLOAD_BYTES_MAX: usize = INPUT_LIST_BYTES_MAX + (1 << 20);
-const LISTS: &str = "`cresset attachment list` shows the attachments";
+const LISTS: &str = "`cresset object attachment list` shows the attachments";
 
 #[derive(Clone)]
 struct AttachmentControlState {

@@ -352,7 +352,10 @@ impl AttachmentDirectory {
     fn insufficient_space_error(&self, room: u64, is_over_limit: bool) -> ServiceError {
         let (cause, hint) = if is_over_limit {
             let cause = format!("attachments may take {} MiB", self.bytes_max >> 20);
-            (cause, "raise `bytes_max` in `[attachments]`, or end waiting fetches with `cresset attachment drop`")
+            (
+                cause,
+                "raise `bytes_max` in `[attachments]`, or end waiting fetches with `cresset object attachment remove`",
+            )
         } else {
             let cause = format!("{} MiB of the disk must stay free", self.free_bytes_min >> 20);
             (cause, "make room on the disk, or set another `directory` in `[attachments]`")

@@ -141,7 +141,7 @@ impl AttachmentService {
         let kind = self.context.directory.refresh_and_get_entry(id)?.map(|item| item.stage);
         if kind == Some(FileStage::Copy) && self.context.is_under_legal_hold(id)? {
             return Err(ServiceError::usage_error("a legal hold keeps this copy")
-                .with_hint("`cresset legal-hold list` shows the holds"));
+                .with_hint("`cresset object legal-hold list` shows the holds"));
         }
         if kind.is_some_and(|kind| !kind.is_own()) { self.fetches.cancel_and_delete_files(id) } else { Ok(false) }
     }
@@ -249,6 +249,6 @@ fn unavailable_error(availability: &ContentAvailability) -> ServiceError {
                 .with_hint("copy the file back from attachments/ in a backup directory, or withdraw the attachment")
         }
         _ => ServiceError::retryable_error("the content is not at this hub yet")
-            .with_hint("`cresset attachment get` fetches it"),
+            .with_hint("`cresset object attachment get` fetches it"),
     }
 }

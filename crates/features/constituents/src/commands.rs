@@ -1,4 +1,4 @@
-//! `cresset concerns`: lists the accounts whose assets an object mentions, or the objects that mention an account's assets.
+//! `cresset object concerns`: lists the accounts whose assets an object mentions, or the objects that mention an account's assets.
 
 use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
@@ -21,12 +21,12 @@ const PREVIEW_ROUTE: &str = "/v1/concerns/products";
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
-    "cresset concerns e21db18b-332f-5164-9687-cd8ae1690fa4",
-    "cresset concerns --account 3fa9c1d2e4b5a678 --since 2026-12-01",
-    "cresset concerns --product S7-1500",
+    "cresset object concerns e21db18b-332f-5164-9687-cd8ae1690fa4",
+    "cresset object concerns --account 3fa9c1d2e4b5a678 --since 2026-12-01",
+    "cresset object concerns --product S7-1500",
 ];
 
-/// The arguments of `cresset concerns`.
+/// The arguments of `cresset object concerns`.
 #[derive(Debug, Args)]
 pub struct ConcernsArguments {
     /// List the constituents whose networks, domains or products this object names.
@@ -49,7 +49,7 @@ pub struct ConcernsArguments {
     limit: Option<usize>,
 }
 
-/// Runs `cresset concerns`.
+/// Runs `cresset object concerns`.
 pub fn run_concerns_command(client: &ControlClient, arguments: &ConcernsArguments, output: Output) -> CommandResult {
     if !arguments.product.is_empty() {
         let response: PreviewResponse =
@@ -113,7 +113,7 @@ pub fn fetch_previews_and_print_registration<T: Serialize>(
     let mut text = format!("{}\n\n{}", text.trim_end(), format_previews(&matches));
     if products.len() > PREVIEWED_MAX {
         let others = pluralise_count(products.len() - PREVIEWED_MAX, "further product");
-        text += &format!("Check the {others} with `cresset concerns --product NAME`.\n");
+        text += &format!("Check the {others} with `cresset object concerns --product NAME`.\n");
     }
     output.print_success(&Registration { answer, matches }, |_| text)
 }

@@ -1,4 +1,4 @@
-//! The control routes behind `cresset concerns`.
+//! The control routes behind `cresset object concerns`.
 
 use std::sync::Arc;
 

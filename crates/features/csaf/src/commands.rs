@@ -1,4 +1,4 @@
-//! `cresset csaf`: the hub as a CSAF provider.
+//! `cresset connector csaf`: the hub as a CSAF provider.
 
 use clap::Subcommand;
 use cresset_api::client::ControlClient;
@@ -7,9 +7,9 @@ use cresset_api::{CommandResult, Output};
 use crate::control::KeyResponse;
 
 /// The examples that `--help` shows.
-pub const EXAMPLES: &[&str] = &["cresset csaf key", "cresset csaf key --replace"];
+pub const EXAMPLES: &[&str] = &["cresset connector csaf key", "cresset connector csaf key --replace"];
 
-/// The subcommands of `cresset csaf`.
+/// The subcommands of `cresset connector csaf`.
 #[derive(Debug, Subcommand)]
 pub enum CsafCommand {
     /// Print the fingerprint of the OpenPGP key that signs the advisories. Makes the key if there is none.
@@ -20,7 +20,7 @@ pub enum CsafCommand {
     },
 }
 
-/// Runs `cresset csaf`: sends the subcommand to the hub's control socket, and prints the response.
+/// Runs `cresset connector csaf`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run(client: &ControlClient, command: &CsafCommand, output: Output) -> CommandResult {
     let (route, notice) = match command {
         CsafCommand::Key { replace: false } => ("/v1/csaf/key", ""),

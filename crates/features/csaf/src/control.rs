@@ -1,4 +1,4 @@
-//! The control routes behind `cresset csaf`.
+//! The control routes behind `cresset connector csaf`.
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use crate::control::{GrowthRequest, GrowthResponse, PAP_FINDING, PAP_REMEDY, ROU
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
     "cresset blocklist status",
-    "cresset blocklist accept EE --reason \"new feed, confirmed by telephone\"",
+    "cresset blocklist approve EE --reason \"new feed, confirmed by telephone\"",
     "cresset blocklist reject EE --reason \"a list of popular sites\"",
     "cresset blocklist limit EE 50000 --reason \"daily scanner feed\"",
 ];
@@ -81,7 +81,7 @@ fn format_status(status: &BlockListStatus) -> String {
 
     if status.sources.iter().any(|source| source.waiting > 0) {
         text += &format!("\n{}\n", render_waiting_objects(status));
-        text += "Read them with `cresset show UUID`. Then run `cresset blocklist accept SOURCE` or `reject SOURCE`.\n";
+        text += "Read them with `cresset show UUID`. Then run `cresset blocklist approve SOURCE` or `reject SOURCE`.\n";
     }
 
     if status.withheld_by_pap {

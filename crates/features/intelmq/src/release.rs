@@ -143,7 +143,7 @@ impl SpoolPublisher {
             Ok(()) => Ok(true),
             // A retry would fail too, and the events are already acknowledged, so submit them for review.
             Err(error) if error.kind == ErrorKind::Invalid && self.context.publisher.check_ready().is_ok() => {
-                tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset contribution list`");
+                tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset review contribution list`");
                 Ok(false)
             }
             Err(error) => Err(error),

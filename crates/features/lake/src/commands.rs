@@ -1,4 +1,4 @@
-//! `cresset lake`: Parquet tables of what an account may see.
+//! `cresset connector lake`: Parquet tables of what an account may see.
 
 use std::path::PathBuf;
 
@@ -16,9 +16,9 @@ use crate::service::ExportRequest;
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] =
-    &["cresset lake export /var/spool/cresset/lake --account analytics", "cresset lake status"];
+    &["cresset connector lake export /var/spool/cresset/lake --account analytics", "cresset connector lake status"];
 
-/// The subcommands of `cresset lake`.
+/// The subcommands of `cresset connector lake`.
 #[derive(Debug, Subcommand)]
 pub enum LakeCommand {
     /// Write the tables to a directory, or bring an earlier export up to date.
@@ -36,7 +36,7 @@ pub enum LakeCommand {
     Status,
 }
 
-/// Runs `cresset lake`.
+/// Runs `cresset connector lake`.
 pub fn run(client: &ControlClient, command: &LakeCommand, output: Output) -> CommandResult {
     match command {
         LakeCommand::Export { directory, account, training } => {
@@ -65,7 +65,7 @@ fn format_export_summary(request: &ExportRequest, summary: &LakeSummary) -> Stri
     )
 }
 
-/// Formats one lake for `cresset lake status`. A lake is a directory or S3 bucket to which the hub keeps exporting
+/// Formats one lake for `cresset connector lake status`. A lake is a directory or S3 bucket to which the hub keeps exporting
 /// data for analysis. Returns a heading with its name and location, and a table of its content, health and row
 /// counts.
 fn format_status(lake: &LakeStatus) -> String {

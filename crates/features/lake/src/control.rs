@@ -1,4 +1,4 @@
-//! The control routes behind `cresset lake`.
+//! The control routes behind `cresset connector lake`.
 
 use std::sync::Arc;
 

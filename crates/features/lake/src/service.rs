@@ -24,12 +24,12 @@ pub struct LakeService {
     log: Arc<LocalLog>,
     part_weight: u64,
     pub(crate) jobs: Vec<Arc<LakeJob>>,
-    /// Allows only one `cresset lake export` at a time.
+    /// Allows only one `cresset connector lake export` at a time.
     exporting: Mutex<()>,
     pub(crate) stop: CancellationToken,
 }
 
-/// The request sent by `cresset lake export`.
+/// The request sent by `cresset connector lake export`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExportRequest {

@@ -82,7 +82,7 @@ impl MatchingService {
         }
         let snapshot = self.hub.membership();
         let unknown = self.config.as_ref()?.find_unknown_hub(snapshot.roster.hubs())?;
-        Some(Problem::hinted(format!("unknown hub `{unknown}` in `per_day_for`"), "`cresset peers` lists the hubs"))
+        Some(Problem::hinted(format!("unknown hub `{unknown}` in `per_day_for`"), "`cresset peer list` lists the hubs"))
     }
 
     pub(crate) fn describe_own_offer(&self, offered: &OfferRecord) -> OwnOffer {

@@ -1,4 +1,4 @@
-//! `cresset misp`: MISP servers that this hub exchanges events with.
+//! `cresset connector misp`: MISP servers that this hub exchanges events with.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use crate::connector::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorSt
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
-    "cresset misp list",
-    "cresset misp test national",
-    "cresset misp pull national",
-    "cresset misp push national",
-    "cresset misp status national",
-    "cresset misp withdraw national 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset connector misp list",
+    "cresset connector misp test national",
+    "cresset connector misp pull national",
+    "cresset connector misp push national",
+    "cresset connector misp status national",
+    "cresset connector misp withdraw national 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
 ];
 
-/// The subcommands of `cresset misp`.
+/// The subcommands of `cresset connector misp`.
 #[derive(Debug, Subcommand)]
 pub enum MispCommand {
     /// List the configured servers and feeds.
@@ -52,7 +52,7 @@ pub struct MispArguments {
     pub(crate) name: String,
 }
 
-/// Runs `cresset misp`.
+/// Runs `cresset connector misp`.
 pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> CommandResult {
     let route = |server: &MispArguments, action: &str| format!("/v1/misp/{}{action}", percent_encode(&server.name));
 

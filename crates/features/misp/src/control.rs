@@ -1,4 +1,4 @@
-//! The control routes behind `cresset misp`.
+//! The control routes behind `cresset connector misp`.
 
 use std::sync::Arc;
 

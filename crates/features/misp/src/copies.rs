@@ -74,11 +74,11 @@ fn describe_pulled_copy(fetched: ObjectVersion, withdrawn: ObjectVersion) -> (&'
 /// Returns the state of the copy on the server `name`, and advice for the operator.
 fn describe_pushed_copy(name: &str, entry: &SyncEntry, withdrawn: ObjectVersion) -> (&'static str, String) {
     match entry.outcome {
-        SyncOutcome::StillThere => ("still-there", format!("`cresset misp status {name}` says why")),
+        SyncOutcome::StillThere => ("still-there", format!("`cresset connector misp status {name}` says why")),
         SyncOutcome::Retracted => ("taken-back", AFTER_PUSH.to_owned()),
         SyncOutcome::Pushed | SyncOutcome::Incomplete if entry.version > withdrawn.0 => {
             ("taken-back", AFTER_PUSH.to_owned())
         }
-        _ => ("pending", format!("`cresset misp push {name}` retracts it now")),
+        _ => ("pending", format!("`cresset connector misp push {name}` retracts it now")),
     }
 }

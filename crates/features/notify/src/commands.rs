@@ -1,4 +1,4 @@
-//! `cresset notify`: the mail and webhook channels of the configuration.
+//! `cresset connector notify`: the mail and webhook channels of the configuration.
 
 use clap::Subcommand;
 use cresset_api::client::{ControlClient, percent_encode};
@@ -10,9 +10,9 @@ use crate::channel::ChannelStatus;
 use crate::control::ChannelList;
 
 /// The examples that `--help` shows.
-pub const EXAMPLES: &[&str] = &["cresset notify status", "cresset notify test duty"];
+pub const EXAMPLES: &[&str] = &["cresset connector notify status", "cresset connector notify test duty"];
 
-/// The subcommands of `cresset notify`.
+/// The subcommands of `cresset connector notify`.
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
     /// Show each channel's subscriptions, backlog and last error.
@@ -24,7 +24,7 @@ pub enum NotifyCommand {
     },
 }
 
-/// Runs `cresset notify`.
+/// Runs `cresset connector notify`.
 pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> CommandResult {
     match command {
         NotifyCommand::Status => {
@@ -45,7 +45,7 @@ pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> C
     }
 }
 
-/// Formats one channel for `cresset notify status`: what it reports, and whether delivery works.
+/// Formats one channel for `cresset connector notify status`: what it reports, and whether delivery works.
 fn format_channel(channel: &ChannelStatus) -> String {
     let mut table = Table::new(2);
     add_subscription_rows(&mut table, channel);

@@ -1,4 +1,4 @@
-//! The control routes behind `cresset notify`.
+//! The control routes behind `cresset connector notify`.
 
 use std::sync::Arc;
 

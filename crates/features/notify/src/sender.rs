@@ -181,7 +181,7 @@ fn check_may_send(channel: &Channel, item: &OutboxItem) -> Result<(), DeliveryEr
     if matches!(item, OutboxItem::Digest { .. } | OutboxItem::Warning(_))
         && channel.sources.hub.membership().stopped.is_some()
     {
-        return Err(Unavailable("releases are stopped; `cresset orders` shows who stopped them".to_owned()));
+        return Err(Unavailable("releases are stopped; `cresset audit orders` shows who stopped them".to_owned()));
     }
     Ok(())
 }

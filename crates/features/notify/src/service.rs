@@ -121,7 +121,7 @@ impl Notifier {
     pub(crate) fn find_slot(&self, name: &str) -> Result<&Arc<ChannelSlot>, ServiceError> {
         self.channels.iter().find(|slot| slot.configured.name == name).ok_or_else(|| {
             ServiceError::not_found_with_message(format!("no [[notify]] entry is named `{name}`"))
-                .with_hint("`cresset notify status` lists them")
+                .with_hint("`cresset connector notify status` lists them")
         })
     }
 

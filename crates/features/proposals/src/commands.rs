@@ -1,4 +1,4 @@
-//! `cresset proposals`.
+//! `cresset roster proposals`.
 
 use cresset_api::client::ControlClient;
 use cresset_api::output::format_warning_lines;
@@ -8,14 +8,14 @@ use cresset_hub::text::{escape_untrusted, format_utc_time};
 use crate::overview::{ProposalOverview, WaitingItem};
 
 /// The examples that `--help` shows.
-pub const EXAMPLES: &[&str] = &["cresset proposals"];
+pub const EXAMPLES: &[&str] = &["cresset roster proposals"];
 
-/// Runs `cresset proposals`.
+/// Runs `cresset roster proposals`.
 pub fn run(client: &ControlClient, output: Output) -> CommandResult {
     output.print_success(&client.get::<ProposalOverview>("/v1/proposals")?, format_overview)
 }
 
-/// Formats the output of `cresset proposals`: the roster, what waits for which officer, and when each hub's
+/// Formats the output of `cresset roster proposals`: the roster, what waits for which officer, and when each hub's
 /// certificate expires.
 fn format_overview(overview: &ProposalOverview) -> String {
     let expires = format_utc_time(overview.roster_expires);

@@ -1,4 +1,4 @@
-//! The control routes behind `cresset proposals` and `cresset renew`.
+//! The control routes behind `cresset roster proposals` and `cresset hub renew`.
 
 use std::sync::Arc;
 

@@ -143,7 +143,7 @@ impl ProposalService {
         }
         let reason = refusal.as_deref().unwrap_or("it has no new keys, or is no newer than the request that waits");
         Err(ServiceError::usage_error(format!("the hubs cannot carry this request: {reason}"))
-            .with_hint("repeat `cresset renew` with `--out FILE`, and send that file to an officer"))
+            .with_hint("repeat `cresset hub renew` with `--out FILE`, and send that file to an officer"))
     }
 
     fn is_isolated(&self) -> bool {

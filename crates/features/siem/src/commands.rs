@@ -1,4 +1,4 @@
-//! `cresset siem`: the streams of indicators to search engines and syslog servers.
+//! `cresset connector siem`: the streams of indicators to search engines and syslog servers.
 
 use clap::Subcommand;
 use cresset_api::client::ControlClient;
@@ -10,16 +10,16 @@ use crate::config::StreamContent;
 use crate::status::{StreamList, StreamStatus};
 
 /// The examples that `--help` shows.
-pub const EXAMPLES: &[&str] = &["cresset siem status"];
+pub const EXAMPLES: &[&str] = &["cresset connector siem status"];
 
-/// The subcommands of `cresset siem`.
+/// The subcommands of `cresset connector siem`.
 #[derive(Debug, Subcommand)]
 pub enum SiemCommand {
     /// Show each stream's indicators, backlog and last error.
     Status,
 }
 
-/// Runs `cresset siem`.
+/// Runs `cresset connector siem`.
 pub fn run(client: &ControlClient, command: &SiemCommand, output: Output) -> CommandResult {
     let SiemCommand::Status = command;
     let list: StreamList = client.get("/v1/siem")?;

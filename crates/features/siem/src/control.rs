@@ -1,4 +1,4 @@
-//! The control routes behind `cresset siem`.
+//! The control routes behind `cresset connector siem`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `cresset taxii`: collections of other servers that this hub polls.
+//! `cresset connector taxii`: collections of other servers that this hub polls.
 
 use clap::Subcommand;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
@@ -9,9 +9,9 @@ use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 use crate::client::{PollState, SourceList, SourceStatus};
 
 /// The examples that `--help` shows.
-pub const EXAMPLES: &[&str] = &["cresset taxii status", "cresset taxii poll partner"];
+pub const EXAMPLES: &[&str] = &["cresset connector taxii status", "cresset connector taxii poll partner"];
 
-/// The subcommands of `cresset taxii`.
+/// The subcommands of `cresset connector taxii`.
 #[derive(Debug, Subcommand)]
 pub enum TaxiiCommand {
     /// Show each collection's progress, rejected objects and last error.
@@ -26,7 +26,7 @@ pub enum TaxiiCommand {
     },
 }
 
-/// Runs `cresset taxii`.
+/// Runs `cresset connector taxii`.
 pub fn run(client: &ControlClient, command: &TaxiiCommand, output: Output) -> CommandResult {
     match command {
         TaxiiCommand::Status => {

@@ -1,4 +1,4 @@
-//! The control routes behind `cresset taxii`.
+//! The control routes behind `cresset connector taxii`.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ async fn poll_named_source(
 ) -> ApiResult<SourceStatus> {
     let poller = taxii.pollers().iter().find(|poller| poller.name() == name).ok_or_else(|| {
         ServiceError::not_found_with_message(format!("no [[taxii]] entry is named `{name}`"))
-            .with_hint("`cresset taxii status` lists them")
+            .with_hint("`cresset connector taxii status` lists them")
     })?;
     Ok(Json(poller.poll(query.from_start).await?))
 }

@@ -216,7 +216,7 @@ impl OperatorActionLog {
         let was_blocked = self.update_restrictions(|restrictions| restrictions.unblock(&hub.id))?;
         if !was_blocked {
             return Err(ServiceError::usage_error(format!("{} is not blocked here", format_hub_name(&hub)))
-                .with_hint("`cresset peers` shows the status of every hub"));
+                .with_hint("`cresset peer list` shows the status of every hub"));
         }
 
         self.log.log_event(HubEvent::PeerOrder { hub: hub.id, order: PeerOrder::Unblock });
@@ -306,7 +306,7 @@ impl OperatorActionLog {
         self.for_each_action(|OperatorActionRecord { order, by }| {
             if needle.is_in_text(&order) || needle.is_in_text(&by.reason) {
                 let action = format!("the action of user {} at {}", by.uid, format_utc_time(by.at));
-                found.push(format!("{action} in `cresset orders`: auditors rely on that record"));
+                found.push(format!("{action} in `cresset audit orders`: auditors rely on that record"));
             }
         })?;
         Ok(found)
@@ -377,7 +377,7 @@ impl OperatorActionLog {
             snapshot.roster.find(text).map_err(|error| ServiceError::not_found_with_message(error.to_string()))?;
         if hub.id == self.log.me {
             return Err(ServiceError::usage_error("you named the local hub")
-                .with_hint("to stop this hub's sharing, use `cresset release stop`"));
+                .with_hint("to stop this hub's sharing, use `cresset sharing stop`"));
         }
         Ok(hub.clone())
     }
@@ -422,7 +422,7 @@ pub fn list_restriction_warnings(snapshot: &MembershipSnapshot, me: &HubId) -> V
     }
 
     if let Some(order) = &snapshot.stopped {
-        warnings.push(format!("releases are stopped by {order}; `cresset release start` ends it"));
+        warnings.push(format!("releases are stopped by {order}; `cresset sharing start` ends it"));
     }
     warnings
 }

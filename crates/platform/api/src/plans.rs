@@ -242,7 +242,7 @@ fn add_approval_if_new(approvals: &mut Vec<PlanApproval>, approval: &PlanApprova
 fn check_expanded_plan_size(plan: &PlanFile) -> Result<(), ServiceError> {
     if plan.answers() > DRAWN_MAX {
         return Err(ServiceError::usage_error("the plan is too large to be shown by itself")
-            .with_hint("name its document too: `cresset plan show PLAN FILE`"));
+            .with_hint("name its document too: `cresset review plan show PLAN FILE`"));
     }
     Ok(())
 }

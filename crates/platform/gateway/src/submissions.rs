@@ -300,7 +300,7 @@ impl SubmissionQueue {
         submission: &Submission,
         document: &[u8],
     ) -> Result<(), ServiceError> {
-        let hint = format!("`cresset contribution refuse {}`", number.0);
+        let hint = format!("`cresset review contribution reject {}`", number.0);
         if let Some(id) = self.publisher.find_foreign_stix_id(&submission.to_ownership_claim(), document)? {
             return Err(ServiceError::usage_error(format!("somebody else publishes {id} already")).with_hint(hint));
         }

@@ -105,7 +105,7 @@ pub(super) fn check_data_keys(config: &Config, status: Option<&StatusResponse>) 
 
 pub(super) fn check_pending_contributions(status: &StatusResponse) -> Option<Finding> {
     let message = || format!("{} contributions wait for an operator to publish or refuse them", status.contributions);
-    (status.contributions > 0).then(|| Finding::warn("contributions", message(), "`cresset contribution list`"))
+    (status.contributions > 0).then(|| Finding::warn("contributions", message(), "`cresset review contribution list`"))
 }
 
 /// Compares the clock with the roster's date, and with the other hubs' clocks.

@@ -15,7 +15,7 @@ const RESTART: &str = "start or restart the hub, which updates the escrow or log
 /// Compares the escrow with the operator's choice and the roster. `None` before enrolment.
 pub(super) fn check_escrow(config: &Config, data_dir: &DataDir) -> Option<Finding> {
     if matches!(data_dir.is_token_recovery_pending(), Ok(true)) {
-        let remedy = "when the officers have signed, run `cresset recover` with --welcome or --desk";
+        let remedy = "when the officers have signed, run `cresset hub recover` with --welcome or --desk";
         return Some(Finding::fail(CHECK, "the recovery on a new token is not finished", remedy));
     }
 
@@ -43,7 +43,7 @@ pub(super) fn check_escrow(config: &Config, data_dir: &DataDir) -> Option<Findin
         (Some(true), Ok(seal)) if seal.recovery_key() != listed => Finding::warn(
             CHECK,
             format!("sealed to the recovery key {}, but the roster lists another", fingerprint(seal.recovery_key())),
-            "after a restore, run `cresset recover` with the newest recovery file; if nobody here asked for a new key, call the officers",
+            "after a restore, run `cresset hub recover` with the newest recovery file; if nobody here asked for a new key, call the officers",
         ),
         (Some(true), Ok(_)) => Finding::ok(CHECK, format!("sealed to the recovery key {}", fingerprint(listed))),
     })

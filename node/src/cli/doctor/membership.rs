@@ -15,7 +15,7 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_token::TokenCheck as Finding;
 use rustls::pki_types::CertificateDer;
 
-const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the officers' welcome file";
+const ENROL: &str = "`cresset hub enrol request`, then `cresset hub enrol finish` with the officers' welcome file";
 
 /// Checks, for `cresset doctor`, whether this hub is a working member of its consortium. Reads the roster, the
 /// member list signed by the consortium's officers, from disk, so the hub need not run. `networks` names the
@@ -24,7 +24,7 @@ const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with t
 pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
     // The consortium's id is the trust anchor against which rosters are verified.
     let Ok(consortium) = data_dir.load_consortium_id() else {
-        return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")];
+        return vec![Finding::fail("consortium", "not set", "`cresset hub init --consortium ID`")];
     };
     let now = system_clock()();
     let mut findings = vec![Finding::ok("consortium", consortium.to_string())];
@@ -127,12 +127,13 @@ fn check_emergency_stops(home: &DataDir) -> Option<Finding> {
     let blocked = (!brake.blocked.is_empty()).then(|| format!("{} hubs are blocked here", brake.blocked.len()));
     let messages: Vec<String> = releases.into_iter().chain(blocked).collect();
     const REMEDY: &str =
-        "`cresset release start` and `cresset peer unblock HUB` end it; `cresset status` has the reasons";
+        "`cresset sharing start` and `cresset peer unblock HUB` end it; `cresset status` has the reasons";
     (!messages.is_empty()).then(|| Finding::warn("brake", messages.join("; "), REMEDY))
 }
 
 fn check_certificate_in_roster(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {
-    const RENEW: &str = "`cresset renew --certificate-only`, and `cresset enrol finish` with what the officers issue";
+    const RENEW: &str =
+        "`cresset hub renew --certificate-only`, and `cresset hub enrol finish` with what the officers issue";
     let certificates = match home.load_certificates() {
         Ok(certificates) => certificates,
         Err(error) => return Some(Finding::fail("certificate", error.to_string(), ENROL)),

@@ -21,7 +21,7 @@ fn test_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {
         Err(error) => return vec![Finding::fail("misp", format!("{}: {error}", server.name), "see the hub's log")],
     };
     if let Some(error) = test.error {
-        let remedy = "`cresset misp test` says more; docs/guides/misp.md";
+        let remedy = "`cresset connector misp test` says more; docs/guides/misp.md";
         return vec![Finding::fail("misp", format!("{}: {error}", server.name), remedy)];
     }
 

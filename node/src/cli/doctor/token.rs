@@ -53,7 +53,7 @@ fn check_keys(data_dir: &DataDir, stores: &KeyStores, keys: &dyn KeyStore) -> Ve
     }
     if !missing.is_empty() {
         let finding = format!("missing or unusable: {}", missing.join(", "));
-        let advice = "is this the right token? Before enrolment, `cresset enrol request` makes what is missing";
+        let advice = "is this the right token? Before enrolment, `cresset hub enrol request` makes what is missing";
         return vec![Finding::fail("keys", finding, advice)];
     }
 
@@ -93,7 +93,7 @@ fn check_former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeySt
         Ok(needed) => Finding::warn(
             CHECK,
             format!("still needed for: {}", needed.join(", ")),
-            "`cresset renew` asks for keys on the new token; docs/guides/rotate.md has the steps",
+            "`cresset hub renew` asks for keys on the new token; docs/guides/rotate.md has the steps",
         ),
         Err(error) => Finding::fail(CHECK, error.to_string(), "keep the former token until this check passes"),
     }
@@ -230,7 +230,7 @@ fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
 fn check_encryption_keys(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     const CHECK: &str = "encryption keys";
     match home.unwrap_encryption_keys(keys, &names.wrapping) {
-        Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset enrol request` makes them"),
+        Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset hub enrol request` makes them"),
         Ok(held) => Finding::ok(CHECK, format!("{} unwrapped", held.len())),
         Err(DataDirError::KeyStore(error)) => Finding::fail(
             CHECK,

@@ -1,4 +1,4 @@
-//! `cresset enrol finish`.
+//! `cresset hub enrol finish`.
 
 use std::path::{Path, PathBuf};
 
@@ -37,7 +37,7 @@ pub(crate) struct EnrolFinishArguments {
     desk: Option<String>,
 }
 
-/// Runs `cresset enrol finish`, the last step of joining a consortium. Installs the welcome bundle, which holds the
+/// Runs `cresset hub enrol finish`, the last step of joining a consortium. Installs the welcome bundle, which holds the
 /// hub's certificate and the signed member list (roster). The bundle comes from a file, or is fetched from the
 /// certificate authority's online service (the desk). Works whether or not the hub is running.
 pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {

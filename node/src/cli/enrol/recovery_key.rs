@@ -31,7 +31,7 @@ pub(super) fn find_or_create_recovery_key(
 ) -> Result<(EncryptionPublicKey, bool), NodeError> {
     if let Some(key) = find_roster_recovery_key(home, now)? {
         return if replace {
-            Err(NodeError::RecoveryKeyKept("the roster lists it already; use `cresset renew --keys recovery`"))
+            Err(NodeError::RecoveryKeyKept("the roster lists it already; use `cresset hub renew --keys recovery`"))
         } else {
             Ok((key, false))
         };
@@ -47,7 +47,7 @@ pub(super) fn find_or_create_recovery_key(
     }
 }
 
-/// `cresset enrol check-recovery-key`.
+/// `cresset hub enrol check-recovery-key`.
 pub(super) fn check_recovery_key(config: &Config, path: &Path, output: Output) -> NodeCommandResult {
     let home = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
     let key = find_roster_recovery_key(&home, system_clock()())?.ok_or(NodeError::NotEnrolled)?;

@@ -1,4 +1,4 @@
-//! `cresset enrol request`.
+//! `cresset hub enrol request`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct EnrolRequestArguments {
-    /// Consortium id from an officer, or a file that contains it. Not needed after `cresset init`.
+    /// Consortium id from an officer, or a file that contains it. Not needed after `cresset hub init`.
     #[arg(long, value_name = "ID")]
     pub(crate) consortium: Option<String>,
     /// Two-letter country code of the Member State, such as AT.
@@ -84,7 +84,7 @@ struct EnrolRequestReport {
     recovery_key_fingerprint: String,
 }
 
-/// Runs `cresset enrol request`, the first step of joining a consortium. Creates the hub's keys and writes two
+/// Runs `cresset hub enrol request`, the first step of joining a consortium. Creates the hub's keys and writes two
 /// files: the signed application for the consortium's officers, and a recovery file, which the operator keeps
 /// offline to rebuild the hub after losing its disk. The command may be repeated.
 pub(super) fn create_keys_and_enrolment_request(
@@ -94,7 +94,7 @@ pub(super) fn create_keys_and_enrolment_request(
 ) -> NodeCommandResult {
     let now = system_clock()();
 
-    // With `--consortium`, set up the data directory here. Otherwise `cresset init` must have done so.
+    // With `--consortium`, set up the data directory here. Otherwise `cresset hub init` must have done so.
     if let Some(text) = &arguments.consortium {
         init::create_data_dir(config, &init::parse_or_load_consortium_id(text)?)?;
     }
@@ -229,7 +229,7 @@ fn format_report(report: &EnrolRequestReport) -> String {
 
     format!(
         "Enrolment request of {}, valid for 14 days.\n{}\nNext: send the request to the officers, and tell them the digest \
-         over a second channel.\nWhen they have signed: `cresset enrol finish --desk HOST:PORT`, or `cresset enrol finish FILE`.\n",
+         over a second channel.\nWhen they have signed: `cresset hub enrol finish --desk HOST:PORT`, or `cresset hub enrol finish FILE`.\n",
         report.domain,
         table.render()
     )

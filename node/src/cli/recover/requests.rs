@@ -1,4 +1,4 @@
-//! `cresset recover --request`: asks the officers for a new certificate, or for new keys.
+//! `cresset hub recover --request`: asks the officers for a new certificate, or for new keys.
 
 use std::path::Path;
 
@@ -38,7 +38,7 @@ pub(super) fn request_welcome(
     let report = RequestReport { request: path.display().to_string(), digest: HEXLOWER.encode(&request.digest()) };
     Ok(output.print_success(&report, |report| {
         format!(
-            "{} written, digest {}.\nNext: the officers run `cresset-pki issue --request FILE --welcome WELCOME`; then `cresset recover` with \
+            "{} written, digest {}.\nNext: the officers run `cresset-pki issue --request FILE --welcome WELCOME`; then `cresset hub recover` with \
              --welcome.\n",
             report.request, report.digest
         )
@@ -95,7 +95,7 @@ fn format_recovery_request(report: &RequestReport, supplement: Option<&Path>) ->
         "The new token now opens this hub's data. Its signing keys wait for the officers.\n{}\nNext:\n  \
          1. Send the request to the officers within 14 days, and read the digest to each of them by telephone.\n  \
          2. They run `cresset-pki continue FILE`, and another hub imports their roster.\n  \
-         3. Run `cresset recover --recovery-key FILE` with --welcome FILE or --desk HOST:PORT.\n",
+         3. Run `cresset hub recover --recovery-key FILE` with --welcome FILE or --desk HOST:PORT.\n",
         table.render()
     )
 }

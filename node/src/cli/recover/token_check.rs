@@ -11,12 +11,12 @@ use crate::cli::error::NodeError;
 use crate::config::Config;
 use crate::key_stores;
 
-const RECOVER: &str = "`cresset recover --recovery-key FILE` while peers can be reached, and then start the hub. See docs/guides/recovery.md.";
-const REPLACE_TOKEN: &str = "attach the hub's own token or, if that is lost, run `cresset recover --recovery-key FILE --new-token \
+const RECOVER: &str = "`cresset hub recover --recovery-key FILE` while peers can be reached, and then start the hub. See docs/guides/recovery.md.";
+const REPLACE_TOKEN: &str = "attach the hub's own token or, if that is lost, run `cresset hub recover --recovery-key FILE --new-token \
                              --request FILE`. See docs/guides/lose-a-token.md.";
 const FIND_TOKEN: &str = "attach the hub's own token. If that is lost, see docs/guides/lose-a-token.md.";
 
-/// What `cresset restore` says about the token.
+/// What `cresset hub restore` says about the token.
 pub(crate) struct RestoreAdvice {
     pub(crate) warning: Option<String>,
     pub(crate) next_step: &'static str,

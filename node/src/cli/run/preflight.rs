@@ -1,4 +1,4 @@
-//! What a start would refuse in a configuration, for `cresset config check` and for a reload.
+//! What a start would refuse in a configuration, for `cresset hub config check` and for a reload.
 
 use std::net::SocketAddr;
 

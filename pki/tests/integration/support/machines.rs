@@ -75,7 +75,7 @@ impl Machines {
         (hub, shown + &rest)
     }
 
-    /// Stands for `cresset recover --new-token`: writes a request after a `change`, and returns it with the new keys.
+    /// Stands for `cresset hub recover --new-token`: writes a request after a `change`, and returns it with the new keys.
     pub(crate) fn write_recovery(
         &mut self,
         old: &Hub,
@@ -171,7 +171,7 @@ impl Machines {
         RosterChain::verify_file(&self.consortium.id(), &file, self.now(), &Verifier).unwrap()
     }
 
-    /// Stands for `cresset enrol finish`: returns the hub's certificate from the last packet, which must be a fresh one.
+    /// Stands for `cresset hub enrol finish`: returns the hub's certificate from the last packet, which must be a fresh one.
     pub(crate) fn hub_finishes(&mut self, hub: &Hub) -> Certificate {
         assert!(self.hub_imports().effective().is_active(&hub.body.hub));
         let welcome = WelcomeBundle::from_bytes(self.last_packet().welcome(&hub.body.hub).unwrap()).unwrap();

@@ -76,7 +76,7 @@ fn check_backed_up_openings_recovered(recovered: &RecoverOutput, backed_up: &Bac
     Ok(())
 }
 
-/// Says what `cresset recover` brought back.
+/// Says what `cresset hub recover` brought back.
 fn format_recovery(recovered: &RecoverOutput, elapsed: Duration) -> String {
     format!(
         "{} leaves, {} of {} private openings from {} backups and {} published views are back after {:.1} s; {} views are \

@@ -1,4 +1,4 @@
-//! Runs every restricting command between a backup and a restore. The restriction must survive, or `cresset restore` must tell the
+//! Runs every restricting command between a backup and a restore. The restriction must survive, or `cresset hub restore` must tell the
 //! operator to repeat it.
 
 mod cases;
@@ -241,7 +241,7 @@ impl<'a> RestrictionsScenario<'a> {
         Ok(id)
     }
 
-    /// Stops the hub, deletes what is lost, and returns what `cresset restore` prints.
+    /// Stops the hub, deletes what is lost, and returns what `cresset hub restore` prints.
     fn simulate_loss_and_restore(&mut self, loss: DataLossExtent, backup: &str) -> Result<String> {
         self.network.stop_hub(AT)?;
         let data = self.network.hub(AT).site.data_directory();

@@ -46,11 +46,11 @@ pub(crate) struct MemberHubRow {
 /// What to do about a failing connection to an external system. Commands are in backticks.
 pub(crate) fn suggest_connection_remedy(TargetStatus { kind, name, error, .. }: &TargetStatus) -> String {
     error.as_ref().and_then(|error| error.hint.clone()).unwrap_or_else(|| match kind.as_str() {
-        "misp" | "feed" => format!("`cresset misp test {name}` checks the server and the key"),
+        "misp" | "feed" => format!("`cresset connector misp test {name}` checks the server and the key"),
         "transfer_in" | "transfer_out" => "`cresset transfer status` has the details".to_owned(),
-        "taxii" => format!("`cresset taxii poll {name}` tries again"),
+        "taxii" => format!("`cresset connector taxii poll {name}` tries again"),
         _ => format!(
-            "check the server, and its `{kind}` section with `cresset config check`; the hub retries and loses nothing"
+            "check the server, and its `{kind}` section with `cresset hub config check`; the hub retries and loses nothing"
         ),
     })
 }

@@ -163,7 +163,7 @@ impl WithdrawalRegister {
         let copy = copy.ok_or_else(|| ServiceError::not_found_with_message("this hub has no such withdrawn copy"))?;
         if copy.state == CopyState::Held {
             return Err(ServiceError::usage_error("the copy is under a legal hold")
-                .with_hint("release the hold first, with `cresset legal-hold release`"));
+                .with_hint("release the hold first, with `cresset object legal-hold remove`"));
         }
 
         let request = ConfirmDestructionRequest { object: Some(object.hyphenated()), from: None, reason };

@@ -62,10 +62,10 @@ fn build_item(pending: PendingSummary) -> WorkItem {
     let PendingSummary { kind, id, object, title, tlp, source, reason, since, due } = pending;
     let command = match kind {
         PendingKind::Received | PendingKind::Review => format!("cresset review show {id}"),
-        PendingKind::Contribution => format!("cresset contribution show {id}"),
-        PendingKind::Hold => "cresset publish waiting".to_owned(),
+        PendingKind::Contribution => format!("cresset review contribution show {id}"),
+        PendingKind::Hold => "cresset review waiting".to_owned(),
         // A plan of the console exists only there.
-        PendingKind::Plan => "cresset console link".to_owned(),
+        PendingKind::Plan => "cresset account link".to_owned(),
     };
 
     let kind = to_work_kind(kind);

@@ -46,5 +46,5 @@ fn build_ambiguous_account_error(accounts: &[&Arc<Account>]) -> ServiceError {
     let names: Vec<_> =
         accounts.iter().take(LISTED_MAX).map(|account| format!("{} ({})", account.name, account.id)).collect();
     ServiceError::usage_error(format!("{} accounts can sign in: {}", accounts.len(), names.join(", ")))
-        .with_hint("name one: cresset console link ACCOUNT")
+        .with_hint("name one: cresset account link ACCOUNT")
 }

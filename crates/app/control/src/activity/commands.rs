@@ -1,4 +1,4 @@
-//! `cresset account activity` and `cresset activity`.
+//! `cresset account activity` and `cresset audit activity`.
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};

@@ -63,7 +63,7 @@ pub fn list_warnings(report: &ActivityReport) -> Vec<String> {
         warnings.push(format!("there are {} earlier gaps", report.gaps.len() - NAMED_GAPS_MAX));
     }
     if report.unreadable > 0 {
-        warnings.push(format!("{} records cannot be read; run `cresset activity verify`", report.unreadable));
+        warnings.push(format!("{} records cannot be read; run `cresset audit activity verify`", report.unreadable));
     }
     if report.omitted > 0 {
         warnings.push(format!("{} records do not fit into these lists; choose a shorter period", report.omitted));

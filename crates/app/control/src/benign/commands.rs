@@ -1,4 +1,4 @@
-//! `cresset benign`: values that are kept out of block lists and detection streams.
+//! `cresset blocklist benign`: values that are kept out of block lists and detection streams.
 
 use std::path::{Path, PathBuf};
 

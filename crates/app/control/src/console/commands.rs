@@ -1,4 +1,4 @@
-//! `cresset console link`: creates sign-in links for the web console.
+//! `cresset account link`: creates sign-in links for the web console.
 
 use clap::Subcommand;
 use cresset_api::client::ControlClient;

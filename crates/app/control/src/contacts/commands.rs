@@ -1,4 +1,4 @@
-//! `cresset contacts`.
+//! `cresset peer contacts`.
 
 use std::path::{Path, PathBuf};
 

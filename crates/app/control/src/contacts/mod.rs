@@ -107,7 +107,7 @@ impl ContactService {
         let contacts = match request {
             ContactsRequest::State { contacts } if contacts.is_empty() => {
                 return Err(ServiceError::usage_error("the contact list is empty")
-                    .with_hint("to remove all contacts, run `cresset contacts erase`"));
+                    .with_hint("to remove all contacts, run `cresset peer contacts erase`"));
             }
             ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
             ContactsRequest::Renew => match self.load_own_card()? {
@@ -153,7 +153,7 @@ impl ContactService {
             Ok(Some(card)) if card.contacts.is_empty() => None,
             Ok(Some(card)) if now.0.saturating_sub(card.confirmed.0) < CONFIRM_SECONDS => None,
             Ok(Some(_)) => {
-                Some("nobody has confirmed this hub's contacts for half a year: `cresset contacts`".to_owned())
+                Some("nobody has confirmed this hub's contacts for half a year: `cresset peer contacts`".to_owned())
             }
             Ok(None) => Some(format!("the other hubs do not know whom to call here: {STATE}")),
             Err(error) => Some(format!("contacts cannot be read: {error}")),
@@ -166,7 +166,7 @@ impl ContactService {
     }
 }
 
-const STATE: &str = "`cresset contacts state FILE`";
+const STATE: &str = "`cresset peer contacts state FILE`";
 
 fn parse_card(stored: &StoredContacts) -> Result<ContactCard, ServiceError> {
     ContactCard::from_bytes(&stored.card).map_err(ServiceError::integrity_error)

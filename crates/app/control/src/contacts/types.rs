@@ -3,7 +3,7 @@
 use cresset_protocol::membership::contacts::Contact;
 use serde::{Deserialize, Serialize};
 
-/// A person or team, as in responses, requests and the file that `cresset contacts state` reads.
+/// A person or team, as in responses, requests and the file that `cresset peer contacts state` reads.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ContactEntry {

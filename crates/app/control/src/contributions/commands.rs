@@ -1,4 +1,4 @@
-//! `cresset contribution`: reviews the documents that accounts have submitted.
+//! `cresset review contribution`: reviews the documents that accounts have submitted.
 
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ pub enum ContributionCommand {
     List,
     /// Show a contribution.
     Show {
-        /// Its number in `cresset contribution list`.
+        /// Its number in `cresset review contribution list`.
         id: u64,
         /// Also save the document to a file, for example to make a plan for approval.
         #[arg(long, short, value_name = "FILE")]
@@ -26,7 +26,7 @@ pub enum ContributionCommand {
     },
     /// Approve a contribution and publish it, under the same rules as `cresset publish`.
     Publish {
-        /// Its number in `cresset contribution list`.
+        /// Its number in `cresset review contribution list`.
         id: u64,
         /// Sharing groups by name or id, comma-separated.
         #[arg(long, value_name = "GROUP,..")]
@@ -40,7 +40,7 @@ pub enum ContributionCommand {
     },
     /// Reject a contribution. The author of a MISP event sees the reason; any other document is deleted.
     Refuse {
-        /// Its number in `cresset contribution list`.
+        /// Its number in `cresset review contribution list`.
         id: u64,
         /// Reason; shown to the author.
         #[arg(long, value_name = "TEXT")]
@@ -48,7 +48,7 @@ pub enum ContributionCommand {
     },
 }
 
-/// Runs a `cresset contribution` subcommand and prints its result.
+/// Runs a `cresset review contribution` subcommand and prints its result.
 pub fn run_contribution_command(
     client: &ControlClient,
     command: &ContributionCommand,

@@ -1,4 +1,4 @@
-//! Text output of `cresset contribution`.
+//! Text output of `cresset review contribution`.
 
 use cresset_api::Table;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
@@ -18,7 +18,7 @@ pub fn render_list(answer: &ContributionList) -> String {
         let title = if line.taken { format!("{} (UUID taken)", line.title) } else { line.title.clone() };
         table.add_row([&line.id.to_string(), &format_utc_time(line.since), &line.organisation, &line.account, &title]);
     }
-    format!("{}\n`cresset contribution show ID` shows the details.\n", table.render())
+    format!("{}\n`cresset review contribution show ID` shows the details.\n", table.render())
 }
 
 /// Renders a contribution's content and the possible next steps.
@@ -29,9 +29,9 @@ pub fn render_contribution(answer: &ContributionResponse) -> String {
     let refusal = if media_type.is_some() { "deletes it" } else { "rejects it and tells its author why" };
     format!(
         "{}\n{}\nWhat you can do\n\
-             * `cresset contribution publish {id} --dry-run` says who would get what\n\
-             * `cresset contribution publish {id}` publishes it\n\
-             * `cresset contribution refuse {id} --reason ...` {refusal}\n",
+             * `cresset review contribution approve {id} --dry-run` says who would get what\n\
+             * `cresset review contribution approve {id}` publishes it\n\
+             * `cresset review contribution reject {id} --reason ...` {refusal}\n",
         render_metadata_table(answer),
         render_units(answer)
     )

@@ -227,7 +227,7 @@ fn list_directory_warnings(directory: &Path, name: &str) -> Result<Vec<String>, 
         && last != name
     {
         warnings.push(format!(
-            "`cresset restore` would take {last} for the newest backup. Make that folder writable, or move it away"
+            "`cresset hub restore` would take {last} for the newest backup. Make that folder writable, or move it away"
         ));
     }
     for path in other_key_copies(directory, name)? {

@@ -39,7 +39,7 @@ fn render_findings(answer: &FsckResponse) -> String {
     if answer.findings.iter().any(FsckFinding::concerns_undecryptable_objects) {
         text.push_str(&format!(
             "{} objects cannot be read. If their data keys are lost, a backup from before the loss recovers all of them: \
-             move db/ and erase/ aside and run `cresset restore`. `--repair --discard-unreadable` discards those that cannot \
+             move db/ and erase/ aside and run `cresset hub restore`. `--repair --discard-unreadable` discards those that cannot \
              be recovered.\n",
             answer.unreadable_objects
         ));

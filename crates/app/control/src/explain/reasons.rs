@@ -320,8 +320,9 @@ fn load_policy_engine_for_decision(
     };
     let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
     Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {
-        ServiceError::usage_error("the decision was made by another version of this program")
-            .with_hint("export its record with `cresset export`, and read it with that version of `cresset-audit`")
+        ServiceError::usage_error("the decision was made by another version of this program").with_hint(
+            "export its record with `cresset audit export`, and read it with that version of `cresset-audit`",
+        )
     })
 }
 

@@ -267,7 +267,7 @@ impl BundleExporter<'_> {
         let snapshot = self.membership.snapshot();
         let hubs: Result<Vec<_>, _> = names.iter().map(|name| snapshot.roster.find(name).cloned()).collect();
         let mut hubs =
-            hubs.map_err(|error| ServiceError::usage_error(error).with_hint("`cresset peers` lists the hubs"))?;
+            hubs.map_err(|error| ServiceError::usage_error(error).with_hint("`cresset peer list` lists the hubs"))?;
         hubs.sort_by_key(|hub| hub.id);
         hubs.dedup_by_key(|hub| hub.id);
         Ok(if hubs.iter().any(|hub| hub.id == self.me) { Vec::new() } else { hubs })

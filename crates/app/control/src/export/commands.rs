@@ -1,4 +1,4 @@
-//! `cresset export`: an audit bundle.
+//! `cresset audit export`: an audit bundle.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `cresset history`.
+//! `cresset sharing history`.
 
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
@@ -43,5 +43,5 @@ pub fn run_history_command(client: &ControlClient, arguments: &HistoryArguments,
             (client.post("/v1/history/retry", &HistoryRetryRequest { reason: reason.clone() })?, "Started")
         }
     };
-    output.print_success(&progress, |_| format!("{result}. `cresset history` shows the progress.\n"))
+    output.print_success(&progress, |_| format!("{result}. `cresset sharing history` shows the progress.\n"))
 }

@@ -3,7 +3,7 @@
 use cresset_hub::history::{HistoryProgress, HistoryState, IncomingHistory, OutgoingHistory};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-/// Renders the output of `cresset history`.
+/// Renders the output of `cresset sharing history`.
 pub(super) fn render_progress(progress: &HistoryProgress) -> String {
     let lines = format_progress_lines(progress);
     if lines.is_empty() {
@@ -31,7 +31,7 @@ fn describe_outgoing_history_progress(history: &OutgoingHistory) -> String {
     let state = match (history.state, history.reached) {
         (HistoryState::Sending, Some(reached)) => format!("sending, now at {}", format_utc_time(reached)),
         (HistoryState::NeedsApproval, _) => format!(
-            "{awaiting_approval} with TLP:AMBER waiting for `cresset history approve {}`",
+            "{awaiting_approval} with TLP:AMBER waiting for `cresset sharing history approve {}`",
             group.unwrap_or_default()
         ),
         (state, _) => state.to_string(),

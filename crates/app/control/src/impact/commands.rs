@@ -1,4 +1,4 @@
-//! `cresset impact`.
+//! `cresset peer impact`.
 
 use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder};
@@ -68,7 +68,7 @@ fn render_held(answer: &ImpactResponse) -> String {
     }
     if answer.held_unreadable > 0 {
         text.push_str(&format!(
-            "NOT COMPLETE: {} earlier records are missing; `cresset recover` brings them back.\n",
+            "NOT COMPLETE: {} earlier records are missing; `cresset hub recover` brings them back.\n",
             answer.held_unreadable
         ));
     }
@@ -111,7 +111,7 @@ pub(crate) fn render_caveats(answer: &ImpactResponse) -> String {
         ));
     }
     if answer.unreadable > 0 {
-        text.push_str(&format!("NOT COMPLETE: {} records are missing, and may contain further releases; `cresset recover` brings them back.\n", answer.unreadable));
+        text.push_str(&format!("NOT COMPLETE: {} records are missing, and may contain further releases; `cresset hub recover` brings them back.\n", answer.unreadable));
     }
     text
 }

@@ -29,7 +29,7 @@ pub struct InboxEntry {
 /// A Unix user or an account.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Person {
-    /// The number by which `cresset orders` knows the person.
+    /// The number by which `cresset audit orders` knows the person.
     pub user: u32,
     pub name: String,
 }

@@ -1,4 +1,4 @@
-//! `cresset leave`.
+//! `cresset hub leave`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -95,7 +95,7 @@ fn render_dry_run(answer: &LeavingResponse, holds: &[RetainedObject]) -> String 
     format!(
         "{domain} would leave the consortium for good. Nothing has changed yet.\n\nDestroyed, and stated in its log object by object:\n{}\nKept on \
          legal grounds, and stated:\n{retained}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
-         and its log at every other hub.\n{waiting}\nTo leave: cresset leave --confirm {domain} --reason TEXT --out FILE\n",
+         and its log at every other hub.\n{waiting}\nTo leave: cresset hub leave --confirm {domain} --reason TEXT --out FILE\n",
         render_data_leaving_would_destroy(answer),
         domain = answer.domain,
     )

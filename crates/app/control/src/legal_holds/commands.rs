@@ -1,4 +1,4 @@
-//! `cresset legal-hold`.
+//! `cresset object legal-hold`.
 
 use clap::Subcommand;
 use cresset_api::client::ControlClient;

@@ -156,12 +156,12 @@ fn render_empty_page(arguments: &ListArguments) -> String {
         .filter_map(|(name, value)| Some(format!("--{name} {}", escape_untrusted(value?))));
     let since = arguments.since.map(|since| format!("--since {}", format_utc_time(since)));
     let filters = since.into_iter().chain(given).collect::<Vec<_>>().join(" ");
-    let held = "Objects that wait for review are not listed here: see `cresset held`.";
+    let held = "Objects that wait for review are not listed here: see `cresset review held`.";
     match (&arguments.cursor, filters.is_empty()) {
         (Some(_), _) => "No older objects.\n".to_owned(),
         (None, false) => format!("No object matches {filters}.\n{held}\n"),
         (None, true) => format!(
-            "This hub has no objects yet. `cresset publish FILE` publishes one; `cresset peers` shows whether other hubs are \
+            "This hub has no objects yet. `cresset publish FILE` publishes one; `cresset peer list` shows whether other hubs are \
              connected.\n{held}\n"
         ),
     }

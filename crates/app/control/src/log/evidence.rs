@@ -1,4 +1,4 @@
-//! `cresset evidence`: lists forked logs and writes the proofs to files.
+//! `cresset audit evidence`: lists forked logs and writes the proofs to files.
 
 use std::path::PathBuf;
 

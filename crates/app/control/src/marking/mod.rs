@@ -1,4 +1,4 @@
-//! `cresset marking`: how the labels of a document are read.
+//! `cresset policy marking`: how the labels of a document are read.
 
 pub mod text;
 

@@ -1,4 +1,4 @@
-//! Output of `cresset marking`: a document's marking, the elements that differ from it, and warnings.
+//! Output of `cresset policy marking`: a document's marking, the elements that differ from it, and warnings.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use serde::Serialize;
 
-/// The output of `cresset marking`.
+/// The output of `cresset policy marking`.
 #[derive(Debug, Serialize)]
 pub struct MarkingResponse {
     documents: Vec<DocumentView>,

@@ -1,4 +1,4 @@
-//! `cresset peer`, `cresset sharing` and `cresset orders`.
+//! `cresset peer`, `cresset sharing` and `cresset audit orders`.
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};

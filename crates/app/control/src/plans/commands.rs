@@ -1,4 +1,4 @@
-//! `cresset plan`.
+//! `cresset review plan`.
 
 use std::path::PathBuf;
 

@@ -79,7 +79,7 @@ pub struct PublishArguments {
     /// Try these national policies in the dry run: a .cedar file or a directory of them.
     #[arg(long, value_name = "POLICIES", requires = "dry_run", conflicts_with = "plan_out")]
     pub(crate) policy: Option<PathBuf>,
-    /// Save the plan to a file, for `cresset plan approve` and --plan.
+    /// Save the plan to a file, for `cresset review plan approve` and --plan.
     #[arg(long, value_name = "PLAN", requires = "dry_run")]
     pub(crate) plan_out: Option<PathBuf>,
 }

@@ -70,7 +70,7 @@ impl HeldPublishService {
             Ok(holds) => {
                 let refused = holds.iter().filter(|(_, held)| held.refused.is_some()).count();
                 (refused > 0)
-                    .then(|| format!("{refused} publishes on hold did not go out; `cresset publish waiting` says why"))
+                    .then(|| format!("{refused} publishes on hold did not go out; `cresset review waiting` says why"))
             }
             Err(error) => Some(error.to_string()),
         }

@@ -1,4 +1,4 @@
-//! Text output of `cresset publish waiting`, `undo`, `confirm` and `reassess`.
+//! Text output of `cresset review waiting`, `undo`, `confirm` and `reassess`.
 
 use cresset_api::Table;
 use cresset_api::output::affected::format_affected_objects;

@@ -54,7 +54,7 @@ pub struct HeldPublishList {
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct CancelPublishRequest {
-    /// Its number in `cresset publish waiting`.
+    /// Its number in `cresset review waiting`.
     pub id: u64,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT", default_value = "")]

@@ -83,7 +83,7 @@ fn render_lifted(answer: &QuarantineResponse) -> String {
     );
     text.push_str(&render_waiting_destructions(answer));
     if !answer.receives {
-        text.push_str(&format!("{country} is still blocked, suspended or no member; see `cresset peers`.\n"));
+        text.push_str(&format!("{country} is still blocked, suspended or no member; see `cresset peer list`.\n"));
     }
     text
 }
@@ -126,7 +126,7 @@ fn render_waiting_destructions(answer: &QuarantineResponse) -> String {
         return String::new();
     }
     format!(
-        "Withdrawn by {}, and destroyed only if you confirm it: {}; see `cresset withdrawals`.\n",
+        "Withdrawn by {}, and destroyed only if you confirm it: {}; see `cresset object withdrawals`.\n",
         answer.country,
         count_objects(answer.awaiting_confirmation)
     )

@@ -1,4 +1,4 @@
-//! `cresset gate open` and `cresset next-generation`.
+//! `cresset hub gate open` and `cresset hub next-generation`.
 
 use std::path::PathBuf;
 
@@ -31,7 +31,7 @@ fn render_override_approvals(answer: &GateResponse) -> String {
     match answer.until {
         Some(until) => {
             format!(
-                "Recorded:\n{approvals}A second user must also run `cresset gate open` before {}.\n",
+                "Recorded:\n{approvals}A second user must also run `cresset hub gate open` before {}.\n",
                 format_utc_time(until)
             )
         }
@@ -73,7 +73,7 @@ fn render_generation_request(answer: &GenerationResponse, arguments: &NextGenera
     }
     format!(
         "{}\nNext: send it to the officers, who list it with `cresset-pki roster next --generation FILE`. This hub resumes \
-         automatically once their roster arrives. Run `cresset backup` now: the new log has new keys.\n",
+         automatically once their roster arrives. Run `cresset hub backup` now: the new log has new keys.\n",
         table.render()
     )
 }

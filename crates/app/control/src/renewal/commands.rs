@@ -1,4 +1,4 @@
-//! `cresset renew`.
+//! `cresset hub renew`.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use super::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationRes
 
 const LEAK_NOTICE: &str = "
 The leaked keys open what other hubs send until those have the new roster.
-Some keys stay, such as those for stored data: see `cresset keys` and docs/guides/rotate.md#after-a-leak.
+Some keys stay, such as those for stored data: see `cresset hub keys` and docs/guides/rotate.md#after-a-leak.
 ";
 
 #[derive(Debug, Subcommand)]
@@ -90,7 +90,9 @@ pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, o
             );
         }
         if answer.csaf_key.is_some() {
-            eprintln!("warning: the CSAF provider's key is replaced already; `cresset csaf key` shows its fingerprint");
+            eprintln!(
+                "warning: the CSAF provider's key is replaced already; `cresset connector csaf key` shows its fingerprint"
+            );
         }
         return Err(error);
     }
@@ -120,7 +122,7 @@ fn store_and_send_request(
     Ok(())
 }
 
-/// `cresset crl import`.
+/// `cresset roster crl import`.
 pub fn import_revocation_list(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read_file_or_stdin(file, REVOCATION_LIST_BYTES_MAX)?;
     let answer: RevocationResponse = client.upload("/v1/crl", QueryStringBuilder::default(), bytes)?;
@@ -141,7 +143,10 @@ pub fn import_revocation_list(client: &ControlClient, file: &Path, output: Outpu
 fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
     let mut table = Table::new(0);
     let file = arguments.out.as_ref().map(|path| path.display().to_string());
-    table.add_row(["request", file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset proposals`")]);
+    table.add_row([
+        "request",
+        file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset roster proposals`"),
+    ]);
     table.add_row(["digest", &answer.digest]);
     add_key_rows(&mut table, answer, request);
     add_recovery_row(&mut table, answer, arguments);
@@ -184,7 +189,7 @@ fn add_recovery_row(table: &mut Table, answer: &KeyRenewalResponse, arguments: &
         table.add_row(["recovery key", &format!("{}: take it offline now, in two places", path.display())]);
         table.add_row([
             "",
-            "Make a backup once `cresset enrol check-recovery-key` accepts it. Earlier backups need the earlier file.",
+            "Make a backup once `cresset hub enrol check-recovery-key` accepts it. Earlier backups need the earlier file.",
         ]);
         return;
     }
@@ -196,7 +201,7 @@ fn add_recovery_row(table: &mut Table, answer: &KeyRenewalResponse, arguments: &
     } else if has_new_signing_keys(answer) {
         table.add_row([
             "warning",
-            "new ML-DSA keys are on this disk only: run `cresset backup` now, or repeat this with --recovery-out",
+            "new ML-DSA keys are on this disk only: run `cresset hub backup` now, or repeat this with --recovery-out",
         ]);
     }
 }
@@ -208,7 +213,7 @@ fn has_new_signing_keys(answer: &KeyRenewalResponse) -> bool {
 
 /// Lists the steps that complete a renewal. They depend on whether its request was written to a file.
 fn list_next_steps(answer: &KeyRenewalResponse, arguments: &RenewArguments) -> [&'static str; 3] {
-    let finish = "Run `cresset enrol finish` with what they send back; the running hub loads it.";
+    let finish = "Run `cresset hub enrol finish` with what they send back; the running hub loads it.";
     let changes_roster = has_new_signing_keys(answer) || !answer.encryption_periods.is_empty();
     match arguments.out {
         // Repeating this request would destroy its keys.

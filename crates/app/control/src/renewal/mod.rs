@@ -105,7 +105,7 @@ fn build_renewal_response(holders: &KeyHolders, options: &RenewalOptions) -> Res
              tell them never to sign it, and add --discard-waiting-keys",
         ),
         RenewalError::LeakPending => ServiceError::usage_error(error)
-            .with_hint("let the officers list that request; if it is lost or has expired, repeat `cresset renew --after-leak`"),
+            .with_hint("let the officers list that request; if it is lost or has expired, repeat `cresset hub renew --after-leak`"),
         error => ServiceError::internal(error),
     })?;
     let manifest = match options.recovery_key {

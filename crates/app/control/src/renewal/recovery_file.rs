@@ -1,4 +1,4 @@
-//! The new recovery file of `cresset renew --keys recovery`. The command writes it, so the hub never sees its private key.
+//! The new recovery file of `cresset hub renew --keys recovery`. The command writes it, so the hub never sees its private key.
 
 use std::io;
 use std::path::Path;

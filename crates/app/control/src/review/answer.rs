@@ -167,7 +167,7 @@ fn require_answerable_case(
 ) -> Result<&LocalReviewCase, ServiceError> {
     let ReviewQueueCase::Own(own) = case else {
         return Err(ServiceError::usage_error("that is another hub's object; only its owner can correct it")
-            .with_hint("use `cresset review release` or `cresset review drop`"));
+            .with_hint("use `cresset review approve` or `cresset review reject`"));
     };
     if options.distribution.is_some() && !own.has_distribution_question() {
         return Err(ServiceError::usage_error(

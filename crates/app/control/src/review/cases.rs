@@ -191,7 +191,7 @@ impl ReviewService {
                 case.reason.code(),
                 case.words
             ))
-            .with_hint(format!("{remedy}; `cresset review drop` removes it")));
+            .with_hint(format!("{remedy}; `cresset review reject` removes it")));
         }
 
         // Since the object was held, another hub may have published the same UUID, or its owner different content for this version.
@@ -200,7 +200,7 @@ impl ReviewService {
             find_conflict_with_stored(&self.ingest, record.origin, &case.object, record.object_root)?
         {
             return Err(ServiceError::usage_error(format!("it cannot be released any more: {cause}"))
-                .with_hint(format!("{}; `cresset review drop` removes it", reason.remedy().unwrap_or_default())));
+                .with_hint(format!("{}; `cresset review reject` removes it", reason.remedy().unwrap_or_default())));
         }
 
         self.check_policy_and_format(case, record.origin)
@@ -213,7 +213,7 @@ impl ReviewService {
         let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
         if let Some(cause) = find_refusal_reason(&self.ingest, origin, &leaf, &view) {
             return Err(ServiceError::usage_error(format!("the policy in force refuses it: {cause}"))
-                .with_hint("`cresset review drop` removes it"));
+                .with_hint("`cresset review reject` removes it"));
         }
 
         if let Some(fault) = find_format_fault(&self.catalog.formats, &view) {
@@ -236,9 +236,9 @@ impl ReviewService {
         let schema = self.catalog.formats.schema(&view.share().media_type);
         let mut advice = match case.reason.remedy() {
             Some(remedy) => vec![remedy.to_owned()],
-            None => vec![format!("`cresset review release {id} --reason ...` accepts it unchanged")],
+            None => vec![format!("`cresset review approve {id} --reason ...` accepts it unchanged")],
         };
-        advice.push(format!("`cresset review drop {id} --reason ...` destroys it and tells its owner"));
+        advice.push(format!("`cresset review reject {id} --reason ...` destroys it and tells its owner"));
         // If this program version cannot rebuild the document, show only its units.
         let native = self.catalog.formats.rebuild(&view).unwrap_or_else(|_| b"null".to_vec());
         Ok(ReviewCaseDetails { native, units: list_received_units(schema, view, case.reason.code()), advice })
@@ -338,8 +338,8 @@ fn suggest_actions_for_own_case(
         ));
     }
 
-    advice.push(format!("`cresset review drop {id} --reason ...` leaves them unreleased"));
-    advice.push("`cresset held` writes a request to the organisation that made it".to_owned());
+    advice.push(format!("`cresset review reject {id} --reason ...` leaves them unreleased"));
+    advice.push("`cresset review held` writes a request to the organisation that made it".to_owned());
     advice
 }
 

@@ -1,4 +1,4 @@
-//! `cresset review` and `cresset held`.
+//! `cresset review` and `cresset review held`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Text output of `cresset review` and `cresset held`.
+//! Text output of `cresset review` and `cresset review held`.
 
 use cresset_api::Table;
 use cresset_api::output::publish;

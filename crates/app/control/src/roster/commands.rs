@@ -59,7 +59,7 @@ pub fn switch_chain(client: &ControlClient, arguments: &RosterSwitchArguments, o
     output.print_success(&answer, |answer| {
         format!(
             "This hub now follows roster version {}. It releases nothing until more than half of the hubs have confirmed that \
-             version; `cresset peers` shows them.\nIf it released anything under the chain that it has left, tell your auditor: \
+             version; `cresset peer list` shows them.\nIf it released anything under the chain that it has left, tell your auditor: \
              the audit will report those releases.\n",
             answer.version
         )

@@ -1,4 +1,4 @@
-//! `cresset sites`: national domains and networks that a hub asks all hubs never to block.
+//! `cresset blocklist sites`: national domains and networks that a hub asks all hubs never to block.
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
@@ -18,7 +18,7 @@ pub enum SitesCommand {
     Retract(OwnSitesArguments),
     /// Ignore sites that another hub declares, now and later.
     Refuse(PeerSitesArguments),
-    /// Undo `cresset sites refuse`.
+    /// Undo `cresset blocklist sites reject`.
     Accept(PeerSitesArguments),
     /// Show who has declared which sites, and what is refused here.
     List {

@@ -100,7 +100,7 @@ impl DeclaredSites {
             }
             SitesAction::Refuse | SitesAction::Accept if is_own_hub => {
                 Err(ServiceError::usage_error("only the sites of another hub can be refused or accepted")
-                    .with_hint("`cresset sites retract` removes a site of this hub"))
+                    .with_hint("`cresset blocklist sites remove` removes a site of this hub"))
             }
             _ => Ok(()),
         }

@@ -37,7 +37,7 @@ impl WorkSource for AbsentHubs {
             title: format!("{} {} is not connected", peer.country, peer.domain),
             summary: "If it lasts, call its duty contact".to_owned(),
             path: "/consortium".to_owned(),
-            command: "cresset contacts".to_owned(),
+            command: "cresset peer contacts".to_owned(),
             ..WorkItem::new(WorkKind::AbsentHub, format!("hub-{}", peer.domain), Tlp::Green, since)
         };
         Ok(self.list_peers().into_iter().map(build_item).collect())

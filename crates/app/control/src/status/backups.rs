@@ -16,7 +16,7 @@ use super::checks::Finding;
 const CHECK: &str = "backup";
 /// Daily backups, and one day of grace.
 const AGE_MAX_S: u64 = 2 * SECONDS_PER_DAY;
-const REMEDY: &str = "run `cresset backup DIRECTORY` daily, as cresset-backup.timer does";
+const REMEDY: &str = "run `cresset hub backup DIRECTORY` daily, as cresset-backup.timer does";
 const VERIFICATION_REMEDY: &str = "make a new backup, delete those that still fail, and repeat that check; if the \
     directory is no longer used, delete that marker from the fence directory";
 const MARKER_PREFIX: &str = "failed-backup-";

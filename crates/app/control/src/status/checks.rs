@@ -15,7 +15,7 @@ const CLOCK_TOLERANCE_S: u64 = 60;
 const CLOCK_CHECK: &str = "clock";
 /// The remedy for a wrong local clock.
 pub const SET_CLOCK: &str = "set the clock of this machine, and synchronise it with NTP";
-const CALL: &str = "if it lasts, call that hub (`cresset contacts`)";
+const CALL: &str = "if it lasts, call that hub (`cresset peer contacts`)";
 
 /// A finding with its remedy; `None` if all is well.
 pub(super) fn format_warning(finding: &Finding) -> Option<String> {
@@ -179,7 +179,7 @@ pub fn build_stalled_delivery_warning(waiting: &QueuedObjects) -> Option<Finding
     let remedy = match waiting.to.reason {
         QueueReason::Sending => return None,
         QueueReason::NotAccepted => CALL,
-        _ => "delivery resumes with the connection; if it is urgent, call that hub (`cresset contacts`)",
+        _ => "delivery resumes with the connection; if it is urgent, call that hub (`cresset peer contacts`)",
     };
     let state = queued::describe_recipients(std::slice::from_ref(&waiting.to)).concat();
     let more = if waiting.count > waiting.objects.len() { ", ..." } else { "" };

@@ -1,4 +1,4 @@
-//! `cresset status` and `cresset peers`.
+//! `cresset status` and `cresset peer list`.
 
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};

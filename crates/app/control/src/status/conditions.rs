@@ -71,7 +71,10 @@ impl HubConditions {
         let away = peers.peers.iter().filter_map(|peer| {
             Some((
                 peer.hub.clone(),
-                format!("{}. For its duty officer, run: cresset contacts", checks::describe_disconnected_peer(peer)?),
+                format!(
+                    "{}. For its duty officer, run: cresset peer contacts",
+                    checks::describe_disconnected_peer(peer)?
+                ),
             ))
         });
         let clock = peers.clock_warning.clone().map(|text| ("clock".to_owned(), text));

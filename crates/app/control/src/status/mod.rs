@@ -146,7 +146,7 @@ impl StatusService {
         PeersResponse { peers, clock_warning }
     }
 
-    /// Builds the row of `cresset peers` for another hub: its standing as a member, how this hub reaches it, and
+    /// Builds the row of `cresset peer list` for another hub: its standing as a member, how this hub reaches it, and
     /// how current our copy (mirror) of its log is.
     fn describe_peer(
         &self,

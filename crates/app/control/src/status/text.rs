@@ -12,7 +12,7 @@ use crate::history;
 /// A hub in normal operation is always a few changes behind.
 const NORMAL_EXTRACT_LAG: u64 = 100;
 
-/// Renders the output of `cresset peers`.
+/// Renders the output of `cresset peer list`.
 pub fn render_peers(answer: &PeersResponse) -> String {
     let table = render_peer_table(answer);
     let notes = render_peer_problems(answer);
@@ -137,7 +137,7 @@ fn add_queue_rows(table: &mut Table, answer: &StatusResponse) {
     table.add_row(["for review", &format!("{}, {} of them overdue", answer.review, answer.review_overdue)]);
 
     if answer.contributions > 0 {
-        table.add_row(["contributions", &format!("{} wait: `cresset contribution list`", answer.contributions)]);
+        table.add_row(["contributions", &format!("{} wait: `cresset review contribution list`", answer.contributions)]);
     }
     if !answer.not_taken.is_empty() {
         let reasons: Vec<String> = answer.not_taken.iter().map(|(code, count)| format!("{count} {code}")).collect();

@@ -116,7 +116,7 @@ impl StatusService {
         let log = hub.current_log()?;
         let MirroredLogStatus::Frozen(_) = evidence::mirrored_log_status(&self.log, &log.id, None) else { return None };
         let origin = &log.origin;
-        Some(format!("{origin} signed two histories and is frozen; `cresset evidence` has the proof"))
+        Some(format!("{origin} signed two histories and is frozen; `cresset audit evidence` has the proof"))
     }
 
     /// Warns if the roster lists values for this hub that are not its own.

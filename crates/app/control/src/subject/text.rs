@@ -131,7 +131,7 @@ pub fn render_erasure(report: &ErasureReport) -> String {
     }
 
     if report.objects.iter().any(|object| object.withdrawn) {
-        text.push_str("`cresset withdrawals UUID` shows which hubs have destroyed their copy.\n");
+        text.push_str("`cresset object withdrawals UUID` shows which hubs have destroyed their copy.\n");
     }
     text
 }

@@ -1,4 +1,4 @@
-//! `cresset withdraw` and `cresset withdrawals`.
+//! `cresset withdraw` and `cresset object withdrawals`.
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};

@@ -312,7 +312,10 @@ impl WithdrawalService {
             Ok(count) => Some(format!("own withdrawals that wait for `cresset publish confirm`: {count}")),
             Err(error) => Some(error.to_string()),
         };
-        warnings.map(|(count, what)| format!("{what}: {count}; see `cresset withdrawals`")).chain(unconfirmed).collect()
+        warnings
+            .map(|(count, what)| format!("{what}: {count}; see `cresset object withdrawals`"))
+            .chain(unconfirmed)
+            .collect()
     }
 
     fn is_overdue(&self, recall: &WithdrawalRecord) -> bool {
@@ -422,5 +425,5 @@ fn build_not_withdrawn_error(uuid: &ObjectUuid) -> ServiceError {
         "this hub has no record of a withdrawal of object {}",
         uuid.hyphenated()
     ))
-    .with_hint("`cresset withdrawals` lists them")
+    .with_hint("`cresset object withdrawals` lists them")
 }

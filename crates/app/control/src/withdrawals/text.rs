@@ -30,7 +30,10 @@ pub fn render_withdrawal(answer: &WithdrawResponse) -> String {
     } else {
         "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n"
     };
-    format!("{object} {verb} ({class}, {versions}).\n{}{warning}Receipts: cresset withdrawals {object}", table.render())
+    format!(
+        "{object} {verb} ({class}, {versions}).\n{}{warning}Receipts: cresset object withdrawals {object}",
+        table.render()
+    )
 }
 
 /// Starts a table with the hubs that were given the object.
@@ -68,7 +71,9 @@ pub fn render_list(answer: &WithdrawalsResponse) -> String {
             table.add_row([&own.object, &own.class, &format_utc_time(own.at), &summarise_receipts(own)])
         });
         parts.push(format!("Withdrawn by this hub\n{}", table.render()));
-        parts.push("`cresset withdrawals UUID` shows each hub's receipt, and what receipts do not cover.\n".to_owned());
+        parts.push(
+            "`cresset object withdrawals UUID` shows each hub's receipt, and what receipts do not cover.\n".to_owned(),
+        );
     }
     parts.extend(render_received_withdrawals(&answer.received));
     parts.extend(render_kept_envelopes(answer));
@@ -151,7 +156,7 @@ fn render_kept_envelopes(answer: &WithdrawalsResponse) -> Vec<String> {
     for (domain, count) in &answer.kept_envelopes {
         parts.push(format!(
             "Unopened envelopes that {domain} has withdrawn, kept as evidence: {count}. To destroy all that it withdrew:\n  \
-             cresset withdrawals confirm --from {domain}\n"
+             cresset object withdrawals confirm --from {domain}\n"
         ));
     }
     parts
@@ -175,14 +180,14 @@ fn render_received_withdrawals(withdrawals: &[ReceivedWithdrawal]) -> Vec<String
     if let Some(mass) = withdrawals.iter().find(|one| one.mass && one.here.awaits_operator_confirmation()) {
         parts.push(format!(
             "{0} has withdrawn unusually many objects, or was in quarantine; its key may be stolen. Call that hub, and then:\n  \
-             cresset withdrawals confirm --from {0}\n",
+             cresset object withdrawals confirm --from {0}\n",
             mass.domain
         ));
     } else if withdrawals
         .iter()
         .any(|one| one.here.awaits_operator_confirmation() || one.here.state == CopyState::Scheduled)
     {
-        let commands = "Destroy one now: cresset withdrawals confirm UUID\nKeep one:        cresset legal-hold add UUID --ground TEXT\n";
+        let commands = "Destroy one now: cresset object withdrawals confirm UUID\nKeep one:        cresset object legal-hold add UUID --ground TEXT\n";
         parts.push(commands.to_owned());
     }
     parts

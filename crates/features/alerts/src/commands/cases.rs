@@ -1,4 +1,4 @@
-//! `cresset case` and `cresset note`.
+//! `cresset case` and `cresset object note`.
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
@@ -66,7 +66,7 @@ pub enum CaseCommand {
     },
 }
 
-/// The subcommands of `cresset note`.
+/// The subcommands of `cresset object note`.
 #[derive(Debug, Subcommand)]
 pub enum NoteCommand {
     /// List the notes on an object.
@@ -125,7 +125,7 @@ pub fn run_case_command(client: &ControlClient, command: &CaseCommand, output: O
     }
 }
 
-/// Runs `cresset note`.
+/// Runs `cresset object note`.
 pub fn run_note_command(client: &ControlClient, command: &NoteCommand, output: Output) -> CommandResult {
     match command {
         NoteCommand::List { object } => {

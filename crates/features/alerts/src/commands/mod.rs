@@ -1,4 +1,4 @@
-//! `cresset alert`, `cresset case` and `cresset note`.
+//! `cresset alert`, `cresset case` and `cresset object note`.
 
 mod arguments;
 mod cases;
@@ -35,8 +35,8 @@ pub const EXAMPLES: &[&str] = &[
     "cresset case show ca5ef11e-0d3c-4c3d-a55e-1f0a2b3c4d5e",
     "cresset case open --title \"Phishing against grid operators\" --label amber --to EE,LU",
     "cresset case add ca5ef11e-0d3c-4c3d-a55e-1f0a2b3c4d5e --object 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
-    "cresset note list 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
-    "cresset note add 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"Sinkholed since Monday\"",
+    "cresset object note list 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset object note add 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --text \"Sinkholed since Monday\"",
 ];
 
 /// Runs `cresset alert`: sends the subcommand to the hub's control socket, and prints the response.

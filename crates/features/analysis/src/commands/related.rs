@@ -1,4 +1,4 @@
-//! `cresset related`: lists the objects that share values, actors, campaigns or malware with a given object.
+//! `cresset object related`: lists the objects that share values, actors, campaigns or malware with a given object.
 
 use clap::Args;
 use cresset_api::client::ControlClient;
@@ -11,7 +11,7 @@ use crate::control::{RELATED_ROUTE, RelatedRequest};
 use crate::related::{RelatedObject, RelatedObjects};
 use crate::row::ObjectRow;
 
-/// The arguments of `cresset related`.
+/// The arguments of `cresset object related`.
 #[derive(Debug, Args)]
 pub struct RelatedArguments {
     /// The object's UUID.
@@ -21,7 +21,7 @@ pub struct RelatedArguments {
     account: Option<String>,
 }
 
-/// Runs `cresset related`.
+/// Runs `cresset object related`.
 pub fn run_related_command(client: &ControlClient, arguments: &RelatedArguments, output: Output) -> CommandResult {
     let request = RelatedRequest { uuid: arguments.uuid.clone() };
     let response: RelatedObjects =

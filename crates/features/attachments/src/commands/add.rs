@@ -1,4 +1,4 @@
-//! `cresset attachment add`.
+//! `cresset object attachment add`.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
@@ -88,7 +88,7 @@ pub struct AddArguments {
     /// Show who could fetch the file, and store nothing.
     #[arg(long, conflicts_with_all = ["hold", "plan", "plan_out"])]
     dry_run: bool,
-    /// Store the file and save its release plan, for `cresset attachment approve`. Nothing is sent.
+    /// Store the file and save its release plan, for `cresset object attachment approve`. Nothing is sent.
     #[arg(long, value_name = "PLAN", conflicts_with = "plan")]
     plan_out: Option<PathBuf>,
     /// Send the file according to this approved plan. Repeat the options with which the plan was made.
@@ -176,8 +176,9 @@ fn upload_or_cancel_if_changed(
 
     // If the transfer breaks off, tell the user how to go on.
     print_resume_note(output, upload.offset, upload.size);
-    let resume_hint =
-        format!("Repeat the command within a day to resume it. `cresset attachment drop {id}` cancels the upload.");
+    let resume_hint = format!(
+        "Repeat the command within a day to resume it. `cresset object attachment remove {id}` cancels the upload."
+    );
     let stored_bytes = upload_content(client, path, file, upload).inspect_err(|_| print_note(output, &resume_hint))?;
 
     // A write during the upload could leave the hub with a mix of old and new content.
@@ -208,7 +209,7 @@ fn finish_upload(client: &ControlClient, id: &str, approved_plan: Option<Vec<u8>
     let body = Cursor::new(approved_plan.unwrap_or_default());
     let response = client.upload_stream(&format!("{target}/finish"), QueryStringBuilder::default(), body);
 
-    let hint = format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it.");
+    let hint = format!("The hub keeps the upload for a day. `cresset object attachment remove {id}` deletes it.");
     Ok(print_response(&response.inspect_err(|_| print_note(output, &hint))?, output))
 }
 

@@ -1,4 +1,4 @@
-//! `cresset attachment approve`.
+//! `cresset object attachment approve`.
 
 use std::fs::File;
 use std::io::Cursor;
@@ -15,7 +15,7 @@ use super::partial_download::hash_file;
 
 #[derive(Debug, Args)]
 pub struct ApproveArguments {
-    /// Plan file from `cresset attachment add --plan-out`.
+    /// Plan file from `cresset object attachment add --plan-out`.
     plan: PathBuf,
     /// The file that you reviewed.
     file: PathBuf,

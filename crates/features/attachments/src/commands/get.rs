@@ -1,4 +1,4 @@
-//! `cresset attachment get`.
+//! `cresset object attachment get`.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! `cresset attachment`.
+//! `cresset object attachment`.
 
 mod add;
 mod approve;
@@ -18,14 +18,14 @@ use crate::https::{AttachmentSummary, ContentState};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
-    "cresset attachment add cable2.tif --kind imagery --label amber --to EE,FI",
-    "cresset attachment approve cable2.plan cable2.tif",
-    "cresset attachment list",
-    "cresset attachment get 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --out cable2.tif",
-    "cresset attachment drop 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset object attachment add cable2.tif --kind imagery --label amber --to EE,FI",
+    "cresset object attachment approve cable2.plan cable2.tif",
+    "cresset object attachment list",
+    "cresset object attachment get 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --out cable2.tif",
+    "cresset object attachment remove 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
 ];
 
-/// The subcommands of `cresset attachment`.
+/// The subcommands of `cresset object attachment`.
 #[derive(Debug, Subcommand)]
 pub enum AttachmentCommand {
     /// Store a large file, and tell other hubs that they can fetch it. Repeat the command to resume it.
@@ -44,7 +44,7 @@ pub enum AttachmentCommand {
     },
 }
 
-/// Runs `cresset attachment`.
+/// Runs `cresset object attachment`.
 pub fn run_attachment_command(client: &ControlClient, command: &AttachmentCommand, output: Output) -> CommandResult {
     match command {
         AttachmentCommand::Add(arguments) => add::run_add_command(client, arguments, output),
@@ -91,7 +91,7 @@ fn format_list(list: &AttachmentList) -> String {
     if out.is_empty() { "No attachments.".to_owned() } else { out }
 }
 
-/// Formats one attachment for `cresset attachment list`. The first line has its id, sender, kind, TLP label, size
+/// Formats one attachment for `cresset object attachment list`. The first line has its id, sender, kind, TLP label, size
 /// and whether the content is at this hub. Indented lines follow with the title, and any problem with fetching it.
 /// The manifest is the description that the sender has published.
 fn format_attachment(attachment: &AttachmentSummary) -> String {

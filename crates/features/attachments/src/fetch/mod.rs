@@ -86,7 +86,9 @@ impl FetchManager {
             None if self.fetches.lock().len() >= FETCHES_MAX => {
                 let error =
                     ServiceError::retryable_error(format!("{FETCHES_MAX} attachments are being fetched already"));
-                return Err(error.with_hint("wait for some to finish, or cancel them with `cresset attachment drop`"));
+                return Err(
+                    error.with_hint("wait for some to finish, or cancel them with `cresset object attachment remove`")
+                );
             }
             None => self.context.reserve_file(id, FileStage::Partial, size)?,
         };
@@ -276,7 +278,7 @@ impl FetchManager {
             FetchInterruption::Disk(error)
                 if file::is_corruption_error(&error) || error.kind() == std::io::ErrorKind::NotFound =>
             {
-                let hint = "`cresset attachment drop` deletes it; then fetch it again";
+                let hint = "`cresset object attachment remove` deletes it; then fetch it again";
                 Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))
             }
             FetchInterruption::Disk(error) => Ok(self.context.directory.convert_io_error(error).problem()),

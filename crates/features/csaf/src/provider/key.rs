@@ -103,5 +103,5 @@ impl ProviderKey {
 
 fn damaged_key_error() -> ServiceError {
     ServiceError::internal("the stored OpenPGP key of the CSAF provider is damaged")
-        .with_hint("run `cresset csaf key --replace`")
+        .with_hint("run `cresset connector csaf key --replace`")
 }

@@ -104,7 +104,7 @@ impl BlockLists {
         let (before, waiting) = summary.unwrap_or_default();
         if action == GrowthAction::Reject && waiting.is_empty() {
             let error = ServiceError::usage_error(format!("no values of {} are waiting", hub.domain));
-            return Err(error.with_hint("to keep a listed value out, run `cresset benign add`"));
+            return Err(error.with_hint("to keep a listed value out, run `cresset blocklist benign add`"));
         }
 
         self.decisions.update(|decisions| apply_growth_action(decisions, &hub.id, action, &waiting, now))?;

@@ -78,7 +78,7 @@ impl ListSourceConfig {
         let invalid = |reason: &str| format!("[[list]] `{}` cannot be used: {reason}", self.name);
         let feed = known
             .get(&self.name)
-            .ok_or_else(|| invalid("it needs `url`, or a name that `cresset config feeds` shows"))?;
+            .ok_or_else(|| invalid("it needs `url`, or a name that `cresset hub config feeds` shows"))?;
         self.url = feed.url.clone().ok_or_else(|| invalid("this known feed has no public address; add `url`"))?;
         if !states_interval && let Some(every) = &feed.every {
             self.every = cresset_hub::duration::parse_seconds(every).map_err(|reason| invalid(&reason))?;

@@ -45,7 +45,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) enum ExportTrigger<'a> {
     /// The configured lake of this name. It may replace another account's tables, and is emptied if its own account is unavailable.
     Configuration(&'a str),
-    /// `cresset lake export`. It never changes another account's lake, because the path may be mistyped.
+    /// `cresset connector lake export`. It never changes another account's lake, because the path may be mistyped.
     Command,
 }
 

@@ -25,7 +25,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset match reveal 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e 203.0.113.7 --to EE --text \"Since when?\"",
     "cresset match list",
     "cresset match approve 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
-    "cresset match refuse 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset match reject 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
     "cresset match refresh",
 ];
 

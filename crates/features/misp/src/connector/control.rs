@@ -64,7 +64,7 @@ impl MispConnectorSet {
     /// A connector by name.
     pub fn find(&self, name: &str) -> Result<&Arc<MispConnector>, ServiceError> {
         let unknown = || ServiceError::not_found_with_message(format!("unknown MISP server or feed `{name}`"));
-        self.0.get(name).ok_or_else(|| unknown().with_hint("`cresset misp list` shows the configured names"))
+        self.0.get(name).ok_or_else(|| unknown().with_hint("`cresset connector misp list` shows the configured names"))
     }
 }
 

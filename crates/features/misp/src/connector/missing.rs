@@ -79,7 +79,7 @@ pub(super) async fn check_and_withdraw_unlisted(
 fn format_withdrawal_advice(name: &str, event: &ObjectUuid, is_mass_loss: bool) -> String {
     let uuid = event.hyphenated();
     let caution = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
-    format!("{caution}other hubs still have the event: `cresset misp withdraw {name} {uuid}` empties it")
+    format!("{caution}other hubs still have the event: `cresset connector misp withdraw {name} {uuid}` empties it")
 }
 
 /// Asks the server about unlisted events. Returns those that were deleted or unpublished, and records the others
@@ -189,7 +189,9 @@ pub(super) fn describe_earlier_versions(
     }
     let name = &connector.config.name;
     let uuid = event.hyphenated();
-    format!("the other hubs have an earlier version: `cresset misp withdraw {name} {uuid}` empties it there; {why}")
+    format!(
+        "the other hubs have an earlier version: `cresset connector misp withdraw {name} {uuid}` empties it there; {why}"
+    )
 }
 
 impl MispConnector {
@@ -262,7 +264,7 @@ fn find_withdrawable_entry(state: &SyncState, event: &ObjectUuid) -> Option<Sync
 fn not_withdrawable_error(event: &str, name: &str) -> ServiceError {
     let message = format!("event {event} was not published for `{name}`, or is still shared by that server");
     ServiceError::not_found_with_message(message).with_hint(
-        "`cresset misp status` lists the events that can be withdrawn; change any other event where it was published",
+        "`cresset connector misp status` lists the events that can be withdrawn; change any other event where it was published",
     )
 }
 

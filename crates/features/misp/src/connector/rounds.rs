@@ -154,7 +154,7 @@ impl MispConnector {
         let events = if failed == 1 { "event" } else { "events" };
         Some(Problem::hinted(
             format!("{failed} {events} could not be transferred"),
-            format!("`cresset misp status {name}` says why"),
+            format!("`cresset connector misp status {name}` says why"),
         ))
     }
 }

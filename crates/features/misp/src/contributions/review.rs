@@ -129,7 +129,7 @@ impl Contributions {
         let event = contribution.event;
         if self.is_owned_by_others(&event, &contribution.organisation)? {
             return Err(ServiceError::usage_error("somebody else publishes this event already").with_hint(format!(
-                "`cresset contribution refuse {id}`; the other event may be hidden from the author, so do not mention it"
+                "`cresset review contribution reject {id}`; the other event may be hidden from the author, so do not mention it"
             )));
         }
 
@@ -188,14 +188,14 @@ impl Contributions {
     fn find_submission(&self, id: u64) -> Result<ContributionEntry, ServiceError> {
         self.refresh_and_list_submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
             ServiceError::not_found_with_message(format!("no pending contribution {id}"))
-                .with_hint("`cresset contribution list` shows the pending ones; a contribution gets a new number when it is edited")
+                .with_hint("`cresset review contribution list` shows the pending ones; a contribution gets a new number when it is edited")
         })
     }
 
     fn lock_submission(&self, id: u64) -> Result<(ContributionEntry, EventLock), ServiceError> {
         let lock = self.try_lock(self.find_submission(id)?.contribution.event).ok_or_else(|| {
             ServiceError::retryable_error("the author is editing it")
-                .with_hint("look at `cresset contribution list` in a moment")
+                .with_hint("look at `cresset review contribution list` in a moment")
         })?;
         // Look it up again under the lock, since an edit in the meantime changes the id.
         Ok((self.find_submission(id)?, lock))

@@ -35,7 +35,7 @@ pub const EXAMPLES: &[&str] = &[
     "cresset report write --key-point \"Attacks on firewalls continue.\" --action \"Patch this week.\"",
     "cresset report pin CVE-2024-3400 --position 1",
     "cresset report comment CVE-2024-3400 \"Two hospitals have confirmed the update.\"",
-    "cresset report drop CVE-2014-7169",
+    "cresset report remove CVE-2014-7169",
     "cresset report reset CVE-2014-7169",
     "cresset report clear",
 ];

@@ -40,6 +40,9 @@ fn add_approval_rows(facts: &mut Table, response: &PlanResponse) {
 
     let needs_second = response.objects.iter().any(|object| !object.second_person.is_empty());
     if needs_second && response.approved_by.is_empty() {
-        facts.add_row(["to approve", "a user other than the publisher must run `cresset plan approve PLAN FILE`"]);
+        facts.add_row([
+            "to approve",
+            "a user other than the publisher must run `cresset review plan approve PLAN FILE`",
+        ]);
     }
 }

@@ -164,8 +164,9 @@ fn format_required_reviews_and_approvals(object: &PublishedObject) -> String {
     }
     object.second_person.iter().for_each(|rule| rules.add_row([&rule.rule, &rule.words]));
     unclear.render_section("These parts are held until they are reviewed (`cresset review list`)")
-        + &rules
-            .render_section("A second person has to approve this (`--plan-out PLAN`, `cresset plan approve PLAN FILE`)")
+        + &rules.render_section(
+            "A second person has to approve this (`--plan-out PLAN`, `cresset review plan approve PLAN FILE`)",
+        )
 }
 
 fn format_detected_file_layout(layout: &ListLayout) -> String {

@@ -59,8 +59,9 @@ impl From<AccountError> for ServiceError {
             AccountError::UnknownGroup(_) => {
                 Self::usage_error(message).with_hint("`cresset status` lists this hub's groups")
             }
-            AccountError::ConstituentPublishes => Self::usage_error(message)
-                .with_hint("with --contributes it submits events for you to publish: `cresset contribution list`"),
+            AccountError::ConstituentPublishes => Self::usage_error(message).with_hint(
+                "with --contributes it submits events for you to publish: `cresset review contribution list`",
+            ),
             AccountError::Invalid(_) => Self::usage_error(message),
         }
     }

@@ -56,7 +56,7 @@ async fn an_event_that_was_deleted_there_is_named_with_the_command_that_takes_it
     let expected = [(uuid(1), "deleted".to_owned()), (uuid(2), "unlisted".to_owned())].into();
     assert_eq!(bench.exchange(SyncDirection::Pull).await, expected);
     let status = bench.connector.load_status().unwrap();
-    let command = format!("`cresset misp withdraw national {}`", uuid(1));
+    let command = format!("`cresset connector misp withdraw national {}`", uuid(1));
     assert!(status.events.len() == 1 && status.events[0].detail.contains(&command), "{:?}", status.events);
     assert!(bench.exchange(SyncDirection::Pull).await.is_empty());
 

@@ -118,7 +118,7 @@ pub struct AccountAddArguments {
     /// Publish its events in this hub's name without review. Only for your own organisation.
     #[arg(long)]
     pub(crate) publishes: bool,
-    /// Let it submit events for an operator to publish or refuse (`cresset contribution`).
+    /// Let it submit events for an operator to publish or refuse (`cresset review contribution`).
     #[arg(long)]
     pub(crate) contributes: bool,
     /// Let it manage its organisation's accounts over HTTPS. Only for constituents.

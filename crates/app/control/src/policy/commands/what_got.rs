@@ -1,4 +1,4 @@
-//! `cresset policy what-got`: the data of `cresset impact`, listed per release.
+//! `cresset policy what-got`: the data of `cresset peer impact`, listed per release.
 
 use std::collections::BTreeSet;
 
