@@ -47,7 +47,7 @@ fn list_named_values(entry: &TimelineEntry, path: &str) -> Vec<IndicatorTableRow
         kind: value.kind().to_owned(),
         values: vec![value.to_string()],
         marking: Some((entry.tlp, exercise.to_owned())),
-        is_red: entry.tlp == Tlp::Red,
+        is_confined: entry.tlp == Tlp::Red,
         source: Some((format!("{path}#timeline"), format!("Written by {}", entry.from.country_name()))),
         ..IndicatorTableRow::default()
     };

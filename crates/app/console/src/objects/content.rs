@@ -255,6 +255,7 @@ impl PagedObjectContent {
             IndicatorTable::new(viewer, Tab::Indicators.path(&path), &[id], filter, pager, table_rows.collect());
         table.heading = if self.kind == ObjectPageKind::Events { "Events" } else { "Indicators" };
         table.is_preview = is_preview;
+        table.text_tlp = Some(object.grant().strictest_tlp());
         table.object_path = Some(path);
         Ok(table)
     }

@@ -9,7 +9,7 @@ use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
 use cresset_interop::indicator::{Indicator, indicators, located_indicators};
 use cresset_interop::observable::values_in;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 use cresset_ui::text::humanise_identifier;
@@ -125,7 +125,8 @@ impl IndicatorRow {
             remarks: Vec::from_iter((!unit.remarks.is_empty()).then(|| unit.remarks.join(" · "))),
             folded: unit.folded,
             marking: (unit.tlp != page_tlp || !unit.limits.is_empty()).then(|| (unit.tlp, unit.limits.join(", "))),
-            is_red: unit.tlp == Tlp::Red,
+            is_confined: unit.tlp == Tlp::Red
+                || matches!(unit.role, Some(IdentifierRole::Victim | IdentifierRole::Bystander)),
             seen: tally.seen,
             false_positives: tally.false_positives,
             is_disputed: is_reported || tally.is_disputed_here,

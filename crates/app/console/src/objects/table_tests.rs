@@ -32,6 +32,7 @@ async fn start_with_report() -> TestGateway {
         attribute("ip-dst", "198.51.100.0/24", "tlp:green"),
         attribute("hostname", "relay.bad.example", "tlp:amber"),
         attribute("domain", "secret.bad.example", "tlp:red"),
+        attribute("target-machine", "staff.victim.example", "tlp:green"),
         attribute("link", "https://blog.vendor.example/heron", "tlp:green"),
     ];
     let tags = ["tlp:green", r#"misp-galaxy:threat-actor="Heron""#].map(|name| json!({ "name": name }));
@@ -49,6 +50,8 @@ async fn a_filter_has_an_address_without_its_text_and_an_article_is_no_indicator
     assert!(analyst.get(&format!("/objects/{EVENT}")).await.text().contains("<dt>References</dt>"));
     let all = analyst.get(&table).await.text();
     assert!(all.contains("relay[.]bad") && !all.contains("vendor") && !all.contains(r#"value="seen""#), "{all}");
+
+    assert!(all.contains("staff[.]victim") && !all.contains(r#"value="staff.victim"#), "{all}");
 
     let reply = analyst.post("/values/filter", &[("back", &table), ("find", "LURE[.]bad")]).await;
     assert!(!reply.header("location").to_lowercase().contains("lure"));

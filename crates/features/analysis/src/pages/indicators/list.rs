@@ -101,7 +101,7 @@ impl ListedIndicator {
             values: vec![value.clone()],
             remarks: comment.iter().map(shorten).collect(),
             marking: Some((marking.tlp, String::new())),
-            is_red: marking.tlp == Tlp::Red,
+            is_confined: marking.tlp == Tlp::Red,
             source: Some((format!("/objects/{}", object.uuid), title_with_exercise_marker(title, object.exercise))),
             ..IndicatorTableRow::default()
         };
@@ -190,7 +190,8 @@ impl IndicatorList {
         further.retain(|row| {
             row.values.iter().any(|value| self.filter.accepts_text(value) && known.insert(value.clone()))
         });
-        let text_tlp = further.iter().filter(|row| !row.is_red).filter_map(|row| Some(row.marking.as_ref()?.0)).max();
+        let text_tlp =
+            further.iter().filter(|row| !row.is_confined).filter_map(|row| Some(row.marking.as_ref()?.0)).max();
 
         let pager = Pager::with_page_size(request, further.len() + self.entries.len(), ROWS_PER_PAGE, is_opened);
         let range = pager.range();

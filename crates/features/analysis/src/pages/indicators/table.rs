@@ -33,7 +33,7 @@ pub struct IndicatorTable {
     pub is_cut: bool,
     /// The path of the object, if the table lists one. Rows then have their sightings, and buttons to report them.
     pub object_path: Option<String>,
-    /// The strictest label of the values that only a text names, and whose label no look-up would find.
+    /// The label for selected values that are no indicators, such as those that only a text names. No look-up would find theirs.
     pub text_tlp: Option<Tlp>,
 }
 
@@ -56,8 +56,8 @@ pub struct IndicatorTableRow {
     pub folded: Vec<String>,
     /// Its label and other restrictions, unless they are those of the page.
     pub marking: Option<(Tlp, String)>,
-    /// Whether it is TLP:RED, which no action may carry elsewhere.
-    pub is_red: bool,
+    /// Whether no action may carry it elsewhere: it is TLP:RED, or identifies a victim or a bystander.
+    pub is_confined: bool,
     /// `None` unless it is used for detection.
     pub score: Option<u8>,
     /// The number of its sightings.
@@ -125,7 +125,7 @@ impl IndicatorTableRow {
 
     /// Whether it gets a check box. A selection has one value a line, so a rule cannot be part of one.
     fn is_selectable(&self) -> bool {
-        !self.is_red && !self.values.is_empty() && !self.values.iter().any(|value| value.contains(['\n', '\r']))
+        !self.is_confined && !self.values.is_empty() && !self.values.iter().any(|value| value.contains(['\n', '\r']))
     }
 
     fn join_values(&self) -> String {
