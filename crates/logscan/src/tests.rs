@@ -123,3 +123,10 @@ fn other_archives_and_binary_logs_are_refused() {
         assert!(matches!(LogScanner::open(Box::new(file.as_slice())), Err(LogError::NotText(_))));
     }
 }
+
+#[test]
+fn overlapping_urls_cost_little_and_hide_no_host() {
+    let line = format!("a.example {} b.example", "=/x".repeat(1_300));
+    let values = scan(line.as_bytes()).values;
+    assert!(values.concat().len() < 20 * line.len() && values.ends_with(&["b.example".to_owned()]));
+}

@@ -8,6 +8,9 @@ use crate::unescape::{NAME_BYTES_MAX, read_counted_name};
 
 /// A longer URL is taken without its query, or else only by its host.
 const URL_BYTES_MAX: usize = 4_096;
+/// URLs can begin inside each other. All those of a line are at most this many times as long as it, which only a line that is
+/// made to exhaust memory exceeds.
+const URL_OVERLAP_MAX: usize = 16;
 /// An IPv6 address that ends with an IPv4 address, and a port.
 const IPV6_BYTES_MAX: usize = 45 + ":65535".len();
 /// The longest local part of a mailbox (RFC 5321 section 4.5.3.1).
@@ -30,11 +33,13 @@ pub(crate) struct LineSearch<'a> {
     path_end: usize,
     /// Where the current word begins.
     position: usize,
+    url_bytes_left: usize,
 }
 
 impl<'a> LineSearch<'a> {
     pub(crate) fn run(line: &'a [u8], is_utf8: bool, found: &'a mut dyn FnMut(&[u8], usize)) {
-        let mut search = Self { line, is_utf8, found, last_host: &[], path_end: 0, position: 0 };
+        let url_bytes_left = URL_OVERLAP_MAX * line.len();
+        let mut search = Self { line, is_utf8, found, last_host: &[], path_end: 0, position: 0, url_bytes_left };
         let mut at = 0;
         while let Some(byte) = line.get(at) {
             search.position = at;
@@ -67,6 +72,11 @@ impl<'a> LineSearch<'a> {
 
     fn word_at(&self, at: usize) -> &'a [u8] {
         take_while(self.after(at), usize::MAX, |byte| self.is_word_byte(byte))
+    }
+
+    /// Empty once the line has had too many URLs.
+    fn url_at(&self, at: usize) -> &'a [u8] {
+        if self.url_bytes_left == 0 { &[] } else { take_url(self.after(at)) }
     }
 
     /// Reads whatever begins with the word at `start`, and returns where to go on.
@@ -122,7 +132,7 @@ impl<'a> LineSearch<'a> {
 
     /// Reports the URL that begins at `start`, and goes on with its host.
     fn read_url(&mut self, start: usize, host_start: usize) -> usize {
-        let url = take_url(self.after(start));
+        let url = self.url_at(start);
         self.report_url(&[], url);
 
         // Credentials are no mailbox.
@@ -150,7 +160,7 @@ impl<'a> LineSearch<'a> {
         let is_path = self.after(end + port).starts_with(b"/")
             && !self.word_at(end + port + 1).iter().all(|byte| byte.is_ascii_digit() || *byte == b'.');
         if is_path {
-            self.report_url(b"http://", take_url(self.after(start)));
+            self.report_url(b"http://", self.url_at(start));
         }
         end
     }
@@ -159,7 +169,7 @@ impl<'a> LineSearch<'a> {
     fn read_separate_path(&mut self, at: usize) -> usize {
         let begins_field = matches!(self.before(at), [.., b'\t' | b' ' | b'"' | b',' | b'=' | b'|' | b';']);
         if begins_field && at >= self.path_end && !self.last_host.is_empty() {
-            self.report_url(&[b"http://", self.last_host].concat(), take_url(self.after(at)));
+            self.report_url(&[b"http://", self.last_host].concat(), self.url_at(at));
         }
         at + 1
     }
@@ -169,7 +179,8 @@ impl<'a> LineSearch<'a> {
         let field = cut_at_field_separator(url);
         for url in [Some(field), (field.len() < url.len()).then_some(url)].into_iter().flatten() {
             let url = if url.len() < URL_BYTES_MAX { url } else { take_while(url, usize::MAX, |byte| byte != b'?') };
-            if url.len() < URL_BYTES_MAX {
+            self.url_bytes_left = self.url_bytes_left.saturating_sub(prefix.len() + url.len());
+            if url.len() < URL_BYTES_MAX && self.url_bytes_left > 0 {
                 self.report(&[prefix, url].concat());
             }
         }

@@ -9,12 +9,12 @@ use cresset_logscan::{LogScanner, LogStatistics};
 use cresset_ui::text::format_count_with_noun;
 use serde::Serialize;
 
-use crate::lookup::{LookupRequest, LookupRow, LookupTable, VALUES_MAX};
-use crate::resolve::MatchKind;
+use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable, VALUES_MAX};
+use crate::resolve::{MatchKind, ProfileVerdict};
 
 /// Known values of one log. They can then be looked up again as one list.
 const HITS_MAX: usize = VALUES_MAX;
-/// Values in one request. The longest URLs then still fit.
+/// Values in one request. Fewer are sent if they are long.
 const BATCH_VALUES: usize = 1_000;
 
 /// The known values of a log.
@@ -97,13 +97,17 @@ impl LogCheck<'_> {
 
     /// Appends to `hits` the position in the report, if any, of each value.
     fn look_up_batch(&mut self, values: &[String], hits: &mut Vec<Option<u32>>) -> Result<(), String> {
+        if values.len() > 1 && values.iter().map(String::len).sum::<usize>() > LIST_BYTES_MAX / 2 {
+            return values.chunks(values.len().div_ceil(2)).try_for_each(|half| self.look_up_batch(half, hits));
+        }
+
         let request = LookupRequest { values: values.to_vec(), known_only: true, ..LookupRequest::default() };
         let mut table = (self.look_up)(request)?;
         self.report.known.incomplete |= table.incomplete;
 
         let mut rows: HashMap<String, LookupRow> = table.values.drain(..).map(|row| (row.value.clone(), row)).collect();
         for value in values {
-            let row = rows.remove(value.trim()).filter(|row| !is_counted_by_host(row));
+            let row = rows.remove(value.trim()).filter(|row| counts_for_matched_value(row));
             hits.push(row.map(|row| self.add_hit(row, &table)).transpose()?);
             self.report.checked_values += 1;
         }
@@ -130,9 +134,14 @@ impl LogCheck<'_> {
     }
 }
 
-/// The scanner also reports the host of each URL and mailbox, so a line would otherwise count twice for it.
-fn is_counted_by_host(row: &LookupRow) -> bool {
-    row.kind != "domain" && row.matched.as_ref().is_some_and(|matched| matched.by != MatchKind::Url)
+/// Whether a value's lines count for the value by which it is known.
+fn counts_for_matched_value(row: &LookupRow) -> bool {
+    let Some(matched) = &row.matched else { return true };
+
+    // The scanner also reports the host of each URL and mailbox, so its line would count twice.
+    let is_counted_by_host = row.kind != "domain" && matched.by != MatchKind::Url;
+    // A benign name must not lend its verdict to the other names of its domain.
+    !is_counted_by_host && row.verdict != ProfileVerdict::Benign
 }
 
 impl LogReport {

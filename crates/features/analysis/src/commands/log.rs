@@ -58,7 +58,13 @@ pub(super) fn check_log_file(
         output.print(&result, format_result);
     }
     if let Some(error) = failure {
-        return Err(error.into());
+        let error = CommandError::from(error);
+        // An unknown account must not exit as a log without hits does.
+        return Err(if error.exit_code() == ExitCode::NotFound {
+            CommandError::NoResult(Box::new(error))
+        } else {
+            error
+        });
     }
     if let Some(cause) = result.report.error {
         let hint = "the log was not checked to its end, and no sighting was reported";

@@ -9,6 +9,7 @@ use askama::Template;
 use axum::Extension;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
+use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{format_count_with_noun, format_number};
 use cresset_ui::{DraftStore, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
@@ -203,6 +204,11 @@ impl ListPage<'_> {
 
     fn find_occurrence(&self, row: &LookupRow) -> Option<&LogOccurrence> {
         self.occurrences.get(&row.value)
+    }
+
+    /// No action takes TLP:RED along.
+    fn is_selectable(&self, group: &ReportGroup<'_>) -> bool {
+        group.object.tlp != Tlp::Red
     }
 
     /// The values that a group's check box selects.

@@ -27,6 +27,8 @@ const FIELDS_MAX: usize = 4;
 const NAME_CHARS_MAX: usize = 120;
 /// An upload that sends nothing for this long gives up its turn.
 const STALL_MAX: Duration = Duration::from_secs(60);
+/// A check ends after this time, because a small archive can unpack to terabytes.
+const DURATION_MAX: Duration = Duration::from_secs(30 * 60);
 /// Pieces of the upload that wait for the scanner.
 const PIECES_QUEUED: usize = 8;
 
@@ -37,10 +39,15 @@ static TURNS: Semaphore = Semaphore::const_new(2);
 struct UploadReader {
     pieces: mpsc::Receiver<io::Result<Bytes>>,
     current: Bytes,
+    started: Instant,
 }
 
 impl Read for UploadReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.started.elapsed() > DURATION_MAX {
+            return Err(io::Error::other("the check has taken half an hour; use `cresset lookup --file`"));
+        }
+
         while self.current.is_empty() {
             let Some(piece) = self.pieces.blocking_recv() else { return Ok(0) };
             self.current = piece?;
@@ -107,7 +114,7 @@ async fn check_upload(viewer: &Viewer, mut log: Field<'_>, with_red: bool) -> Re
     let person = viewer.clone();
     let checking = cresset_tasks::spawn_blocking(move || {
         let _turn = turn;
-        let input = Box::new(UploadReader { pieces, current: Bytes::new() });
+        let input = Box::new(UploadReader { pieces, current: Bytes::new(), started });
         check_log(input, &mut |request| runtime.block_on(look_up_batch(&person, request, with_red)))
     });
 
