@@ -146,6 +146,8 @@ impl ConcernService {
         mut entry: AlertEntry,
     ) -> Result<Option<WarningConcern>, ServiceError> {
         let Some(alert) = entry.alert.take() else { return Ok(None) };
+        entry.cleared |= self.is_source_cleared(reader, &alert)?;
+
         let mut items = Vec::new();
         for id in list_related_ids(&alert) {
             if let Some(handle) = reader.current_handle(&id)? {
@@ -153,6 +155,14 @@ impl ConcernService {
             }
         }
         Ok(Some(WarningConcern { sector: find_named_sector(&alert, account), entry, alert, items }))
+    }
+
+    /// An early warning repeats another alert, and ends with that one's all-clear.
+    fn is_source_cleared(&self, reader: &Reader<'_>, alert: &Alert) -> Result<bool, ServiceError> {
+        let Some(source) = alert.warns_of.as_deref().and_then(|id| ObjectUuid::parse_hyphenated(id).ok()) else {
+            return Ok(false);
+        };
+        Ok(self.alerts.find_entry(reader, &source)?.is_some_and(|source| source.cleared))
     }
 
     /// The constituents that a warning concerns by what a staff member's `reader` sees, those with a named asset first.
@@ -164,6 +174,9 @@ impl ConcernService {
     ) -> Result<Option<Vec<WarnedAccount>>, ServiceError> {
         let open = self.alerts.find_entry(reader, id)?.filter(|entry| !entry.cleared);
         let Some(alert) = open.and_then(|entry| entry.alert) else { return Ok(None) };
+        if self.is_source_cleared(reader, &alert)? {
+            return Ok(None);
+        }
 
         let mut with_asset = HashSet::new();
         for related in list_related_ids(&alert) {

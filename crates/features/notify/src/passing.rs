@@ -101,7 +101,14 @@ impl Notifier {
             };
             let reach = match channel.outbox.load_state::<PassedWarning>(&notice.row_name())? {
                 Some(PassedWarning { accepted: Some(at), is_withheld: false, .. }) => Reach::Accepted(at),
-                Some(PassedWarning { accepted: Some(at), .. }) => Reach::Announced(at),
+                Some(PassedWarning { accepted: Some(at), .. }) => {
+                    // The channel's ceiling may have been raised since.
+                    let can_send_content = warning.entry.tlp <= channel.config.ceiling;
+                    if can_send_content && find_destination(&channel.config, account).is_some() {
+                        unsent.push((position, notice));
+                    }
+                    Reach::Announced(at)
+                }
                 Some(_) => Reach::Queued,
                 None if find_destination(&channel.config, account).is_some() => {
                     unsent.push((position, notice));

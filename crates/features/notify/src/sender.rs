@@ -126,7 +126,10 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
             continue;
         }
         match transport.send(&recipient, &entry.delivery, &notice).await {
-            Ok(()) => block_in_place(|| record_acceptance(channel, entry, recipient))?,
+            Ok(()) => block_in_place(|| {
+                record_warning_outcome(channel, entry, Some(&notice))?;
+                record_acceptance(channel, entry, recipient)
+            })?,
 
             // A rejection concerns only this recipient. Any other failure would affect the rest too.
             Err(failure @ Rejected(_)) => outcome = Err(failure),
@@ -140,7 +143,6 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
     // If this is an early warning for EU bodies, record it as delivered once any recipient has it.
     if !entry.accepted.is_empty() {
         record_early_warning_delivery(channel, &notice)?;
-        block_in_place(|| record_warning_outcome(channel, entry, Some(&notice)))?;
     }
     outcome
 }

@@ -78,7 +78,13 @@ pub(crate) fn add_concerned_by_period(
         let query =
             Query { format: Some(format.to_owned()), stored: period.reported.start..=u64::MAX, ..Query::default() };
         for handle in opener.reader.scan_candidates(&query) {
+            // An imported archive arrives in the period, and is too large to open for nothing.
             let handle = handle?;
+            let Some(grant) = opener.reader.resolve_visibility(&handle)?.grant() else { continue };
+            if !period.reported.contains(&opener.reader.load_times(&handle, &grant)?.reported) {
+                continue;
+            }
+
             if let Some(found) = match_object(opener, &handle, &entries.concerned)?
                 && period.reported.contains(&found.reported)
                 && !opener.is_dropped(&handle.object.uuid)

@@ -65,7 +65,8 @@ impl ConcernService {
         let reasons = self.match_object(reader, account, &handle)?.map(|item| item.reasons).unwrap_or_default();
         let Some(object) = self.read_object_metadata(reader, &handle)? else { return Ok(None) };
         let card = Card::from_object(&object, &reasons, find_reported_time(reader, &handle)?, locale);
-        Ok(Some(Card { indicators: Some(self.list_indicators(&opened, locale)), ..card }))
+        let badges = Vec::from_iter(opened.grant().shows_exercise().then(|| locale.text("exercise")));
+        Ok(Some(Card { badges, indicators: Some(self.list_indicators(&opened, locale)), ..card }))
     }
 
     fn list_indicators(&self, opened: &AuthorisedView, locale: &Locale) -> IndicatorTable {
@@ -77,7 +78,10 @@ impl ConcernService {
             table.total += 1;
             if table.rows.len() < INDICATORS_MAX {
                 let purpose = if indicator.to_detect { "page-indicator-detect" } else { "page-indicator-context" };
-                let usage = format!("{}, {}", locale.text(purpose), indicator.marking.pap);
+                let mut usage = format!("{}, {}", locale.text(purpose), indicator.marking.pap);
+                if indicator.marking.exercise {
+                    usage = format!("{}, {usage}", locale.text("exercise"));
+                }
                 table.rows.push((defang(&indicator.value), sanitise_line(&indicator.type_name), usage));
             }
         }

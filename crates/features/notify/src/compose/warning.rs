@@ -28,7 +28,9 @@ pub(super) fn compose_warning(
         return Ok(None);
     };
     let Ok(id) = ObjectUuid::parse_hyphenated(&passed.alert) else { return Ok(None) };
-    let Some(warning) = concerns.find_open_warning(&account, &id)? else { return Ok(None) };
+    // Nobody has passed on a version that arrived meanwhile.
+    let current = concerns.find_open_warning(&account, &id)?;
+    let Some(warning) = current.filter(|warning| warning.entry.version == passed.version) else { return Ok(None) };
 
     let locale = concerns.locale_of(&account);
     let entry = &warning.entry;
