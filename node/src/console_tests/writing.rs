@@ -111,3 +111,18 @@ async fn a_draft_expires_after_a_day() {
     })
     .unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_victim_and_a_value_for_few_countries_are_not_copied() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes]).await;
+    let mut document: serde_json::Value = serde_json::from_str(&event(1, "amber", &["", "", ""])).unwrap();
+    document["Event"]["Attribute"][1]["type"] = "target-machine".into();
+    document["Event"]["Attribute"][2]["distribution"] = "0".into();
+    bench.publish(document.to_string(), 0).await;
+
+    let values = ("values", "host1-0.example.org\nhost1-1.example.org\nhost1-2.example.org");
+    let editor = author.follow("/values/act", &[("action", "event"), values]).await;
+    assert!(editor.contains("Left out 2 values") && editor.contains("host1-0"), "{editor}");
+    assert!(!editor.contains("host1-1") && !editor.contains("host1-2"), "{editor}");
+}

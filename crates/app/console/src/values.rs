@@ -9,11 +9,13 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::post;
 use cresset_analysis::export::{ResultExportFormat, select_output_target};
+use cresset_analysis::lookup::{LookupRequest, look_up_values};
 use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorList, ListedIndicator, find_indicators};
 use cresset_gateway::limits::pad_search_latency;
+use cresset_hub::error::ServiceError;
 use cresset_interop::sightings::{Sighting, SightingKind};
-use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_ui::text::{defang, format_count_with_noun};
 use cresset_ui::{Form, FormFields, Notice, PageError, PageResult, Viewer, parse_local_path, parse_object_id};
 use tokio::time::Instant;
@@ -23,6 +25,7 @@ const VALUE_BYTES_MAX: usize = 8 << 10;
 const OBJECTS_MAX: usize = 1_000;
 /// How many values a notice names.
 const NAMED_MAX: usize = 5;
+const CONFINED: &str = "Values are not copied if they have an embargo or other limits that the copy would lose, or are known only as victims or context.";
 
 /// The distinct values of a form, and the objects in which they were selected, if it says so.
 #[derive(Clone)]
@@ -161,8 +164,15 @@ fn describe_sightings(stored: usize, skipped: &[String]) -> Notice {
 /// Opens the editor of an event, or the form for an addition to a case. The values take their labels with them.
 async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &FormFields) -> PageResult {
     let found = selection.look_up_for_operator(viewer).await?;
-    let markings = || found.iter().flatten().map(|entry| &entry.indicator.marking);
     let text_tlp = Tlp::ALL.into_iter().find(|tlp| fields.has("text_label", tlp) && found.iter().any(Option::is_none));
+    let confined =
+        find_confined_values(viewer, selection, &found, text_tlp.is_some(), fields.has("action", "case")).await?;
+    let copied = Vec::from_iter(selection.values.iter().zip(&found).filter(|(value, _)| !confined.contains(*value)));
+    if copied.is_empty() {
+        return Err(PageError::bad_request(CONFINED).with_hint("Go back, and add their object to a case instead."));
+    }
+
+    let markings = || copied.iter().filter_map(|(_, entry)| Some(&entry.as_ref()?.indicator.marking));
     let tlp = markings().map(|marking| marking.tlp).chain(text_tlp).max();
     let is_exercise = markings().any(|marking| marking.exercise);
 
@@ -180,8 +190,60 @@ async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &Fo
         "/notes/new"
     };
 
-    lines.extend(selection.values.iter().cloned());
+    lines.extend(copied.iter().map(|(value, _)| (*value).clone()));
     form.set_value("text", lines.join("\n"));
     viewer.save_draft(&mut form).await?;
-    Ok(Redirect::to(&format!("{path}?draft={}", form.text("draft"))).into_response())
+
+    let address = format!("{path}?draft={}", form.text("draft"));
+    if confined.is_empty() {
+        return Ok(Redirect::to(&address).into_response());
+    }
+    let heading = format!("Left out {}", format_count_with_noun(confined.len(), "value"));
+    viewer.redirect_with_notice(&address, &Notice { heading, lines: vec![CONFINED.to_owned()], is_warning: true })
+}
+
+/// Finds the values whose handling rules a copy would lose. `has_text_label` says that the form gives the label of those
+/// that are no indicators.
+async fn find_confined_values(
+    viewer: &Viewer,
+    selection: &Selection,
+    found: &[Option<ListedIndicator>],
+    has_text_label: bool,
+    is_for_case: bool,
+) -> Result<HashSet<String>, PageError> {
+    let context = viewer.context().clone();
+    let now = context.hub.now();
+
+    let mut confined = HashSet::new();
+    let mut others = Vec::new();
+    for (value, entry) in selection.values.iter().zip(found) {
+        match entry.as_ref().map(|entry| &entry.indicator.marking) {
+            // A note has no PAP.
+            Some(marking) if has_limits(marking, now) || (is_for_case && marking.pap == Pap::Red) => {
+                confined.insert(value.clone());
+            }
+            None if !has_text_label => others.push(value.clone()),
+            _ => {}
+        }
+    }
+    if others.is_empty() {
+        return Ok(confined);
+    }
+
+    // An object that has such a value in another role, as a victim for example, has a label for it that is unknown here.
+    let request = LookupRequest { values: others, known_only: true, ..LookupRequest::default() };
+    let known = viewer.read(move |reader| Ok(look_up_values(&context, reader, &request).map_err(ServiceError::from)?));
+    confined.extend(known.await?.values.into_iter().map(|row| row.value));
+    Ok(confined)
+}
+
+/// Whether a marking restricts more than by TLP and PAP.
+fn has_limits(marking: &Marking, now: UnixSeconds) -> bool {
+    let names_recipients = marking.releasable_to.is_some()
+        || marking.releasable_to_hubs.is_some()
+        || marking.groups.is_some()
+        || !marking.not_releasable_to.is_empty()
+        || !marking.not_releasable_to_hubs.is_empty();
+    let has_deadline = marking.not_before.is_some_and(|end| end > now) || marking.destroy_by.is_some();
+    names_recipients || has_deadline || !marking.purposes.is_empty() || !marking.licences.is_empty()
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::AuthorisedView;
+use cresset_hub::access::{AccountId, AuthorisedView};
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_policy::Rule;
@@ -48,6 +48,7 @@ pub(crate) struct SourceForm {
     pub(crate) path: &'static str,
     /// The id of its draft, which only its author's account can open.
     pub(crate) draft: String,
+    pub(crate) author: AccountId,
     /// For a note, the page on which it is read.
     pub(crate) destination: Option<String>,
 }

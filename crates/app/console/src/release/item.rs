@@ -11,7 +11,9 @@ use cresset_ui::{DraftStore, Form, FormFields, Notice, Page, PageError, PageResu
 
 use super::{case, options_form, outcome, plan};
 use crate::navigation;
-use crate::operations::{DocumentSource, Operations, OperatorServices, PendingKind, QueueDecision, ReleaseOptions};
+use crate::operations::{
+    DocumentSource, Operations, OperatorServices, PendingKind, QueueDecision, ReleaseOptions, SourceForm,
+};
 
 type PendingItemPath = Path<(String, String)>;
 
@@ -38,9 +40,10 @@ enum ActionResult {
     Redirect(String),
     Released {
         path: String,
-        notice: Notice,
-        /// The id of the form in which the document was written.
-        draft: Option<String>,
+        /// `None` if the release is delayed.
+        notice: Option<Notice>,
+        /// The form in which the document was written.
+        form: Option<SourceForm>,
     },
 }
 
@@ -99,13 +102,16 @@ pub(super) async fn handle_item_action(
 fn render_action_result(viewer: &Viewer, result: ActionResult) -> PageResult {
     match result {
         ActionResult::Redirect(path) => Ok(Redirect::to(&path).into_response()),
-        ActionResult::Released { path, notice, draft } => {
-            // Back must not lead to a form that would release the same again.
-            let delete = |id: &str| DraftStore::new(viewer.context()).delete(&viewer.account.id, id);
-            if let Some(Err(error)) = cresset_tasks::block_in_place(|| draft.as_deref().map(delete)) {
+        ActionResult::Released { path, notice, form } => {
+            // Back must not lead to a form that would release the same again, whoever has released it.
+            let delete = |form: SourceForm| DraftStore::new(viewer.context()).delete(&form.author, &form.draft);
+            if let Some(Err(error)) = cresset_tasks::block_in_place(|| form.map(delete)) {
                 tracing::debug!(%error, "cannot delete the form of a release; it expires within a day");
             }
-            viewer.redirect_with_notice(&path, &notice)
+            match notice {
+                Some(notice) => viewer.redirect_with_notice(&path, &notice),
+                None => Ok(Redirect::to(&path).into_response()),
+            }
         }
     }
 }
@@ -242,12 +248,12 @@ impl PendingItemAction {
 
                 // A delayed release can still be cancelled on its own page.
                 if let Some(hold) = response.hold {
-                    return Ok(ActionResult::Redirect(PendingKind::Hold.path(hold.id)));
+                    return Ok(ActionResult::Released { path: PendingKind::Hold.path(hold.id), notice: None, form });
                 }
-                let (draft, destination) = form.map(|form| (form.draft, form.destination)).unzip();
-                let path = destination.flatten().or_else(|| outcome::find_object_page(reader, &response.objects));
-                let notice = outcome::describe_release(reader, &response.objects);
-                ActionResult::Released { path: path.unwrap_or_else(|| "/release".to_owned()), notice, draft }
+                let destination = form.as_ref().and_then(|form| form.destination.clone());
+                let path = destination.or_else(|| outcome::find_object_page(reader, &response.objects));
+                let notice = Some(outcome::describe_release(reader, &response.objects));
+                ActionResult::Released { path: path.unwrap_or_else(|| "/release".to_owned()), notice, form }
             }
         })
     }

@@ -42,7 +42,14 @@ pub(super) async fn open_form(
 
 /// Loads the form at an address, after the person has asked to open its TLP:RED.
 pub(super) async fn reopen_form(viewer: &Viewer, query: &FormFields) -> Result<FormFields, PageError> {
-    viewer.load_draft(query.text("draft")).await?.ok_or_else(PageError::not_found)
+    let form = viewer.load_draft(query.text("draft")).await?.ok_or_else(PageError::not_found)?;
+
+    // The form may repeat a TLP:RED note, so opening that checks the clearance and logs the read.
+    if let Some(note) = form.optional_text("replaces") {
+        let note = parse_object_id(&note)?;
+        viewer.read(move |reader| reader.with_red().get(&note)?.map(drop).ok_or_else(PageError::not_found)).await?;
+    }
+    Ok(form)
 }
 
 /// Stores a form, and redirects to it. Returns `None` if it shows stored TLP:RED, which only a POST may.

@@ -12,7 +12,7 @@ use cresset_hub::access::Reader;
 use cresset_hub::text::title_with_exercise_marker;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Tab, Viewer, parse_object_id, render_with_status};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Tab, Viewer, render_with_status};
 
 use super::drafts::{open_form, reopen_form, return_to_form};
 use super::plan::plan_draft_and_redirect;
@@ -90,7 +90,12 @@ pub(super) async fn handle_case_form(State((alerts, operations)): Services, view
         exercise: fields.has("exercise", "yes"),
     };
     viewer.save_draft(&mut fields).await?;
-    let source = SourceForm { path: CASE_PATH, draft: fields.text("draft").to_owned(), destination: None };
+    let source = SourceForm {
+        path: CASE_PATH,
+        draft: fields.text("draft").to_owned(),
+        author: viewer.account.id,
+        destination: None,
+    };
     let planned = viewer.read(move |reader| {
         let plan = |draft| plan_draft_and_redirect(&operations, reader, draft, None, source).map_err(AlertError::from);
         Ok(alerts.draft_case(&case).and_then(plan))
@@ -118,11 +123,7 @@ pub(super) async fn handle_note_form(
 ) -> PageResult {
     viewer.require_operator()?;
     if fields.has("open", "yes") {
-        // The form repeats a TLP:RED note, so opening that checks the clearance and logs the read.
-        let form = reopen_form(&viewer, &query).await?;
-        let note = parse_object_id(form.text("replaces"))?;
-        viewer.read(move |reader| reader.with_red().get(&note)?.map(drop).ok_or_else(PageError::not_found)).await?;
-        return render_note_form(alerts, &viewer, form).await;
+        return render_note_form(alerts, &viewer, reopen_form(&viewer, &query).await?).await;
     }
 
     fields.set_value("object", extract_object_id(fields.text("object")));
@@ -159,13 +160,19 @@ fn plan_note_and_redirect(
             Tab::Notes.path(&format!("/objects/{}", id.hyphenated()))
         }
     });
-    let source = SourceForm { path: NOTE_PATH, draft: form.text("draft").to_owned(), destination };
+    let source = SourceForm {
+        path: NOTE_PATH,
+        draft: form.text("draft").to_owned(),
+        author: reader.principal().account,
+        destination,
+    };
 
     // Values that were taken from other objects keep their label, even in a case that has a weaker one.
     let quoted = Tlp::ALL.into_iter().find(|tlp| form.has("quoted_label", tlp.label()));
     let chosen = Tlp::ALL.into_iter().find(|tlp| forms::format_tlp_option(*tlp) == label);
     let inherited = subject.map(|id| find_strictest_tlp(reader, &id)).transpose()?.flatten();
-    let label = quoted.filter(|_| quoted > chosen.max(inherited)).map_or(label, forms::format_tlp_option);
+    let raised = if quoted > chosen { quoted.max(chosen.or(inherited)) } else { None };
+    let label = raised.map_or(label, forms::format_tlp_option);
 
     let note = NoteForm { about, text: read_text_area(form, "text"), object, label, replaces };
     let plan = |draft| plan_draft_and_redirect(operations, reader, draft, None, source).map_err(AlertError::from);

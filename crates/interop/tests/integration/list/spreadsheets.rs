@@ -159,8 +159,8 @@ fn a_restricting_sheet_name_is_a_new_question_for_a_feeds_reviewer() {
         let file = xlsx(&[(&format!(r#"name="{name}""#), row.to_owned())], &[]);
         let mut options = ListOptions::default();
         options.feed = Some(FeedOptions::parse("any", None).unwrap());
-        let (imported, _) =
-            Formats::default().import_with_options(file, FileImportOptions::default(), &options, 1 << 20).unwrap();
+        let formats = Formats::default();
+        let (imported, _) = formats.import_with_options(file, FileImportOptions::default(), &options, 1 << 20).unwrap();
         let edition = ListDocument::parse(&imported.document).unwrap().into_edition(&[0; 32], None, |_| false);
         edition.unwrap().header.unclear_lines.map(|lines| lines.len())
     };
