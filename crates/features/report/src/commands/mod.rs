@@ -121,7 +121,7 @@ pub fn run_report_command(client: &ControlClient, arguments: &ReportArguments, o
 
     let published = if arguments.publish { Some(publish_report(client, arguments, &report)?) } else { None };
     let result = ReportOutput { report, published };
-    let exit_code = output.print_success(&result, |result| format_report(result, arguments))?;
+    let exit_code = output.print_success(&result, |result| format_report(result, arguments, output))?;
     match &result.published {
         Some(response) => Ok(publish::exit_code(response)),
         None => Ok(exit_code),
@@ -180,7 +180,11 @@ fn publish_report(
 
 /// Formats the report's first page for a terminal, followed by the files that were written and the result of
 /// publishing.
-fn format_report(ReportOutput { report, published }: &ReportOutput, arguments: &ReportArguments) -> String {
+fn format_report(
+    ReportOutput { report, published }: &ReportOutput,
+    arguments: &ReportArguments,
+    output: Output,
+) -> String {
     let mut lines = format_first_page(report);
     lines.push(String::new());
     for path in arguments.out.iter().chain(&arguments.event_out) {
@@ -190,8 +194,8 @@ fn format_report(ReportOutput { report, published }: &ReportOutput, arguments: &
         lines.push("for the whole report, add --out week.html or --json".to_owned());
     }
 
-    let publication = published.as_ref().map(output::publish::format_publish_response).unwrap_or_default();
-    format!("{}\n{publication}", lines.join("\n"))
+    let publication = published.as_ref().map(|response| publish::PublishText::new(output).format_response(response));
+    format!("{}\n{}", lines.join("\n"), publication.unwrap_or_default())
 }
 
 /// Formats a report's title and the sections of its first page as lines.
