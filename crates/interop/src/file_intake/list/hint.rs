@@ -124,13 +124,18 @@ fn lowercase_and_separate_words(text: &str) -> String {
     let mut lowercase_run = 0;
     for c in text.nfkc().take(NAME_BYTES_MAX) {
         // Split camel case only after two lower-case letters, so that `IoCs` stays one word.
-        if !c.is_alphanumeric() || c.is_uppercase() && lowercase_run > 1 {
+        if !c.is_alphanumeric() || c.is_uppercase() && (lowercase_run > 1 || ends_with_numbered_keyword(&spaced)) {
             spaced.push(' ');
         }
         lowercase_run = if c.is_lowercase() { lowercase_run + 1 } else { 0 };
         spaced.extend(c.to_lowercase().filter(|c| c.is_alphanumeric()));
     }
     spaced
+}
+
+/// Whether the last word is one like `c2` or `sha256`. That splits `C2Domains`, and not `Log4Shell`.
+fn ends_with_numbered_keyword(spaced: &str) -> bool {
+    spaced.ends_with(|c: char| c.is_ascii_digit()) && spaced.rsplit(' ').next().is_some_and(indicates_type_or_owner)
 }
 
 /// Splits at spaces, but joins terms of several words. "Import hash" and "C&C" get their usual short forms.

@@ -9,6 +9,8 @@ use super::{category, hint};
 pub(super) struct ListRole {
     pub(super) is_of_victims: bool,
     pub(super) is_benign: bool,
+    /// Whether the innermost key begins with `deny`, as `denySub` does.
+    pub(super) is_denied: bool,
     pub(super) state: RowState,
 }
 
@@ -23,6 +25,7 @@ impl ListRole {
                 || hint::has_third_party_word(&words);
             role.is_benign |= hint::states_benign_verdict(&words)
                 || hint::has_any_word(&words, "exceptions exclude excluded exclusions");
+            role.is_denied = words.first().is_some_and(|first| first == "deny");
             role.state = role.state.max(RowState::from_text(key).unwrap_or_default());
         }
         role

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::entry::ListValue;
-use super::hint::TypeHint;
+use super::hint::{TypeHint, split_words};
 use super::line::{ROLE_WORDS_MAX, is_comment, strip_bullet};
 use super::prose::split_key_value;
 use super::{date, handling, section};
@@ -41,7 +41,8 @@ impl<'t> TextLine<'t> {
         let field = split_key_value(strip_bullet(text)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
         let handling = field.and_then(|(key, value)| handling::find_restrictions_in_handling_line(key, value));
 
-        let is_mistyped_value = word_count == 1 && text.contains(|c: char| c.is_ascii_digit()) && text.len() > 8;
+        let is_mistyped_value = word_count == 1 && text.contains(|c: char| c.is_ascii_digit()) && text.len() > 8
+            || !is_comment(line) && field.is_some_and(announces_unreadable_value);
         Self {
             text,
             word_count,
@@ -63,6 +64,14 @@ impl<'t> TextLine<'t> {
             || (self.is_mistyped_value && self.date.is_none())
             || !self.text.contains(char::is_alphanumeric)
     }
+}
+
+/// Whether a key such as `url` is followed by a dotted word that is no value of any type.
+fn announces_unreadable_value((key, value): (&str, &str)) -> bool {
+    let is_dotted_word = value.trim_matches('.').contains('.') && !value.contains(char::is_whitespace);
+    is_dotted_word
+        && TypeHint::from_header_words(&split_words(key)).is_some_and(TypeHint::names_machine_or_mailbox)
+        && ListValue::from_word(value, TypeHint::Any).is_none()
 }
 
 /// Adds the restrictions that a line states as a stamp or as two cells.

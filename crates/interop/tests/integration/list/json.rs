@@ -31,6 +31,12 @@ fn a_feed_can_have_more_ids_than_a_document_has_keys() {
 }
 
 #[test]
+fn a_list_under_a_key_that_denies_is_read_beside_others() {
+    let json = r#"{"deny":["a.example"],"denySub":["social.example/a","social.example/b"],"other":["c.example"]}"#;
+    check(&[(json, "domain a.example; url http://social.example/a; url http://social.example/b")]);
+}
+
+#[test]
 fn keys_are_headers() {
     check(&[
         (

@@ -128,6 +128,9 @@ fn only_an_unconditional_ad_block_rule_is_for_detection() {
     check(&[
         ("||a.example^\n||b.example^\n||b.example^$badfilter\n", "domain a.example; ~domain b.example"),
         ("||a.example^$script,domain=b.example|c.example\n", "~domain a.example"),
+        ("||a.example^$denyallow=not-a.example|b.example\n", "domain a.example"),
+        ("||a.example^$denyallow=b.example|OK.a.example\n", "~domain a.example"),
+        ("||x.a.example^$denyallow=example\n", "~domain x.a.example"),
         ("||a.example^$image\n||a.example^$all\nb.example,c.example##.banner\n", "domain a.example"),
     ]);
 }

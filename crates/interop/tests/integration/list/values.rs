@@ -138,3 +138,16 @@ fn ranges_stay_ranges() {
         ("203.000.113.228\n203.0.113.010\n", "ip-dst 203.0.113.228"),
     ]);
 }
+
+#[test]
+fn a_header_is_split_after_a_keyword_with_a_digit() {
+    let list = "domain,C2Domains\na.example,\"ns1.b.example ns2.b.example\"\n";
+    check(&[(list, "domain a.example; hostname ns1.b.example; hostname ns2.b.example")]);
+}
+
+#[test]
+fn an_unreadable_value_after_its_key_is_named() {
+    let (_, attributes, notes) = listed(b"---\n  - url: a.example\n  - url: b.nosuchending\n  - url: c.example\n");
+    assert_eq!(attributes, ["domain a.example", "domain c.example"]);
+    assert_eq!(notes, ["line 3 is not understood and not shared: `- url: b.nosuchending`"]);
+}

@@ -44,7 +44,8 @@ impl ListReader<'_> {
         }
 
         // One of several lists may be an allow list, and a lone object a reply that quotes the client's address.
-        let may_guess_values = is_only_list && (rows.len() > 1 || !path.is_empty());
+        let role = ListRole::from_path(path);
+        let may_guess_values = role.is_denied || is_only_list && (rows.len() > 1 || !path.is_empty());
         self.switch_to_table(Table::from_records(
             &headers,
             rows,
@@ -52,7 +53,6 @@ impl ListReader<'_> {
             TableSource::Json { may_guess_values },
         )?);
 
-        let role = ListRole::from_path(path);
         let start = LineCursor { number: 1, line: header, lines: &[], signs: RestrictionSigns::default() };
         if rows.is_empty() {
             self.record_outcome(start, LineOutcome::Header, ListLabels::default());

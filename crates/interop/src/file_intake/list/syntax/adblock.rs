@@ -27,7 +27,8 @@ pub(super) fn parse_line(line: &str) -> Option<Statement<'_>> {
     let rule = exception.unwrap_or(rule);
     let (pattern, options) = rule.rsplit_once('$').unwrap_or((rule, ""));
 
-    let statement = match (parse_pattern(pattern), choose_action(options, exception.is_some())) {
+    let target = parse_pattern(pattern);
+    let statement = match (target, choose_action(options, target.unwrap_or_default(), exception.is_some())) {
         (Some(_), Action::Nothing) => Statement::directive(),
         (Some(target), action) => Statement::new(action, NameScope::WithSubdomains, [target]),
         (None, _) if description.is_empty() => Statement::unsupported(),
@@ -68,8 +69,9 @@ fn parse_pattern(pattern: &str) -> Option<&str> {
     is_literal.then_some(target)
 }
 
-fn choose_action(options: &str, is_exception: bool) -> Action {
-    let names = || options.split(',').filter_map(|option| option.split('=').next()).filter(|name| !name.is_empty());
+fn choose_action(options: &str, target: &str, is_exception: bool) -> Action {
+    let effective = || options.split(',').filter(|option| !exempts_only_other_domains(option, target));
+    let names = || effective().filter_map(|option| option.split('=').next()).filter(|name| !name.is_empty());
     let is_conditional =
         names().any(|name| !UNCONDITIONAL_OPTIONS.iter().any(|known| known.eq_ignore_ascii_case(name)));
     match (is_exception, is_conditional) {
@@ -79,4 +81,18 @@ fn choose_action(options: &str, is_exception: bool) -> Action {
         (false, true) => Action::BlockSometimes,
         (false, false) => Action::Block,
     }
+}
+
+/// Whether an option is a `denyallow` that changes nothing for `target`. Some lists use that as a comment.
+fn exempts_only_other_domains(option: &str, target: &str) -> bool {
+    let Some(domains) = option.strip_prefix("denyallow=") else { return false };
+    let host = target.trim_start_matches("*.").to_ascii_lowercase();
+    let is_within = |name: &str, parent: &str| {
+        name.strip_suffix(parent).is_some_and(|start| start.is_empty() || start.ends_with('.'))
+    };
+    let is_unrelated = |domain: &str| !is_within(domain, &host) && !is_within(&host, domain);
+
+    // Other characters belong to a URL, a wildcard or a name in another script, which cannot be compared as text.
+    let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-|".contains(&byte));
+    is_plain(&host) && is_plain(domains) && domains.to_ascii_lowercase().split('|').all(is_unrelated)
 }
