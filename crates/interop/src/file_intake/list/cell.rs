@@ -7,6 +7,8 @@ use super::url::{UrlContext, find_url_end};
 
 /// Maximum values in a cell or line. Longer ones are treated as unreadable.
 const VALUES_MAX: usize = 100_000;
+/// Only this many words of a remark are searched for further values.
+const REMARK_WORDS_MAX: usize = 100;
 const REGISTRY_ROOTS: [&str; 6] = ["HKEY_", "HKCU\\", "HKLM\\", "HKCR\\", "HKU\\", "HKCC\\"];
 
 /// Some values, and the text after them.
@@ -76,9 +78,22 @@ fn parse_values_in_context(text: &str, hint: TypeHint, context: UrlContext) -> L
         }
 
         values.entries.extend(entries);
-        values.rest = skip_separators(rest);
+        values.rest = skip_separators(if hint == TypeHint::Host { skip_path_between_hosts(rest) } else { rest });
     }
     values
+}
+
+/// Skips the path in `a.example,/path,b.example`, which is how Cobalt Strike's configuration lists its servers.
+fn skip_path_between_hosts(text: &str) -> &str {
+    let Some(path) = text.strip_prefix(",/") else { return text };
+    let (_, rest) = split_first_word(path);
+    if rest.starts_with(',') { rest } else { text }
+}
+
+/// Finds the first word of a remark that would be an indicator by itself.
+pub(super) fn find_indicator_in_remark(remark: &str) -> Option<&str> {
+    let is_indicator = |word: &&str| ListValue::from_word(word, TypeHint::Any).is_some_and(|it| it.is_for_detection());
+    remark.split(is_separator).take(REMARK_WORDS_MAX).find(is_indicator)
 }
 
 /// A name after a hash, or a file name after any value, is a description and not a further indicator.

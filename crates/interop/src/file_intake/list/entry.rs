@@ -145,7 +145,10 @@ impl ListValue {
             TypeHint::Url if text.starts_with('/') => ("uri", text.to_owned()),
             TypeHint::Type(name) if is_free_text_type(name) => (name, plain_value(name, text)?),
             TypeHint::Host if !text.contains(' ') => {
-                ("hostname", DomainName::read(&clean_and_refang(text))?.to_string())
+                let name = DomainName::read(&clean_and_refang(text))?;
+                // No top-level domain has one letter, so such a name was cut off.
+                name.as_str().rsplit('.').next().filter(|ending| ending.len() > 1)?;
+                ("hostname", name.to_string())
             }
             _ => return None,
         };
@@ -238,6 +241,8 @@ fn only_resembles_indicator_type(type_name: &str, value: &str, text: &str, expec
     match type_name {
         // Host and file names count only if they parse as dotted names.
         "filename" | "domain" | "hostname" => true,
+        // Scammers hide a link's host behind escaped user information, as in `40%40@evil.example`.
+        "email-src" => value.contains('%'),
         "ssdeep" => text.len() < SSDEEP_BYTES_MIN,
         "ip-dst" => value.parse().is_ok_and(is_sink_address) || is_address_with_numeric_path(text),
         // Windows writes `https://+/path` for where a server listens.

@@ -440,7 +440,12 @@ impl<'c> ListReader<'c> {
         let line = report.line_location(cursor.number);
         report.record_line(line, outcome, labels);
         if outcome == LineOutcome::NotUnderstood {
-            report.add_line_note(NoteKind::NotUnderstood, line, "is not understood and not shared", cursor.line);
+            let (kind, what) = if is_comment(cursor.line) {
+                (NoteKind::Comment, "is a comment, which is not shared")
+            } else {
+                (NoteKind::NotUnderstood, "is not understood and not shared")
+            };
+            report.add_line_note(kind, line, what, cursor.line);
             // A mistyped address or hash restricts nothing.
             if cursor.line.contains(|c: char| c.is_alphabetic() && !c.is_ascii_hexdigit() || c == '\u{fffd}')
                 || cursor.line.contains("??")

@@ -14,7 +14,7 @@ const UNREAD_LINES_MAX: usize = 1_000;
 const UNREAD_CHARS_MAX: usize = 4_000;
 const COLUMNS_MAX: usize = 2_000;
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct LineLocation {
     sheet: Option<usize>,
     pub(super) number: usize,
@@ -29,6 +29,8 @@ pub(super) enum NoteKind {
     Partial,
     UnreadCell,
     UnknownRole,
+    /// A comment that is not understood. A feed's banner has many, which must not crowd out its lost values.
+    Comment,
 }
 
 type ReportedLine = (LineLocation, LineOutcome, ListLabels);
@@ -39,7 +41,9 @@ pub(super) struct ListReport {
     columns: Vec<ColumnUse>,
     known_columns: HashSet<ColumnUse>,
     lines: Vec<ReportedLine>,
-    quoted: [Vec<String>; 6],
+    quoted: [Vec<String>; 7],
+    /// The lines that a note quotes as not understood.
+    quoted_lines: HashSet<LineLocation>,
     unread: Vec<UnreadLine>,
     known_unread: HashSet<String>,
     unread_omitted: usize,
@@ -140,13 +144,19 @@ impl ListReport {
     }
 
     pub(super) fn add_line_note(&mut self, kind: NoteKind, line: LineLocation, what: &str, quote: &str) {
-        self.add_quoting_note(kind, &self.format_location(line), what, quote);
+        let is_quoted = self.add_quoting_note(kind, &self.format_location(line), what, quote);
+        if is_quoted && matches!(kind, NoteKind::NotUnderstood | NoteKind::Comment) {
+            self.quoted_lines.insert(line);
+        }
     }
 
-    fn add_quoting_note(&mut self, kind: NoteKind, place: &str, what: &str, quote: &str) {
-        if let Some(notes) = self.quoted.get_mut(kind as usize).filter(|notes| notes.len() < QUOTED_MAX) {
-            notes.push(format!("{place} {what}: `{}`", truncate_and_escape(quote, QUOTED_CHARS_MAX)));
-        }
+    /// Returns whether there was room for another note of this kind.
+    fn add_quoting_note(&mut self, kind: NoteKind, place: &str, what: &str, quote: &str) -> bool {
+        let Some(notes) = self.quoted.get_mut(kind as usize).filter(|notes| notes.len() < QUOTED_MAX) else {
+            return false;
+        };
+        notes.push(format!("{place} {what}: `{}`", truncate_and_escape(quote, QUOTED_CHARS_MAX)));
+        true
     }
 
     pub(super) fn count_lines(&self, is_counted: fn(LineOutcome) -> bool) -> usize {
@@ -185,7 +195,8 @@ impl ListReport {
     /// Lists by number the lines that were not understood, beyond the first few that are quoted.
     fn describe_remaining_unrecognised_lines(&self) -> Option<String> {
         let skipped = self.lines.iter().filter(|(_, outcome, _)| *outcome == LineOutcome::NotUnderstood);
-        let further = self.group_into_runs(&skipped.skip(QUOTED_MAX).copied().collect::<Vec<_>>(), |a, b| a + 1 == b);
+        let unquoted = Vec::from_iter(skipped.filter(|(line, ..)| !self.quoted_lines.contains(line)).copied());
+        let further = self.group_into_runs(&unquoted, |a, b| a + 1 == b);
         let further = further.iter().map(LineRun::format_range).collect::<Vec<_>>().join(", ");
         (!further.is_empty()).then(|| format!("also not understood and not shared: lines {further}"))
     }

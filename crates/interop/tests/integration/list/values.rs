@@ -151,3 +151,43 @@ fn an_unreadable_value_after_its_key_is_named() {
     assert_eq!(attributes, ["domain a.example", "domain c.example"]);
     assert_eq!(notes, ["line 3 is not understood and not shared: `- url: b.nosuchending`"]);
 }
+
+#[test]
+fn no_further_value_of_a_cell_is_lost_silently() {
+    let beacons = "c2_ip\tdomains\n192.0.2.8\ta.example,/jquery.js,b.example,/view/\n";
+    check(&[(beacons, "ip-dst 192.0.2.8; domain a.example; domain b.example")]);
+
+    let (_, attributes, notes) = listed(b"domain,port\na.example mimics bank.example,443\n");
+    assert_eq!(attributes.len(), 1);
+    assert_eq!(notes, ["line 2 has a cell that is not understood and not shared: `bank.example`"]);
+}
+
+#[test]
+fn a_value_that_cannot_exist_is_named_and_not_shared() {
+    for (list, line) in [
+        ("type,value\nhostname,a.example\nhostname,gate.tor2web.s\n", "line 3"),
+        ("a.example\n40%40%@b.example\n", "line 2"),
+        ("0.0.0.0 a.example\n0.0.0.0 user@b.example\n", "line 2"),
+    ] {
+        let (_, attributes, notes) = listed(list.as_bytes());
+        assert!(matches!(&attributes[..], [only] if only.ends_with(" a.example")), "{attributes:?}");
+        assert!(notes.iter().any(|note| note.starts_with(line)), "{list}: {notes:?}");
+    }
+}
+
+#[test]
+fn words_without_a_dot_do_not_make_a_list_of_names_ambiguous() {
+    let names: String = (0..60).map(|number| format!("h{number}.example\n")).collect();
+    let ids: String = (0..20).map(|number| format!("vid_{number}\n")).collect();
+    let (_, attributes, _) = listed(format!("{names}login.zip\n{ids}").as_bytes());
+    assert!(attributes.contains(&"domain login.zip".to_owned()), "{attributes:?}");
+}
+
+#[test]
+fn comments_do_not_crowd_out_a_lost_value() {
+    let banner = "# We update this list when we can.\n".repeat(22);
+    let (_, _, notes) = listed(format!("{banner}a.example\n198.51.100.999\n").as_bytes());
+    assert_eq!(notes[0], "line 24 is not understood and not shared: `198.51.100.999`");
+    assert_eq!(notes[1], "line 1 is a comment, which is not shared: `# We update this list when we can.`");
+    assert_eq!(notes[21..], ["also not understood and not shared: lines 21-22"]);
+}

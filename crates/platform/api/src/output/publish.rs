@@ -198,8 +198,10 @@ fn format_totals(objects: &[PublishedObject], noun: &str) -> String {
 
 fn format_warnings(object: &PublishedObject) -> String {
     let mut warnings = Table::new(2);
-    for warning in &object.warnings {
-        warnings.add_row(["warning", warning]);
+    for equal in object.warnings.chunk_by(|a, b| a == b) {
+        let [warning, repeats @ ..] = equal else { continue };
+        let count = if repeats.is_empty() { String::new() } else { format!(" ({} times)", equal.len()) };
+        warnings.add_row(["warning", &format!("{warning}{count}")]);
     }
     warnings.render()
 }

@@ -65,15 +65,18 @@ impl<'t> Sample<'t> {
     /// Whether the text is a long list of plain hosts, in which `login.zip` is one too.
     pub(super) fn is_name_list(&self) -> bool {
         let mut hosts = 0;
+        let mut others = 0;
         for (line, _) in &self.0 {
             match ListValue::from_word(split_trailing_remark(line).0, TypeHint::Any) {
                 Some(value) if value.is_hash_or_defanged() => return false,
                 Some(value) if value.is_host() || value.is_address() => hosts += 1,
                 Some(value) if value.type_name == "filename" && value.ambiguity.is_none() => return false,
-                _ => {}
+                // A single word such as an account's id says nothing about the names.
+                None if !line.contains(['.', ' ', '\t', ',', ';']) => {}
+                _ => others += 1,
             }
         }
-        hosts >= NAME_LIST_LINES_MIN && 10 * hosts >= 9 * self.0.len()
+        hosts >= NAME_LIST_LINES_MIN && hosts >= 9 * others
     }
 
     /// Whether every line with a value begins with a URL, and at least half have nothing else.

@@ -60,7 +60,7 @@ impl RuleIndex {
             Some((networks, _)) => networks,
             None => match ListValue::from_word(target, TypeHint::Url) {
                 Some(host) if host.is_host() => self.apply_scope_and_exceptions(statement, host),
-                other => other.into_iter().filter(ListValue::is_for_detection).collect(),
+                other => other.into_iter().filter(|it| it.is_for_detection() && it.type_name != "email-src").collect(),
             },
         };
 
