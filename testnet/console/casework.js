@@ -17,7 +17,7 @@ We also looked at mirror.spring-tide[.]example during the analysis.`;
 /** Confirms the plan on the page, and returns the UUID of the object or case that it leads to. */
 async function release(page, recipients) {
   assert.match(await page.locator("#summary").innerText(), new RegExp(`goes to ${recipients}, marked`));
-  for (const box of await page.getByLabel("does not understand allows").all()) await box.check();
+  for (const box of await page.getByLabel("does not forbid this release").all()) await box.check();
   await press(page, /^Release$/);
   assert.match(await page.locator("#outcome").innerText(), /^Released\s+It goes to/);
   return new URL(page.url()).pathname.split("/")[2];

@@ -31,6 +31,7 @@ async fn an_unclear_label_is_listed_by_its_event_and_answered_by_a_cleared_opera
     assert!(closed.status == StatusCode::OK && !closed.text().contains("held[.]example") && bench.red_reads() == 0);
     let opened = cleared.post(&case, &[("open", "yes")]).await.text();
     assert!(opened.contains("held[.]example") && opened.contains("Meaning of the unclear label"), "{opened}");
+    assert!(opened.contains("tlp:unclear") && !closed.text().contains("tlp:unclear"));
     assert_eq!(bench.red_reads(), 1);
 
     let plan = cleared.submit(&case, &[("action", "plan"), ("signs", "green"), ("open", "yes")]).await;

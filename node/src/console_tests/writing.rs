@@ -126,3 +126,23 @@ async fn a_victim_and_a_value_for_few_countries_are_not_copied() {
     assert!(editor.contains("Left out 2 values") && editor.contains("host1-0"), "{editor}");
     assert!(!editor.contains("host1-1") && !editor.contains("host1-2"), "{editor}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn picks_follow_their_values_through_an_edit_of_the_text() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes]).await;
+    let editor = author.follow("/write", &[("text", "a.example.org\nb.example.org"), ("action", "find")]).await;
+    let (digest, shown) = (read_input(&editor, "digest"), read_input(&editor, "shown"));
+    let form = |text| {
+        let choices = [("pick", "1"), ("title", "Heron"), ("label", "green"), ("action", "plan")];
+        [&[("text", text), ("digest", &*digest), ("shown", &*shown)], &choices[..]].concat()
+    };
+
+    let edited = author.follow("/write", &form("c.example.org\nb.example.org\na.example.org")).await;
+    assert!(edited.contains("The text is new or has changed"), "{edited}");
+    let is_picked = |value: &str| edited.contains(&format!(r#"aria-label="Pick {value}" checked"#));
+    assert_eq!(["a.example.org", "b.example.org", "c.example.org"].map(is_picked), [false, true, true]);
+
+    let plan = author.follow("/write", &form("a.example.org\r\nb.example.org")).await;
+    assert!(plan.contains("<bdi>Heron</bdi> goes to"), "{plan}");
+}

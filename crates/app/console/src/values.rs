@@ -26,6 +26,7 @@ const OBJECTS_MAX: usize = 1_000;
 /// How many values a notice names.
 const NAMED_MAX: usize = 5;
 const CONFINED: &str = "Values are not copied if they have an embargo or other limits that the copy would lose, or are known only as victims or context.";
+const AMBER_PAP: &str = "Their source has PAP:AMBER, as stated or by default, so they are not blocked now. Your event's answer on blocking replaces that for its copies.";
 
 /// The distinct values of a form, and the objects in which they were selected, if it says so.
 #[derive(Clone)]
@@ -195,11 +196,22 @@ async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &Fo
     viewer.save_draft(&mut form).await?;
 
     let address = format!("{path}?draft={}", form.text("draft"));
-    if confined.is_empty() {
-        return Ok(Redirect::to(&address).into_response());
+    let has_amber_pap = fields.has("action", "event") && markings().any(|marking| marking.pap == Pap::Amber);
+    match describe_copy(confined.len(), has_amber_pap) {
+        Some(notice) => viewer.redirect_with_notice(&address, &notice),
+        None => Ok(Redirect::to(&address).into_response()),
     }
-    let heading = format!("Left out {}", format_count_with_noun(confined.len(), "value"));
-    viewer.redirect_with_notice(&address, &Notice { heading, lines: vec![CONFINED.to_owned()], is_warning: true })
+}
+
+/// What the author must know about the copied values, if anything.
+fn describe_copy(left_out: usize, has_amber_pap: bool) -> Option<Notice> {
+    let remarks = [(left_out > 0, CONFINED), (has_amber_pap, AMBER_PAP)];
+    let lines = Vec::from_iter(remarks.into_iter().filter(|(applies, _)| *applies).map(|(_, line)| line.to_owned()));
+    let heading = match left_out {
+        0 => "Check whether the values may be blocked".to_owned(),
+        count => format!("Left out {}", format_count_with_noun(count, "value")),
+    };
+    (!lines.is_empty()).then_some(Notice { heading, lines, is_warning: true })
 }
 
 /// Finds the values whose handling rules a copy would lose. `has_text_label` says that the form gives the label of those

@@ -5,9 +5,6 @@ use cresset_ui::text;
 
 use crate::model::{CountRow, LabelOrigin, Report};
 
-/// With fewer objects in the previous period, a change in percent says nothing.
-const COMPARED_MIN: u64 = 5;
-
 impl Report {
     /// Summarises the situation report in a few sentences. There is always one on the objects shared and
     /// one on the warnings. The others appear only if a sector, a week or a campaign stands out.
@@ -90,7 +87,7 @@ impl Report {
 impl CountRow {
     /// The change from the preceding period, such as `+12%`, if that had enough objects.
     pub fn format_percent_change(&self, locale: &Locale) -> Option<String> {
-        let before = self.before.filter(|before| *before >= COMPARED_MIN)?;
+        let before = self.before.filter(|before| *before >= text::COMPARED_MIN)?;
         Some(text::format_percent_change(self.figure.count, before).replace(',', &locale.group_separator().to_string()))
     }
 

@@ -63,10 +63,13 @@ pub fn format_count_with_noun(value: impl TemplateInteger, noun: &str) -> String
     format!("{} {noun}{}", format_number(value.to_u64()), if value.to_u64() == 1 { "" } else { "s" })
 }
 
-/// Formats a relative change, such as `+12%`; a dash if `before` is zero.
+/// With a smaller count in the previous period, a change in percent says nothing.
+pub const COMPARED_MIN: u64 = 5;
+
+/// Formats a relative change, such as `+12%`; a dash if `before` is below [`COMPARED_MIN`].
 pub fn format_percent_change(now: impl TemplateInteger, before: impl TemplateInteger) -> String {
     match (now.to_u64(), before.to_u64()) {
-        (_, 0) => "–".to_owned(),
+        (_, ..COMPARED_MIN) => "–".to_owned(),
         (now, before) if now == before => "0%".to_owned(),
         (now, before) => {
             let percent = now.abs_diff(before).saturating_mul(100).saturating_add(before / 2) / before;
@@ -219,7 +222,7 @@ mod tests {
     #[test]
     fn numbers_and_changes_are_written_for_people() {
         assert_eq!([0u64, 999, 1_000, 1_234_567].map(format_number), ["0", "999", "1,000", "1,234,567"]);
-        let changes = [(5u64, 0u64), (5, 5), (3, 2), (2, 3)].map(|(now, before)| format_percent_change(now, before));
+        let changes = [(5u64, 4u64), (5, 5), (9, 6), (4, 6)].map(|(now, before)| format_percent_change(now, before));
         assert_eq!(changes, ["–", "0%", "+50%", "−33%"]);
     }
 

@@ -1,11 +1,13 @@
 //! Merges everything that awaits a decision into one list: review cases, contributions, release plans and delayed publishes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_control::contributions::ContributionService;
 use cresset_control::publish::holds::HeldPublishService;
 use cresset_control::publish::types::CancelPublishRequest;
 use cresset_control::review::ReviewService;
+use cresset_control::review::cases::format_unit_value;
 use cresset_control::review::types::ReviewDecisionRequest;
 use cresset_gateway::work::{CLOSED_TITLE, derive_version};
 use cresset_hub::access::{AuthorisedView, Reader};
@@ -13,8 +15,10 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
 use cresset_hub::publish::parse_single_object_with_warnings;
 use cresset_hub::review::{self, LocalReviewCase, ReceivedCase};
+use cresset_hub::text::escape_untrusted;
 use cresset_misp::contributions::{ContributionSummary, RefuseContribution};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 
@@ -56,6 +60,7 @@ enum QueuePayload {
 #[derive(Default)]
 struct DecisionFacts {
     questions: Vec<OpenQuestionKind>,
+    unclear_labels: Vec<String>,
     options: ReleaseOptions,
     obstacle: Option<String>,
     replaces: Vec<String>,
@@ -136,9 +141,10 @@ impl DecisionQueues {
         let Some(item) = self.find_item(kind, id)? else { return Ok(None) };
         let Some(summary) = self.summarise_item(reader, &item)? else { return Ok(None) };
         let view = self.open_content(reader, &item)?;
-        let DecisionFacts { questions, options, obstacle, replaces } = self.load_decision_facts(&item)?;
+        let DecisionFacts { questions, unclear_labels, options, obstacle, replaces } =
+            self.load_decision_facts(&item)?;
 
-        Ok(view.map(|view| PendingDetails { summary, view, questions, options, obstacle, replaces }))
+        Ok(view.map(|view| PendingDetails { summary, view, questions, unclear_labels, options, obstacle, replaces }))
     }
 
     /// Loads what an operator needs to know to decide on this kind of item.
@@ -147,7 +153,7 @@ impl DecisionQueues {
         match &item.payload {
             QueuePayload::Received(case) => facts.obstacle = case.reason.remedy().map(str::to_owned),
             QueuePayload::Review(case) => {
-                facts.questions = self.find_open_questions(item.id, case)?;
+                (facts.questions, facts.unclear_labels) = self.find_open_questions(item.id, case)?;
                 facts.options = self.recover_release_options(case);
             }
             QueuePayload::Contribution(contribution) => {
@@ -391,7 +397,12 @@ impl DecisionQueues {
         self.documents.parse_first_object(media_type.as_deref(), &document)
     }
 
-    fn find_open_questions(&self, id: u64, case: &LocalReviewCase) -> Result<Vec<OpenQuestionKind>, ServiceError> {
+    /// Also returns the unclear tags as they are written, which the reviewer's copy of the content has replaced.
+    fn find_open_questions(
+        &self,
+        id: u64,
+        case: &LocalReviewCase,
+    ) -> Result<(Vec<OpenQuestionKind>, Vec<String>), ServiceError> {
         let publisher = &self.documents.publisher;
         let format = publisher.find_format(case.order.media_type.as_deref());
         let parsed =
@@ -404,7 +415,11 @@ impl DecisionQueues {
             (OpenQuestionKind::Signs, !cresset_hub::review::unresolved_restriction_fingerprints(&parsed).is_empty()),
             (OpenQuestionKind::Distribution, case.has_distribution_question()),
         ];
-        Ok(open.into_iter().filter_map(|(question, is_open)| is_open.then_some(question)).collect())
+        let questions = open.into_iter().filter_map(|(question, is_open)| is_open.then_some(question));
+
+        let tags = object.units.of_kind(UnitKind::Tag).filter(|tag| has_unclear_label(&tag.marking));
+        let names = BTreeSet::from_iter(tags.map(|tag| escape_untrusted(&format_unit_value(format.schema(), &tag))));
+        Ok((questions.collect(), names.into_iter().collect()))
     }
 
     fn recover_release_options(&self, case: &LocalReviewCase) -> ReleaseOptions {

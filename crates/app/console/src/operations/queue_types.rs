@@ -70,6 +70,8 @@ pub(crate) struct PendingDetails {
     pub(crate) view: AuthorisedView,
     /// The questions that a reviewer must answer before the item can be released.
     pub(crate) questions: Vec<OpenQuestionKind>,
+    /// The tags on the parts whose label is unclear.
+    pub(crate) unclear_labels: Vec<String>,
     /// The original recipients and options.
     pub(crate) options: ReleaseOptions,
     /// Why the item cannot be admitted or released at all.

@@ -10,7 +10,7 @@ use crate::navigation;
 use crate::objects::units::{self, UnitRow};
 use crate::operations::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary};
 
-const REPLACED_MAX: usize = 10;
+const NAMED_MAX: usize = 10;
 const ROLES: [(&str, &str); 4] =
     [("", "Not answered"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
 const SIGNS: [(&str, &str); 6] = [
@@ -47,11 +47,12 @@ struct CasePage {
     signs: &'static [(&'static str, &'static str)],
     /// Options for what an unclear label means; empty if there is none. The answer is given like that on `signs`.
     meant_labels: &'static [(&'static str, &'static str)],
+    unclear_labels: Vec<String>,
 }
 
 /// Renders a queued item's content, with the form on which an operator decides about it.
 pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormFields) -> PageResult {
-    let PendingDetails { summary: item, view, questions, options, obstacle, replaces } = case;
+    let PendingDetails { summary: item, view, questions, unclear_labels, options, obstacle, replaces } = case;
     let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
     let choices = select_form_choices(viewer, item.kind, &questions);
@@ -68,6 +69,7 @@ pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormField
         roles: if questions.contains(&OpenQuestionKind::Role) { &ROLES } else { &[] },
         signs: if questions.contains(&OpenQuestionKind::Signs) { &SIGNS } else { &[] },
         meant_labels: if questions.contains(&OpenQuestionKind::UnclearLabel) { &MEANT_LABELS } else { &[] },
+        unclear_labels,
     };
     render_with_status(page.form.status(), &page)
 }
@@ -87,7 +89,11 @@ fn select_form_choices(viewer: &Viewer, kind: PendingKind, questions: &[OpenQues
 
 impl CasePage {
     fn format_replaced_ids(&self) -> String {
-        join_abridged(&self.replaces, REPLACED_MAX)
+        join_abridged(&self.replaces, NAMED_MAX)
+    }
+
+    fn format_unclear_labels(&self) -> String {
+        join_abridged(&self.unclear_labels, NAMED_MAX)
     }
 
     fn is_in_queue(&self, slug: &str) -> bool {

@@ -102,6 +102,7 @@ impl PeriodTotal {
     pub(super) fn format_change(&self, days: impl text::TemplateInteger) -> String {
         match self.before {
             0 => format!("None in the {} days before", days.to_u64()),
+            before @ 1..text::COMPARED_MIN => format!("{before} in the {} days before", days.to_u64()),
             before => format!("{} on the {} days before", text::format_percent_change(self.now, before), days.to_u64()),
         }
     }

@@ -69,6 +69,12 @@ pub(super) async fn handle_editor_form(
     // The person must first see the values that were found in pasted text. The form's `digest` identifies what they
     // were last shown.
     let is_unseen = pasted.as_ref().is_some_and(|pasted| !form.has("digest", &pasted.digest));
+    if is_unseen {
+        form.add_error(
+            "",
+            "The text is new or has changed. Check which of its values are picked, then press Dry run again.",
+        );
+    }
 
     // Plan the release. Any error is added to the form, and shown in the editor.
     if wants_plan

@@ -16,6 +16,7 @@ use super::event::{ROWS_MAX, is_flag_true, iter_undeleted, list_tag_names, read_
 use super::line_numbers::{renumber_layout, renumber_note};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
+const KEY_BYTES: usize = 8;
 
 pub(super) struct PastedText {
     /// Identifies the text that the form's choices refer to.
@@ -32,6 +33,8 @@ pub(super) struct FoundValue {
     attribute: Value,
     pub(super) is_picked: bool,
     pub(super) is_detected: bool,
+    /// Whether it stands in a sentence, and is neither defanged nor a hash.
+    pub(super) is_doubtful: bool,
 }
 
 /// A text as the importer of lists reads it.
@@ -48,7 +51,8 @@ impl PastedText {
         if text.len() > TEXT_BYTES_MAX {
             return Err(too_large_error(&format!("{} MiB", TEXT_BYTES_MAX >> 20)));
         }
-        let digest = HEXLOWER.encode(&Sha256::digest(text.as_bytes()));
+        // A browser submits its own line endings, which a text that the hub has filled in does not have.
+        let digest = HEXLOWER.encode(&Sha256::digest(text.replace('\r', "")));
 
         let (ImportedText { event, notes, layout }, doubtful) =
             ImportedText::import_with_inline_indicators(viewer, &text).await?;
@@ -62,11 +66,13 @@ impl PastedText {
         let attributes = iter_undeleted(&event, "Attribute");
         let mut values: Vec<_> = attributes.map(|attribute| FoundValue::new(attribute, &doubtful)).collect();
 
-        // The form's ticks replace the hub's proposal only if they were made for this very text.
-        if form.has("digest", &digest) {
-            apply_checkbox_selection(form, &mut values);
-        }
+        apply_checkbox_selection(form, &mut values, form.has("digest", &digest));
         Ok(Some(Self { values, tags: list_tag_names(&event), digest, layout, notes }))
+    }
+
+    /// Identifies the values in their order, so that the form's ticks can follow them through an edit of the text.
+    pub(super) fn join_keys(&self) -> String {
+        Vec::from_iter(self.values.iter().map(FoundValue::derive_key)).join(" ")
     }
 
     /// The attributes for the event. A victim that is not picked stays in it for this hub alone: policy can withhold its name from
@@ -89,9 +95,13 @@ impl PastedText {
     }
 }
 
-/// Copies the form's check boxes to the values.
-fn apply_checkbox_selection(form: &FormFields, values: &mut [FoundValue]) {
-    for (number, value) in values.iter_mut().enumerate() {
+/// Copies the form's check boxes to the values. After an edit of the text, a new value keeps the hub's proposal.
+fn apply_checkbox_selection(form: &FormFields, values: &mut [FoundValue], is_same_text: bool) {
+    let shown = Vec::from_iter(form.text("shown").split(' ').take(ROWS_MAX));
+    for (position, value) in values.iter_mut().enumerate() {
+        let key = value.derive_key();
+        let number = if is_same_text { Some(position) } else { shown.iter().position(|other| *other == key) };
+        let Some(number) = number else { continue };
         value.is_picked = form.has("pick", number);
         value.is_detected = form.has("pick_detect", number);
     }
@@ -100,9 +110,21 @@ fn apply_checkbox_selection(form: &FormFields, values: &mut [FoundValue]) {
 impl FoundValue {
     /// Wraps a MISP attribute, with the hub's proposal of whether to pick it and use it for detection.
     fn new(attribute: &Value, doubtful: &BTreeSet<String>) -> Self {
-        let is_for_detection = is_flag_true(attribute, "to_ids") && !doubtful.contains(read_string(attribute, "value"));
+        let is_doubtful = doubtful.contains(read_string(attribute, "value"));
+        let is_for_detection = is_flag_true(attribute, "to_ids") && !is_doubtful;
         let is_proposed = is_for_detection || read_string(attribute, "type") == "vulnerability";
-        Self { attribute: attribute.clone(), is_picked: is_proposed, is_detected: is_for_detection }
+        Self {
+            attribute: attribute.clone(),
+            is_picked: is_proposed,
+            is_detected: is_for_detection,
+            is_doubtful: is_doubtful && !is_proposed,
+        }
+    }
+
+    /// The type is part of it, so that a value which an edit has made a victim's is no longer picked.
+    fn derive_key(&self) -> String {
+        let digest = Sha256::new().chain_update(self.kind()).chain_update(" ").chain_update(self.value()).finalize();
+        HEXLOWER.encode(digest.get(..KEY_BYTES).unwrap_or_default())
     }
 
     pub(super) fn kind(&self) -> &str {

@@ -282,7 +282,7 @@ async fn an_actor_has_one_page_with_a_matrix_that_exports_as_a_layer() {
     for old in [Pivot::Topic("actor:Marsh Owl Group".to_owned()), Pivot::Name("marsh owl".to_owned())] {
         assert_eq!(browser.get(&links.encode_url(&old)).await.header("location"), address);
     }
-    let html = browser.get(&address).await.text();
+    let html = browser.get(&address).await.text() + &browser.get(&format!("{address}/related")).await.text();
     for text in ["G9002", "as Marsh Owl Group", "Initial Access", "Tactic unknown", "15 techniques in catalogues"] {
         assert!(html.contains(text), "{text}");
     }

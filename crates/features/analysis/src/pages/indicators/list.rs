@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
+use cresset_hub::detection::{DetectionDecision, IndicatorAssessor, RECOMMENDED_MIN_SCORE};
 use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
 use cresset_interop::feature::citations;
 use cresset_interop::indicator::{Indicator, located_indicators};
@@ -26,7 +26,7 @@ const INDICATORS_MAX: usize = 50_000;
 /// Longer values are rules or prose.
 const VALUE_BYTES_MAX: usize = 2_000;
 const COMMENT_CHARS_SHOWN: usize = 240;
-const CSV_HEADER: &str = "value,type,detect,why_not,tlp,pap,exercise,comment,object,title,reported\r\n";
+const CSV_HEADER: &str = "value,type,detect,why_not,tlp,pap,exercise,comment,object,title,reported,score,stale\r\n";
 
 /// An indicator, with the object that has it.
 #[derive(Clone)]
@@ -126,6 +126,8 @@ impl ListedIndicator {
             object.uuid.as_str(),
             object.title.as_str(),
             format_utc_time(object.reported_at).as_str(),
+            decision.score.to_string().as_str(),
+            yes_or_no(decision.is_fit_for_detection() && decision.score < RECOMMENDED_MIN_SCORE),
         ])
     }
 }
@@ -218,7 +220,7 @@ impl IndicatorList {
             return Err(PageError::bad_request("None of these values is an indicator that may be exported as CSV."));
         };
 
-        let decisions = decide(&IndicatorAssessor::new(reader, &context.sightings)?, &self.entries)?;
+        let decisions = decide(&IndicatorAssessor::new(reader, &context.sightings)?.with_scores(), &self.entries)?;
         let mut csv = CSV_HEADER.to_owned();
         csv.extend(self.entries.iter().zip(&decisions).map(|(entry, decision)| entry.to_csv_row(decision)));
         Ok(build_download_response(&format!("{}_indicators.csv", tlp.label().replace([':', '+'], "-")), CSV, csv))
