@@ -400,6 +400,9 @@ impl ListEventBuilder {
                 .notes
                 .push(format!("values that are removed, or offline without a date, and so not for detection: {ended}"));
         }
+        if self.feed.is_some() {
+            self.report.notes.extend(self.report.describe_context_lines());
+        }
         if self.repeated > 0 {
             self.report.notes.push(format!("repeated indicators, each shared once: {}", self.repeated));
         }

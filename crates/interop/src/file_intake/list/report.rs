@@ -181,6 +181,20 @@ impl ListReport {
         (ListLayout { columns, lines, unread, unread_omitted, undated, known_feed }, notes)
     }
 
+    /// Names the first lines whose values are all shared as context. Nobody reads the plan of each edition of a feed.
+    pub(super) fn describe_context_lines(&self) -> Option<String> {
+        let context =
+            Vec::from_iter(self.lines.iter().filter(|(_, outcome, _)| *outcome == LineOutcome::Context).copied());
+        let runs = self.group_into_runs(&context, |a, b| a + 1 == b);
+        let named = Vec::from_iter(runs.iter().take(QUOTED_MAX).map(LineRun::format_range)).join(", ");
+        let rest = if runs.len() > QUOTED_MAX { " and others" } else { "" };
+        (!runs.is_empty()).then(|| {
+            format!(
+                "shared as context and not for detection, such as file names or harmless values: lines {named}{rest}"
+            )
+        })
+    }
+
     /// Names the columns of unknown meaning, if there are any.
     fn describe_unknown_columns(&self) -> Option<String> {
         let is_unknown = |column: &&ColumnUse| column.decided_by == "unknown";

@@ -131,6 +131,7 @@ fn only_an_unconditional_ad_block_rule_is_for_detection() {
         ("||a.example^$denyallow=not-a.example|b.example\n", "domain a.example"),
         ("||a.example^$denyallow=b.example|OK.a.example\n", "~domain a.example"),
         ("||x.a.example^$denyallow=example\n", "~domain x.a.example"),
+        ("||a.example^\n|b.example^\n|c.example\n", "domain a.example; hostname b.example"),
         ("||a.example^$image\n||a.example^$all\nb.example,c.example##.banner\n", "domain a.example"),
     ]);
 }

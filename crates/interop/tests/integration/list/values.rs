@@ -143,6 +143,7 @@ fn ranges_stay_ranges() {
 fn a_header_is_split_after_a_keyword_with_a_digit() {
     let list = "domain,C2Domains\na.example,\"ns1.b.example ns2.b.example\"\n";
     check(&[(list, "domain a.example; hostname ns1.b.example; hostname ns2.b.example")]);
+    check(&[("domain,C2_Proxy,Proxy\na.example,b.example,c.example\n", "domain a.example; domain b.example")]);
 }
 
 #[test]
@@ -157,7 +158,7 @@ fn no_further_value_of_a_cell_is_lost_silently() {
     let beacons = "c2_ip\tdomains\n192.0.2.8\ta.example,/jquery.js,b.example,/view/\n";
     check(&[(beacons, "ip-dst 192.0.2.8; domain a.example; domain b.example")]);
 
-    let (_, attributes, notes) = listed(b"domain,port\na.example mimics bank.example,443\n");
+    let (_, attributes, notes) = listed(b"domain,comment\na.example mimics bank.example,Shop\n");
     assert_eq!(attributes.len(), 1);
     assert_eq!(notes, ["line 2 has a cell that is not understood and not shared: `bank.example`"]);
 }
@@ -190,4 +191,11 @@ fn comments_do_not_crowd_out_a_lost_value() {
     assert_eq!(notes[0], "line 24 is not understood and not shared: `198.51.100.999`");
     assert_eq!(notes[1], "line 1 is a comment, which is not shared: `# We update this list when we can.`");
     assert_eq!(notes[21..], ["also not understood and not shared: lines 21-22"]);
+}
+
+#[test]
+fn a_feed_names_the_rows_that_block_nothing() {
+    let list = "type,value,comment\ndomain,a.example,C2\nfilename,a.exe,\ndomain,b.example,legitimate\n";
+    let notes = super::known_feeds::import_edition(list).unwrap().notes;
+    assert!(notes.iter().any(|note| note.starts_with("shared as context") && note.ends_with("lines 3-4")), "{notes:?}");
 }

@@ -28,8 +28,12 @@ pub(super) fn parse_line(line: &str) -> Option<Statement<'_>> {
     let (pattern, options) = rule.rsplit_once('$').unwrap_or((rule, ""));
 
     let target = parse_pattern(pattern);
+    let is_exact = is_exact_name(pattern);
     let statement = match (target, choose_action(options, target.unwrap_or_default(), exception.is_some())) {
         (Some(_), Action::Nothing) => Statement::directive(),
+        // An exception for exactly one name overrides no rule below it.
+        (Some(target), Action::AllowAll) if is_exact => Statement::new(Action::Allow, NameScope::Exact, [target]),
+        (Some(target), action) if is_exact => Statement::new(action, NameScope::Exact, [target]),
         (Some(target), action) => Statement::new(action, NameScope::WithSubdomains, [target]),
         (None, _) if description.is_empty() => Statement::unsupported(),
         (None, _) => return None,
@@ -52,11 +56,17 @@ fn is_cosmetic_rule(line: &str) -> bool {
     sites.contains('.') && sites.contains(char::is_alphabetic) && !sites.contains([' ', '\t', '/'])
 }
 
+/// In AdGuard Home, `|name^` matches that name without its subdomains.
+fn is_exact_name(pattern: &str) -> bool {
+    let name = pattern.strip_prefix('|').and_then(|rest| rest.trim_end_matches('|').strip_suffix('^'));
+    name.is_some_and(|name| name.contains('.') && !name.contains(['|', '/', '*']))
+}
+
 /// The host or URL that a pattern is anchored to, unless it matches others too.
 fn parse_pattern(pattern: &str) -> Option<&str> {
     let target = match pattern.strip_prefix("||") {
         Some(target) => target,
-        None => pattern.strip_prefix('|').filter(|url| url.contains("://"))?,
+        None => pattern.strip_prefix('|').filter(|url| url.contains("://") || is_exact_name(pattern))?,
     };
     // Without a separator after it, `||ads.shop.` matches any top-level domain.
     if target.ends_with('.') {
