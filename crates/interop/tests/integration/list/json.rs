@@ -37,6 +37,18 @@ fn a_list_under_a_key_that_denies_is_read_beside_others() {
 }
 
 #[test]
+fn a_list_of_unknown_values_is_named() {
+    let json = r#"{"blocklist":["a.example"],"tags":["x","y"],"wallets":["w1","w2","w3","w4","w5"]}"#;
+    let list = import(json.as_bytes(), &[]).unwrap();
+    assert_eq!(list.attributes, ["domain a.example"]);
+    assert!(
+        list.notes.contains(&"lists in the JSON that are not shared: `wallets` (5)".to_owned()),
+        "{:?}",
+        list.notes
+    );
+}
+
+#[test]
 fn keys_are_headers() {
     check(&[
         (

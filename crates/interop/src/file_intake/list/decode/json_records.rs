@@ -18,6 +18,7 @@ use crate::formats::intake::{IntakeError, is_blank_or_json_or_xml};
 use crate::formats::misp::MispFormat;
 use crate::formats::registry::Formats;
 use crate::values::json::{self, Value};
+use crate::values::labelling::escape_for_display;
 
 /// The cause for JSON that has no records, or belongs to a format whose markings a table would lose.
 pub(crate) const NO_RECORDS: &str = "it is not a list of indicators, but JSON of another kind";
@@ -38,6 +39,9 @@ const PATH_BYTES_MAX: usize = 300;
 const LISTS_MAX: usize = 1_000;
 /// Maximum distinct fields outside the records.
 const METADATA_MAX: usize = 100_000;
+/// With this many different texts, a key outside the records may list values of a type that the reader does not know.
+const UNREAD_LIST_TEXTS_MIN: usize = 5;
+const NAMED_LISTS_MAX: usize = 20;
 
 /// Keys with their texts. A key is repeated for each member of its array.
 type Fields = Vec<(String, String)>;
@@ -277,6 +281,21 @@ impl RecordCollector {
         if self.bytes > LIST_BYTES_MAX { Err(too_much_text_error()) } else { Ok(()) }
     }
 
+    /// Names the keys outside the records that have many texts, such as wallets of an unknown currency.
+    fn describe_unread_lists(&self) -> Option<String> {
+        let keys = Vec::from_iter(self.metadata.iter().map(|(key, _)| key));
+        let lists = keys.chunk_by(|a, b| a == b).filter(|texts| texts.len() >= UNREAD_LIST_TEXTS_MIN);
+        let describe = |texts: &[&String]| {
+            Some(format!(
+                "`{}` ({})",
+                escape_for_display(&cell::sanitise_and_shorten_name(texts.first()?)),
+                texts.len()
+            ))
+        };
+        let named = Vec::from_iter(lists.take(NAMED_LISTS_MAX).filter_map(describe));
+        (!named.is_empty()).then(|| format!("lists in the JSON that are not shared: {}", named.join(", ")))
+    }
+
     fn finish(self, notes: &mut Vec<String>) -> DecodedFile {
         if self.has_more_pages {
             notes.push("the JSON is one page of a longer list; the other pages are not read".to_owned());
@@ -285,6 +304,7 @@ impl RecordCollector {
         if outside > 0 {
             notes.push(format!("values outside the JSON records, which are not shared: {outside}"));
         }
+        notes.extend(self.describe_unread_lists());
 
         let mut document = DecodedFile::new(ListFileKind::Json);
         for (key, text) in &self.metadata {
