@@ -143,6 +143,9 @@ async fn picks_follow_their_values_through_an_edit_of_the_text() {
     let is_picked = |value: &str| edited.contains(&format!(r#"aria-label="Pick {value}" checked"#));
     assert_eq!(["a.example.org", "b.example.org", "c.example.org"].map(is_picked), [false, true, true]);
 
+    let harmless = author.follow("/write", &form("a.example.org\nb.example.org (legitimate)")).await;
+    assert!(harmless.contains(r#"aria-label="Pick b.example.org">"#), "{harmless}");
+
     let plan = author.follow("/write", &form("a.example.org\r\nb.example.org")).await;
     assert!(plan.contains("<bdi>Heron</bdi> goes to"), "{plan}");
 }

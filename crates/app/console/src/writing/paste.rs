@@ -121,9 +121,11 @@ impl FoundValue {
         }
     }
 
-    /// The type is part of it, so that a value which an edit has made a victim's is no longer picked.
+    /// How the text is read is part of it, so a value that an edit calls harmless or a victim's loses its ticks.
     fn derive_key(&self) -> String {
-        let digest = Sha256::new().chain_update(self.kind()).chain_update(" ").chain_update(self.value()).finalize();
+        let is_for_detection = is_flag_true(&self.attribute, "to_ids");
+        let digest =
+            Sha256::digest(format!("{} {is_for_detection} {} {}", self.kind(), self.is_doubtful, self.value()));
         HEXLOWER.encode(digest.get(..KEY_BYTES).unwrap_or_default())
     }
 

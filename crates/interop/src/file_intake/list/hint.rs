@@ -67,8 +67,8 @@ const TYPES: [(TypeHint, &str); 23] = [
 const HOSTILE: &str = "indicator indicators ioc iocs indikator indikatoren indicateur indicateurs indicador indicatore \
                        c2 c2s cnc attacker attackers angreifer attaquant malicious malware phishing payload payloads \
                        dropper trojanized backdoor";
-/// Words that name a machine after a word of [`HOSTILE`], as in `C2 proxy`.
-const INFRASTRUCTURE: &str = "gate gates panel panels proxy proxies relay relays redirector redirectors";
+/// Words that name the attacker's machine directly after `C2`. In `C2 via proxy`, it is the reporter's own.
+const C2_HOSTS: &str = "gate gates panel panels proxy proxies relay relays redirector redirectors";
 /// Words that go with a type and say nothing about whose value it is.
 const NEUTRAL: &str = "address addresses adresse adressen addr name names port ports range ranges start first from key keys \
                        fingerprint fingerprints id src source dst dest destination location download network sample \
@@ -240,10 +240,11 @@ impl TypeHint {
         }
 
         // `Emotet C2` and `C2 domain (old)` name values; `Attacker country` does not.
-        let names_values = |last: &String| has_word(HOSTILE, last) || has_word(INFRASTRUCTURE, last);
-        let is_attackers = has_hostile_word(words) && (hint != Self::Any || words.last().is_some_and(names_values));
+        let is_attackers =
+            has_hostile_word(words) && (hint != Self::Any || words.last().is_some_and(|it| has_word(HOSTILE, it)));
+        let is_c2_host = matches!(words, [first, last] if first == "c2" && has_word(C2_HOSTS, last));
         let is_plain = words.iter().all(|word| is_known(word) || has_word(HOSTILE, word));
-        (is_attackers || is_plain).then_some(hint)
+        (is_attackers || is_c2_host || is_plain).then_some(hint)
     }
 
     /// The type in a cell of the type column, or in `--column`.

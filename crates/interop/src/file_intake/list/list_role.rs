@@ -2,6 +2,7 @@
 
 use super::column::ColumnMeaning;
 use super::details::RowState;
+use super::hint::TypeHint;
 use super::{category, hint};
 
 /// What the keys around a list say about its records, as in `{"allowlist": […]}`.
@@ -9,7 +10,7 @@ use super::{category, hint};
 pub(super) struct ListRole {
     pub(super) is_of_victims: bool,
     pub(super) is_benign: bool,
-    /// Whether the innermost key begins with `deny`, as `denySub` does.
+    /// Whether the innermost key says that the values are to be blocked.
     pub(super) is_denied: bool,
     pub(super) state: RowState,
 }
@@ -25,9 +26,16 @@ impl ListRole {
                 || hint::has_third_party_word(&words);
             role.is_benign |= hint::states_benign_verdict(&words)
                 || hint::has_any_word(&words, "exceptions exclude excluded exclusions");
-            role.is_denied = words.first().is_some_and(|first| first == "deny");
+            role.is_denied = names_denied_values(&words);
             role.state = role.state.max(RowState::from_text(key).unwrap_or_default());
         }
         role
     }
+}
+
+/// Accepts `denySub` and `deny_domains`, but not `denyAllow` or `deny_except`.
+fn names_denied_values(words: &[String]) -> bool {
+    let [first, rest @ ..] = words else { return false };
+    first == "deny"
+        && (rest == ["sub"] || TypeHint::from_header_words(rest).is_some_and(TypeHint::names_machine_or_mailbox))
 }

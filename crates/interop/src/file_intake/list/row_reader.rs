@@ -216,7 +216,7 @@ impl<'r> RowReader<'r> {
         let (entries, remark) = parse_values(cell, range_end, hint, self.stated_type, self.section.hint());
         if entries.is_empty() && self.stated_type.exact != Some(TypeHint::Reference) {
             self.unread = Some(cell.to_owned());
-        } else if self.unread.is_none() {
+        } else if !entries.is_empty() && self.unread.is_none() {
             // It may be a further indicator or the imitated site, so it is named and not shared.
             self.unread = cell::find_indicator_in_remark(&remark).map(str::to_owned);
         }

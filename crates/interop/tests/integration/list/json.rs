@@ -32,7 +32,7 @@ fn a_feed_can_have_more_ids_than_a_document_has_keys() {
 
 #[test]
 fn a_list_under_a_key_that_denies_is_read_beside_others() {
-    let json = r#"{"deny":["a.example"],"denySub":["social.example/a","social.example/b"],"other":["c.example"]}"#;
+    let json = r#"{"deny":["a.example"],"denySub":["social.example/a","social.example/b"],"denyAllow":["c.example"]}"#;
     check(&[(json, "domain a.example; url http://social.example/a; url http://social.example/b")]);
 }
 
@@ -46,6 +46,12 @@ fn a_list_of_unknown_values_is_named() {
         "{:?}",
         list.notes
     );
+}
+
+#[test]
+fn a_description_that_names_a_host_still_introduces_victims() {
+    let json = r#"[{"type":"description","value":"Infected hosts at a.example"},{"type":"ip","value":"192.0.2.8"}]"#;
+    check(&[(json, "~target-machine 192.0.2.8")]);
 }
 
 #[test]

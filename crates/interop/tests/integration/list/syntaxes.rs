@@ -52,6 +52,7 @@ fn ad_block_rules_cover_subdomains_but_no_allowed_name() {
             "url http://a.example/x,y.exe",
         ),
         ("||a.example^\n@@||a.example^$domain=b.example\n", "domain a.example"),
+        ("||a.example^\n@@|a.example^|\n", &format!("~domain a.example; ~hostname a.example {HARMLESS}")),
         (
             "||a.example^\n@@||ok.a.example^\n||x.ok.a.example^\n",
             &format!(

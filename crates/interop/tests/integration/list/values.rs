@@ -143,7 +143,7 @@ fn ranges_stay_ranges() {
 fn a_header_is_split_after_a_keyword_with_a_digit() {
     let list = "domain,C2Domains\na.example,\"ns1.b.example ns2.b.example\"\n";
     check(&[(list, "domain a.example; hostname ns1.b.example; hostname ns2.b.example")]);
-    check(&[("domain,C2_Proxy,Proxy\na.example,b.example,c.example\n", "domain a.example; domain b.example")]);
+    check(&[("domain,C2_Proxy,C2 via proxy\na.example,b.example,c.example\n", "domain a.example; domain b.example")]);
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use super::statement::{Action, NameScope, Statement};
 
+/// The longest name in the DNS.
+const NAME_BYTES_MAX: usize = 253;
 /// Options with which a rule still applies to its host on every site.
 const UNCONDITIONAL_OPTIONS: [&str; 9] =
     ["3p", "all", "doc", "document", "important", "network", "popup", "reason", "third-party"];
@@ -31,8 +33,6 @@ pub(super) fn parse_line(line: &str) -> Option<Statement<'_>> {
     let is_exact = is_exact_name(pattern);
     let statement = match (target, choose_action(options, target.unwrap_or_default(), exception.is_some())) {
         (Some(_), Action::Nothing) => Statement::directive(),
-        // An exception for exactly one name overrides no rule below it.
-        (Some(target), Action::AllowAll) if is_exact => Statement::new(Action::Allow, NameScope::Exact, [target]),
         (Some(target), action) if is_exact => Statement::new(action, NameScope::Exact, [target]),
         (Some(target), action) => Statement::new(action, NameScope::WithSubdomains, [target]),
         (None, _) if description.is_empty() => Statement::unsupported(),
@@ -95,7 +95,9 @@ fn choose_action(options: &str, target: &str, is_exception: bool) -> Action {
 
 /// Whether an option is a `denyallow` that changes nothing for `target`. Some lists use that as a comment.
 fn exempts_only_other_domains(option: &str, target: &str) -> bool {
-    let Some(domains) = option.strip_prefix("denyallow=") else { return false };
+    let Some(domains) = option.strip_prefix("denyallow=").filter(|_| target.len() <= NAME_BYTES_MAX) else {
+        return false;
+    };
     let host = target.trim_start_matches("*.").to_ascii_lowercase();
     let is_within = |name: &str, parent: &str| {
         name.strip_suffix(parent).is_some_and(|start| start.is_empty() || start.ends_with('.'))
