@@ -152,6 +152,11 @@ impl Browser {
         self.send(Request::get(target), Body::empty()).await
     }
 
+    /// Like `get`, with the header by which a browser says that it opens a page.
+    pub(super) async fn navigate(&self, target: &str) -> TestResponse {
+        self.send(Request::get(target).header("sec-fetch-mode", "navigate"), Body::empty()).await
+    }
+
     pub(super) async fn post(&self, target: &str, fields: &[(&str, &str)]) -> TestResponse {
         let encode = |text: &str| text.bytes().map(|byte| format!("%{byte:02X}")).collect::<String>();
         let fields: String = fields.iter().map(|(name, value)| format!("&{name}={}", encode(value))).collect();

@@ -21,7 +21,8 @@ async fn release(author: &Browser, plan: &str) -> String {
 async fn a_plan_is_edited_in_its_form_says_what_is_blocked_and_leads_to_the_event() {
     let bench = Bench::start().await;
     let author = bench.person(&[Publishes]).await;
-    let address = author.get("/write").await.header("location").to_owned();
+    assert_eq!(author.get("/write").await.status, StatusCode::OK);
+    let address = author.navigate("/write").await.header("location").to_owned();
     let draft = read_input(&author.get(&address).await.text(), "draft");
     assert_eq!(author.submit("/write", &[("draft", &draft), ("text", MAIL), ("action", "find")]).await, address);
 

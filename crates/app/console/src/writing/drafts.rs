@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{DraftStore, FormFields, PageError, Viewer, parse_object_id};
@@ -18,6 +19,7 @@ pub(super) async fn open_form(
     viewer: &Viewer,
     path: &str,
     query: &FormFields,
+    headers: &HeaderMap,
 ) -> Result<ControlFlow<Response, FormFields>, PageError> {
     viewer.require_operator()?;
     let id = query.text("draft");
@@ -30,14 +32,17 @@ pub(super) async fn open_form(
 
     let linked = LINKED_FIELDS.into_iter().filter_map(|name| Some((name, query.optional_text(name)?)));
     let store = DraftStore::new(viewer.context());
-    if store.is_usable_id(id) {
-        let form = FormFields::default().with_value("draft", id);
-        return Ok(ControlFlow::Continue(linked.fold(form, |form, (name, value)| form.with_value(name, value))));
+    let has_address = store.is_usable_id(id);
+    let id = if has_address { id.to_owned() } else { store.create_id()? };
+
+    // Only a browser has a history that needs the address. A script gets the form itself, as from release 0.4.0.
+    if !has_address && headers.get("sec-fetch-mode").is_some_and(|mode| mode == "navigate") {
+        let query = Serializer::new(String::new()).extend_pairs(linked).append_pair("draft", &id).finish();
+        return Ok(ControlFlow::Break(Redirect::to(&format!("{path}?{query}")).into_response()));
     }
 
-    let id = store.create_id()?;
-    let query = Serializer::new(String::new()).extend_pairs(linked).append_pair("draft", &id).finish();
-    Ok(ControlFlow::Break(Redirect::to(&format!("{path}?{query}")).into_response()))
+    let form = FormFields::default().with_value("draft", id);
+    Ok(ControlFlow::Continue(linked.fold(form, |form, (name, value)| form.with_value(name, value))))
 }
 
 /// Loads the form at an address, after the person has asked to open its TLP:RED.

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use askama::Template;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use cresset_alerts::cases::{PublishDraft, is_case};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_ui::text::format_timestamp;
@@ -38,8 +39,8 @@ struct EditorPage {
     blocking: &'static [(&'static str, &'static str)],
 }
 
-pub(super) async fn show_editor(viewer: Viewer, query: FormFields) -> PageResult {
-    match open_form(&viewer, PATH, &query).await? {
+pub(super) async fn show_editor(viewer: Viewer, headers: HeaderMap, query: FormFields) -> PageResult {
+    match open_form(&viewer, PATH, &query, &headers).await? {
         ControlFlow::Break(response) => Ok(response),
         ControlFlow::Continue(form) => render_stored_form(&viewer, form).await,
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use cresset_alerts::cases::{CaseFilter, CaseForm, NoteForm, is_case};
 use cresset_alerts::{AlertError, AlertService};
@@ -72,8 +73,8 @@ impl NoteTargets {
     }
 }
 
-pub(super) async fn show_case_form(viewer: Viewer, query: FormFields) -> PageResult {
-    match open_form(&viewer, CASE_PATH, &query).await? {
+pub(super) async fn show_case_form(viewer: Viewer, headers: HeaderMap, query: FormFields) -> PageResult {
+    match open_form(&viewer, CASE_PATH, &query, &headers).await? {
         ControlFlow::Break(response) => Ok(response),
         ControlFlow::Continue(form) => render_case_form(&viewer, form),
     }
@@ -108,8 +109,13 @@ pub(super) async fn handle_case_form(State((alerts, operations)): Services, view
 }
 
 /// Shows the form for a note on `about`, or for adding `object` or values to a case.
-pub(super) async fn show_note_form(State((alerts, _)): Services, viewer: Viewer, query: FormFields) -> PageResult {
-    match open_form(&viewer, NOTE_PATH, &query).await? {
+pub(super) async fn show_note_form(
+    State((alerts, _)): Services,
+    viewer: Viewer,
+    headers: HeaderMap,
+    query: FormFields,
+) -> PageResult {
+    match open_form(&viewer, NOTE_PATH, &query, &headers).await? {
         ControlFlow::Break(response) => Ok(response),
         ControlFlow::Continue(form) => render_note_form(alerts, &viewer, form).await,
     }
