@@ -89,7 +89,7 @@ export async function aRequestIsAnswered({ browser, at, ee, ids }) {
   await austria.getByLabel("Text").fill("The second address is the operator's own.");
   await press(austria, "Send");
   await estonia.goto("/alerts/requests");
-  await shows(estonia, /operator's own\.\s+Austria · False positive/);
+  await shows(estonia, /False positive\s+The second address is the operator's own\.\s+Austria/);
   await close(austria, estonia);
 }
 
