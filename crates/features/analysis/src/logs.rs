@@ -107,7 +107,7 @@ impl LogCheck<'_> {
 
         let mut rows: HashMap<String, LookupRow> = table.values.drain(..).map(|row| (row.value.clone(), row)).collect();
         for value in values {
-            let row = rows.remove(value.trim()).filter(|row| counts_for_matched_value(row));
+            let row = rows.remove(value.trim()).filter(counts_for_matched_value);
             hits.push(row.map(|row| self.add_hit(row, &table)).transpose()?);
             self.report.checked_values += 1;
         }
