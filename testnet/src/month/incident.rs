@@ -16,11 +16,11 @@ const GATEWAY: &str = "cpe:2.3:o:example:vpn_gateway";
 /// A server of the first constituent.
 const VICTIM: &str = "198.51.100.10";
 
-/// Account, organisation, network, and version of the gateway. The third has the fix.
-const CONSTITUENTS: [(&str, &str, &str, &str); 3] = [
-    ("soc.alpengrid.example", "Alpengrid Transmission", "198.51.100.0/28", "4.1"),
-    ("it.city-water.example", "City Waterworks", "198.51.100.16/28", "4.1"),
-    ("soc.harbour.example", "Harbour Authority", "198.51.100.32/28", "4.2"),
+/// Account, organisation, sector, network, and version of the gateway. The third has the fix.
+const CONSTITUENTS: [(&str, &str, &str, &str, &str); 3] = [
+    ("soc.alpengrid.example", "Alpengrid Transmission", "energy", "198.51.100.0/28", "4.1"),
+    ("it.city-water.example", "City Waterworks", "drinking-water", "198.51.100.16/28", "4.1"),
+    ("soc.harbour.example", "Harbour Authority", "transport", "198.51.100.32/28", "4.2"),
 ];
 
 /// Publishes what the hubs found on the last day. Returns the UUIDs of the objects that the critical alert refers to.
@@ -65,9 +65,9 @@ fn publish_infection(hub: &Hub<'_>, now: i64) -> Result<()> {
 
 /// Gives a hub its constituents and a catalogue of exploited vulnerabilities.
 fn add_constituents_and_catalogue(hub: &Hub<'_>, now: i64) -> Result<()> {
-    for (name, organisation, network, version) in CONSTITUENTS {
+    for (name, organisation, sector, network, version) in CONSTITUENTS {
         let add = ["account", "add", name, "--organisation", organisation, "--kind", "constituent", "--need-to-know"];
-        hub.run_cli(&add, &[0])?;
+        hub.run_cli(&[&add[..], &["--sector", sector]].concat(), &[0])?;
         hub.run_cli(
             &["account", "assets", name, "--network", network, "--product", &format!("{GATEWAY}:{version}")],
             &[0],

@@ -8,13 +8,11 @@ use cresset_gateway::accounts::{
     AssetRequest, StixVersion,
 };
 use cresset_policy::ClientKind;
-use cresset_policy::input::Sector;
-use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::present::{
-    KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options, parse_key_days,
-    render_new_api_key,
+    KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
+    list_sector_options, parse_key_days, render_new_api_key,
 };
 use super::{assets, rights};
 use crate::navigation;
@@ -165,13 +163,12 @@ fn parse_account_kind(viewer: &Viewer, form: &FormFields) -> Result<(AccountKind
 
 fn render_form(viewer: &Viewer, form: FormFields) -> PageResult {
     let kind = parse_account_kind(viewer, &form)?.1;
-    let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), humanise_sector_name(name)));
     let page = NewAccountPage {
         page: viewer.new_page(navigation::ACCOUNTS, "Add an account"),
         is_constituent: kind == ClientKind::Constituent,
         is_person: kind == ClientKind::Person,
         rights: rights::list_grantable_rights(&viewer.account, kind),
-        sectors: std::iter::once((String::new(), "None".to_owned())).chain(sectors).collect(),
+        sectors: list_sector_options(),
         groups: list_group_options(viewer),
         languages: list_language_options(viewer),
         form,

@@ -13,13 +13,14 @@ use cresset_gateway::accounts::{
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
+use cresset_policy::input::Sector;
 use cresset_protocol::ids::GroupId;
 use cresset_ui::text::humanise_sector_name;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::present::{
     AccountRow, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
-    parse_key_days, render_new_api_key,
+    list_sector_options, parse_key_days, render_new_api_key,
 };
 use super::{assets, rights};
 use crate::navigation;
@@ -44,6 +45,7 @@ struct DetailPage {
     rights: Vec<(&'static str, &'static str)>,
     groups: Vec<(String, String)>,
     languages: Vec<(String, String)>,
+    sectors: Vec<(String, String)>,
     previews: Vec<ProductPreview>,
 }
 
@@ -117,6 +119,10 @@ async fn apply_account_action(
         }
         "rights" => {
             update_rights_and_groups(viewer, target, form).await?;
+            Ok(None)
+        }
+        "sector" => {
+            update_sector(viewer, target, form).await?;
             Ok(None)
         }
         _ => {
@@ -205,18 +211,38 @@ async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &For
         account.groups.retain(|id| !offered_groups.contains(id));
         account.groups.extend(chosen_groups.iter().copied());
     };
+    update_and_record_account(viewer, account, "rights", change).await
+}
 
+/// Sets the sector, by which warnings and policies select a constituent.
+async fn update_sector(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
+    if !account.is_constituent() {
+        return Err(PageError::bad_request("Only a constituent has a sector."));
+    }
+
+    let unknown = || PageError::bad_request("Choose one of the listed sectors.");
+    let sector = form.optional_text("sector").map(|name| Sector::from_name(&name).ok_or_else(unknown)).transpose()?;
+    update_and_record_account(viewer, account, "sector", move |account| account.organisation.sector = sector).await
+}
+
+/// Stores a change, and writes it to the activity record under the name of its `action`.
+async fn update_and_record_account(
+    viewer: &Viewer,
+    account: &Account,
+    action: &'static str,
+    change: impl Fn(&mut Account) + Send + 'static,
+) -> Result<(), PageError> {
     let accounts = viewer.context().accounts.clone();
     let id = account.id;
     let hub = viewer.context().hub.clone();
     let uid = derive_user_number(&viewer.account.id);
     let update = move || -> Result<(), PageError> {
         let changed = accounts.update_account(&id, change).map_err(ServiceError::from)?;
-        record_account_change(&hub, uid, "rights", &changed);
+        record_account_change(&hub, uid, action, &changed);
         Ok(())
     };
     viewer.run_blocking_for_page(update).await?;
-    tracing::info!(account = %id, uid, "the rights of an account were changed");
+    tracing::info!(account = %id, uid, action, "an account was changed");
     Ok(())
 }
 
@@ -234,6 +260,7 @@ fn append_stored_values(submitted: FormFields, account: &Account) -> FormFields 
     let mut form = submitted.with_value("networks", networks.join("\n")).with_value("domains", domains.join("\n"));
     form = form.with_value("products", products.join("\n")).with_value("days", KEY_DAYS_DEFAULT.to_string());
     form = form.with_value("email", account.email.clone().unwrap_or_default());
+    form = form.with_value("sector", account.organisation.sector.map_or("", |sector| sector.name()));
     if !form.has("action", "locale") {
         form = form.with_value("language", account.language.clone().unwrap_or_default());
         form = form.with_value("time_zone", account.time_zone.clone().unwrap_or_default());
@@ -285,6 +312,7 @@ fn render_account(
         // Groups are offered only for constituents, the outside organisations that the hub serves.
         groups: if account.is_constituent() { list_group_options(viewer) } else { Vec::new() },
         languages: list_language_options(viewer),
+        sectors: list_sector_options(),
         is_saved,
         previews,
         account,

@@ -4,6 +4,7 @@ use askama::Template;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, AccountList};
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
+use cresset_policy::input::Sector;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::{FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
 
@@ -150,4 +151,10 @@ pub(super) fn render_new_api_key(viewer: &Viewer, changed: AccountList, is_perso
     let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;
     let page = viewer.new_page(navigation::ACCOUNTS, format!("API key of {}", account.name));
     render(&KeyPage { page, id: account.id, key, is_person })
+}
+
+/// The sectors of NIS2, after an empty choice.
+pub(super) fn list_sector_options() -> Vec<(String, String)> {
+    let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), text::humanise_sector_name(name)));
+    std::iter::once((String::new(), "None".to_owned())).chain(sectors).collect()
 }

@@ -63,6 +63,12 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
     assert_eq!(AssetLists::from_assets(grid().assets.as_deref()), AssetLists { domains, ..AssetLists::default() });
     operator.post(&path, &[("action", "rights"), ("rights", "contributes")]).await;
     assert_eq!((grid().need_to_know, grid().contributes), (false, true));
+    let sector = || grid().organisation.sector.map(|sector| sector.name());
+    operator.post(&path, &[("action", "sector"), ("sector", "energy")]).await;
+    let unknown = operator.post(&path, &[("action", "sector"), ("sector", "piracy")]).await;
+    assert_eq!((unknown.status, sector()), (StatusCode::BAD_REQUEST, Some("energy")));
+    operator.post(&path, &[("action", "sector"), ("sector", "")]).await;
+    assert_eq!(sector(), None);
     assert_ne!(between(&operator.post(&path, &[("action", "key")]).await, r#"<pre id="key">"#, '<'), key);
     operator.post(&path, &[("action", "disable")]).await;
     assert_eq!((grid().keys.len(), grid().is_enabled()), (2, false));

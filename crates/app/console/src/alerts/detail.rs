@@ -5,7 +5,6 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Extension;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport, alert_work_id};
 use cresset_attachments::pages::AttachmentRow;
 use cresset_control::inbox::WorkQueue;
@@ -13,7 +12,7 @@ use cresset_control::inbox::types::InboxChange;
 use cresset_hub::access::Reader;
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
+use cresset_ui::{EuropeMap, Form, Notice, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
 
 use super::constituents::{Concerns, ConstituentsCard};
 use super::forms::{Alerts, to_page_error};
@@ -111,12 +110,19 @@ pub(super) async fn acknowledge_alert(
         })?)
     });
     // The acknowledgement has been sent, so this is no reason for an error page.
-    if let Err(error) = taking.await {
+    let taken = taking.await;
+    if let Err(error) = &taken {
         tracing::warn!(error = error.message, "cannot store the owner of an acknowledged alert");
     }
 
     let next = if fields.has("from", "inbox") { "/inbox".to_owned() } else { entry.path() };
-    Ok(Redirect::to(&next).into_response())
+    let line = match taken {
+        Ok(()) => "It stays in the inbox until somebody marks it as done.",
+        Err(_) => "The hub could not store its owner, so it has left the inbox. Open it under Alerts to take it.",
+    };
+    let notice =
+        Notice { heading: "Acknowledged".to_owned(), lines: vec![line.to_owned()], is_warning: taken.is_err() };
+    viewer.redirect_with_notice(&next, &notice)
 }
 
 /// Renders an alert in full, even if it is TLP:RED, with its related objects, attachments and map.

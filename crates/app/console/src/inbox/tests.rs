@@ -104,7 +104,9 @@ async fn an_alert_counts_until_it_is_acknowledged_and_then_stays_with_its_owner(
     assert_eq!(count(&first).await, 1);
     assert!(first.post(&item, &[("action", "done")]).await.text().contains("still waits"));
 
-    assert_eq!(first.post(&format!("{page}/acknowledge"), &[("from", "inbox")]).await.header("location"), "/inbox");
+    let acknowledged = first.post(&format!("{page}/acknowledge"), &[("from", "inbox")]).await;
+    assert!(acknowledged.header("location").starts_with("/inbox?"));
+    assert!(first.get(acknowledged.header("location")).await.text().contains("<b>Acknowledged</b>"));
     let note = [("action", "note"), ("note", "Call <Anna> at anna@cert.example"), ("back", "item")];
     assert_eq!(analyst.post(&item, &note).await.status, StatusCode::FORBIDDEN);
     assert_eq!(first.post(&item, &note).await.header("location"), page);
