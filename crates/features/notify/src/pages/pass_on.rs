@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::log::two_person::derive_user_number;
+use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::log::events::ActionKind;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render};
 
@@ -29,6 +30,8 @@ struct PassOnPage {
     unsent: usize,
     queued: usize,
     has_channel: bool,
+    /// The name and the error of each channel for constituents whose last attempt failed.
+    failures: Vec<(String, Problem)>,
     pager: Pager,
     rows: Vec<RecipientRow>,
 }
@@ -51,7 +54,11 @@ pub(super) async fn show_recipients(
     query: FormFields,
 ) -> PageResult {
     let id = parse_object_id(&id)?;
-    let has_channel = notifier.status().iter().any(|status| status.topics.contains(&NotificationTopic::Concerns));
+    let mut channels = notifier.status();
+    channels.retain(|status| status.topics.contains(&NotificationTopic::Concerns));
+    let has_channel = !channels.is_empty();
+    let failures = channels.into_iter().filter_map(|status| Some((status.target.name, status.target.error?))).collect();
+
     let reading = viewer.read(move |reader| {
         let recipients = notifier.list_recipients(reader, &id)?.ok_or_else(not_open_error)?;
         let alert = notifier.alerts.find_entry(reader, &id)?.and_then(|entry| entry.alert);
@@ -69,6 +76,7 @@ pub(super) async fn show_recipients(
         unsent: recipients.iter().filter(|recipient| recipient.has_unsent_notice()).count(),
         queued: recipients.iter().filter(|recipient| recipient.reach == Reach::Queued).count(),
         has_channel,
+        failures,
         rows: recipients.iter().take(shown.end).skip(shown.start).map(RecipientRow::new).collect(),
         pager,
     })
@@ -109,7 +117,7 @@ impl RecipientRow {
             Reach::NoChannel => {
                 (StatusTone::Warn, "Only on its page", "It has no contact address, or no channel.", None)
             }
-            Reach::NotSent => (StatusTone::Idle, "Not sent", "It is on its page.", None),
+            Reach::NotSent => (StatusTone::Idle, "Not sent", "So far it sees the warning only on its own page.", None),
             Reach::Queued => (StatusTone::Info, "Queued", "No server has accepted it yet.", None),
             Reach::Announced(at) => {
                 (StatusTone::Warn, "Sent without content", "The label is above the channel's ceiling.", Some(at))

@@ -186,6 +186,7 @@ async fn a_warning_is_passed_on_once_and_counts_as_sent_only_when_a_server_has_i
     assert_eq!(running.until(|target| target.error.is_some()).await.backlog, 1);
     let page = operator.get(&path).await.text();
     assert!(page.contains("Queued") && !page.contains("The server accepted it"), "{page}");
+    assert!(page.contains("grid</a> cannot send.") && page.contains("503"), "{page}");
     running.stop().await;
 
     receiver.respond(200);
@@ -195,6 +196,9 @@ async fn a_warning_is_passed_on_once_and_counts_as_sent_only_when_a_server_has_i
     assert!(bodies.len() == 1 && !bodies[0].to_string().contains("secret"), "{bodies:?}");
     let expected = ["Une alerte concerne votre organisation", "Wiper", "ce canal ne transmet pas", "modèle de langue"];
     assert!(expected.iter().all(|part| text(&bodies[0]).contains(part)), "{bodies:?}");
-    assert!(operator.get(&path).await.text().contains("The server accepted it"));
+    running.until(|target| target.error.is_none()).await;
+    let operator = Browser::for_feature(&hub, running.notifier.clone(), &[TestPermission::Publishes]);
+    let page = operator.get(&path).await.text();
+    assert!(page.contains("The server accepted it") && !page.contains("cannot send."), "{page}");
     running.stop().await;
 }
