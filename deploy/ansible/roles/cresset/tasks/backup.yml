@@ -27,6 +27,6 @@
     - name: Turn the timer on or off
       ansible.builtin.systemd:
         name: cresset-backup.timer
-        daemon_reload: "{{ cresset_backup_settings is changed }}"
+        daemon_reload: "{{ cresset_backup_settings.changed }}"
         enabled: "{{ cresset_backup_daily | bool }}"
         state: "{{ 'started' if cresset_backup_daily | bool else 'stopped' }}"
