@@ -17,6 +17,8 @@ from harness import Hub, check, hubs, program
 FEED_VALUES = 100_000
 HITS = 100
 MIB = 1 << 20
+# The exit code of `timeout` for a command that it had to stop.
+TIMED_OUT = 124
 
 
 def invent_value(number: int) -> str:
@@ -55,14 +57,15 @@ def write_log(path: Path, values: list[str], size: int) -> None:
             )
 
 
-def measure(command: list[str | Path], output: Path) -> tuple[float, float, int]:
+def measure(command: list[str | Path], output: Path, codes: tuple[int, ...] = (0,)) -> tuple[float, float, int]:
     """Runs a command, and returns its elapsed seconds, its processor seconds and its peak memory in MiB."""
     start = time.monotonic()
     with output.open("w") as file:
         # A child of this large process would inherit its peak.
         usage = output.with_suffix(".time")
-        timed = ["/usr/bin/time", "--format", "%U %S %M", "--output", usage, *command]
-        subprocess.run(timed, stdout=file, env=os.environ | {"LC_ALL": "C"}, check=True)
+        timed = ["/usr/bin/time", "--quiet", "--format", "%U %S %M", "--output", usage, *command]
+        code = subprocess.run(timed, stdout=file, env=os.environ | {"LC_ALL": "C"}, check=False).returncode
+    check(code in codes, f"{' '.join(map(str, command))} ended with exit code {code}")
 
     user, system, peak = usage.read_text().split()
     return time.monotonic() - start, float(user) + float(system), int(peak) // 1024
@@ -90,11 +93,22 @@ def time_lookup(hub: Hub, log: Path, planted: list[str]) -> float:
     return elapsed
 
 
+def compare_with_grep(flags: list[str], patterns: Path, log: Path, limit: int, own: float) -> None:
+    """Stops grep after `limit` seconds: with `-w` and a million patterns, it would run for many hours."""
+    command: list[str | Path] = ["timeout", str(limit), "grep", *flags, "-f", patterns, log]
+    elapsed, used, peak = measure(command, log.with_suffix(".grep"), codes=(0, TIMED_OUT))
+
+    stopped = elapsed >= limit
+    print(f"grep {' '.join(flags)}: {'stopped after ' if stopped else ''}{elapsed:.1f} s, {used:.1f} processor seconds, {peak} MiB")
+    print(f"  cresset takes {own / elapsed:.2f} of that time")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--indicators", type=int, default=1_000_000, help="default: %(default)s")
     parser.add_argument("--values", type=int, default=200_000, help="distinct values in the log (default: %(default)s)")
     parser.add_argument("--mib", type=int, default=1_024, help="size of the log (default: %(default)s)")
+    parser.add_argument("--grep-seconds", type=int, default=240, help="time limit of each run of grep (default: %(default)s)")
     options = parser.parse_args()
 
     with hubs() as (hub, other, folder):
@@ -113,9 +127,9 @@ def main() -> None:
         time_lookup(hub, tenth, planted)
         own = time_lookup(hub, whole, planted)
 
-        elapsed, used, peak = measure(["grep", "-F", "-w", "-f", patterns, whole], folder / "grep.txt")
-        print(f"grep: {elapsed:.1f} s, {used:.1f} processor seconds, {peak} MiB")
-        print(f"cresset takes {own / elapsed:.2f} times grep's time")
+        # Without `-w`, grep also reports parts of other values, but is much faster.
+        for flags in (["-F"], ["-F", "-w"]):
+            compare_with_grep(flags, patterns, whole, options.grep_seconds, own)
 
 
 if __name__ == "__main__":
