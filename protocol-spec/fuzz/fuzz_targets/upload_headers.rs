@@ -1,6 +1,8 @@
 #![no_main]
 
-// Include the file directly, because depending on its crate would also build the database.
+// Include the files directly, because depending on their crates would also build the database.
+#[path = "../../../crates/platform/gateway/src/file_name.rs"]
+mod file_name;
 #[path = "../../../crates/features/attachments/src/https/headers.rs"]
 mod headers;
 
@@ -24,7 +26,7 @@ fuzz_target!(|input: (&str, u64)| {
             assert_eq!(headers::parse_metadata(&canonical), Ok(pairs));
         }
     }
-    let name = headers::sanitise_file_name(text);
+    let name = file_name::sanitise_file_name(text);
     assert!(!name.is_empty() && !name.starts_with(['.', '-']));
     assert!(name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)));
 });
