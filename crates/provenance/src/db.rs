@@ -250,10 +250,11 @@ impl Db {
     pub(crate) fn write_to_separate_files<'v>(
         &self,
         cf: Cf,
-        rows: impl Iterator<Item = (impl AsRef<[u8]>, &'v [u8])>,
+        mut rows: impl Iterator<Item = (impl AsRef<[u8]>, &'v [u8])>,
     ) -> Result<()> {
         let Backend::Embedded(rocks) = &self.backend else {
-            return self.write_unsynced(|batch| rows.for_each(|(key, value)| batch.put(cf, key, value)));
+            // PostgreSQL's client holds several copies of a batch, so each of these large rows is a batch of its own.
+            return rows.try_for_each(|(key, value)| self.write_unsynced(|batch| batch.put(cf, key, value)));
         };
         let _alone = self.separate_writes.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, value) in rows {
