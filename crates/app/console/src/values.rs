@@ -141,15 +141,19 @@ async fn report_sightings(viewer: &Viewer, selection: &Selection, path: &str) ->
     let list = IndicatorList::from_entries(found.into_iter().flatten().collect());
     let sightings = Vec::from_iter(list.entries().iter().map(to_sighting));
 
-    let store = move || Ok(context.sightings.store_reported(&principal, sightings)?.len());
+    let selected = sightings.len();
+    let store = move || Ok(context.sightings.store_unless_repeated(&principal, sightings)?.len());
     let stored = viewer.run_blocking_for_page(store).await?;
-    viewer.redirect_with_notice(path, &describe_sightings(stored, &skipped))
+    viewer.redirect_with_notice(path, &describe_sightings(stored, selected - stored, &skipped))
 }
 
-fn describe_sightings(stored: usize, skipped: &[String]) -> Notice {
+fn describe_sightings(stored: usize, repeated: usize, skipped: &[String]) -> Notice {
     let mut lines = Vec::new();
     if stored > 0 {
         lines.push("The hubs that have the values are told, as far as their markings allow.".to_owned());
+    }
+    if repeated > 0 {
+        lines.push(format!("You had just reported {} already.", format_count_with_noun(repeated, "value")));
     }
     if !skipped.is_empty() {
         let count = format_count_with_noun(skipped.len(), "value");

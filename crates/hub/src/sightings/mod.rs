@@ -59,6 +59,8 @@ pub struct SightingService {
     pub publisher: Arc<Publisher>,
     disputed: parking_lot::Mutex<DisputedObjectCache>,
     reported_values: FalsePositiveStore,
+    /// Serialises [`Self::store_unless_repeated`], because a double click sends two requests at once.
+    repeat_check: parking_lot::Mutex<()>,
 }
 
 impl SightingService {
@@ -75,6 +77,7 @@ impl SightingService {
             publisher,
             disputed: parking_lot::Mutex::default(),
             reported_values,
+            repeat_check: parking_lot::Mutex::default(),
         }
     }
 

@@ -12,6 +12,8 @@ use crate::access::{ObjectHandle, Principal, Reader};
 
 /// Sightings that are examined when one is looked up by a UUID prefix.
 const SAME_PREFIX_MAX: usize = 16;
+/// For this long, a person who reports the same attribute again means the same sighting.
+const REPEAT_WINDOW_S: u64 = 600;
 
 /// A sighting that a principal may see.
 #[derive(Clone, Debug)]
@@ -81,6 +83,30 @@ impl SightingService {
         let authority =
             if principal.client.kind.is_own() { SightingAuthority::Hub } else { SightingAuthority::Organisation };
         self.store_with_authority(principal, authority, seen)
+    }
+
+    /// Like [`Self::store_reported`], for a button. Leaves out what the same account has reported as seen in the last ten minutes.
+    pub fn store_unless_repeated(
+        &self,
+        principal: &Principal,
+        mut seen: Vec<(Sighting, String)>,
+    ) -> Result<Vec<ReportedSighting>, StoreError> {
+        let _alone = self.repeat_check.lock();
+        let since = self.log.now().0.saturating_sub(REPEAT_WINDOW_S);
+        let is_recent = |reported: &ReportedSighting| {
+            reported.stored.0 >= since
+                && reported.sighting.kind == SightingKind::Seen
+                && matches!(reported.reporter, SightingReporter::Account { account, .. } if account == principal.account)
+        };
+
+        let mut recent = HashSet::new();
+        for event in HashSet::<ObjectUuid>::from_iter(seen.iter().map(|(sighting, _)| sighting.event)) {
+            let earlier = super::load_for_event(&self.log.store, &event)?.into_iter().filter(is_recent);
+            recent.extend(earlier.map(|reported| (event, reported.sighting.attribute)));
+        }
+
+        seen.retain(|(new, _)| new.kind != SightingKind::Seen || !recent.contains(&(new.event, new.attribute)));
+        self.store_reported(principal, seen)
     }
 
     /// Like [`Self::store_reported`], for sightings that a server relays from unknown organisations. They exclude nothing from detection.

@@ -133,7 +133,7 @@ fn record_or_remove_sighting(
             let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
             let seen = context.hub.now();
             let sighting = Sighting { uuid, event, attribute, seen, kind };
-            context.sightings.store_reported(reader.principal(), vec![(sighting, SOURCE.to_owned())])?;
+            context.sightings.store_unless_repeated(reader.principal(), vec![(sighting, SOURCE.to_owned())])?;
         }
         SightingFormAction::UndoFalsePositive => remove_false_positives(context, reader, &object, attribute)?,
     }

@@ -110,6 +110,12 @@ async fn seen_reports_only_the_values_themselves_and_says_what_it_left_out() {
     assert!(page.contains("<b>Recorded 1 sighting</b>") && page.contains("For 3 values, no indicator"), "{page}");
     let colleague = browser(&hub, &[]).get(reply.header("location")).await.text();
     assert!(!colleague.contains("Recorded") && colleague.matches(">1 sighting<").count() == 1, "{colleague}");
+
+    // A second press is the same sighting, but a colleague's is another.
+    let again = operator.get(operator.post(ACT, &form).await.header("location")).await.text();
+    assert!(again.contains("You had just reported 1 value already") && again.contains(">1 sighting<"), "{again}");
+    browser(&hub, &[Publishes]).post(ACT, &form).await;
+    assert!(operator.get(&table).await.text().contains(">2 sightings<"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,6 +148,11 @@ async fn an_actor_and_a_case_list_their_indicators() {
     assert!(cleared.get(&case).await.text().contains("<b>Austria, Luxembourg</b>"));
     let overview = cleared.get(&actor).await.text();
     assert!(overview.contains("First wave") && !overview.contains("lure[.]bad"));
+
+    assert!(overview.contains(">Watch<"));
+    cleared.post("/search/saved", &[("topics", "actor:Heron")]).await;
+    let watched = cleared.get(&actor).await.text();
+    assert!(watched.contains("Watched in your inbox") && !watched.contains(">Watch<"), "{watched}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

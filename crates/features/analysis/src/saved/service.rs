@@ -103,6 +103,13 @@ impl SavedSearches {
         Ok(true)
     }
 
+    /// Whether the account has saved a search for this topic alone.
+    pub(crate) fn watches_topic(&self, account: &AccountId, topic: String) -> Result<bool, StoreError> {
+        let request = SearchRequest { topics: vec![topic], ..SearchRequest::default() };
+        let Ok(conditions) = extract_saveable_search_filters(&request) else { return Ok(false) };
+        Ok(self.searches.load_all(account)?.iter().any(|stored| stored.search == conditions))
+    }
+
     fn insert_or_get_existing(&self, account: &AccountId, new: StoredSearch) -> Result<StoredSearch, AnalysisError> {
         let writer = self.searches.lock_for_writing();
         let all = self.searches.load_all(account)?;

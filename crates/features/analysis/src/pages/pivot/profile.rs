@@ -23,6 +23,7 @@ use crate::pages::indicators::{IndicatorFilter, IndicatorList, IndicatorTable};
 use crate::pages::navigation::SEARCH;
 use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, SightingTally, SubjectProfile, build_profile};
 use crate::reference::{Entity, EntityAlias, ReferenceCatalogue, ReferenceStore, format_topic};
+use crate::saved::SavedSearches;
 
 /// Minimum and maximum number of columns in the timeline chart.
 const COLUMNS_MIN: u64 = 14;
@@ -43,6 +44,8 @@ struct ProfilePage {
     matrices: Vec<TechniqueMatrix>,
     /// Whether the viewer has just reported a sighting.
     is_sighted: bool,
+    /// Whether the viewer has saved a search for the entity.
+    is_watched: bool,
     tab: Tab,
     /// `None` for a value, whose page is short.
     tabs: Option<PageTabs>,
@@ -103,6 +106,11 @@ async fn render_profile(
         _ => return Err(PageError::not_found()),
     };
 
+    let is_watched = match entity {
+        Some(entity) => is_topic_watched(viewer, entity.topic.clone()).await?,
+        None => false,
+    };
+
     render(&ProfilePage {
         path,
         tab,
@@ -114,9 +122,16 @@ async fn render_profile(
         connections: entity.map(|entity| group_related_entity_links(&page, entity)).unwrap_or_default(),
         matrices: entity.map(|entity| build_matrices(&page, entity)).unwrap_or_default(),
         is_sighted: query.has("sighted", "yes"),
+        is_watched,
         page,
         profile,
     })
+}
+
+async fn is_topic_watched(viewer: &Viewer, topic: String) -> Result<bool, PageError> {
+    let saved = SavedSearches::new(viewer.context());
+    let account = viewer.account.id;
+    viewer.run_blocking_for_page(move || Ok(saved.watches_topic(&account, topic)?)).await
 }
 
 /// Builds the table of the indicators in a profile's reports.
@@ -166,7 +181,7 @@ pub(super) async fn report_sighting(viewer: Viewer, Path(token): Path<String>, _
     let sighting = Sighting { uuid, event, attribute, seen: context.hub.now(), kind: SightingKind::Seen };
     viewer
         .run_blocking_for_page(move || {
-            Ok(context.sightings.store_reported(&principal, vec![(sighting, "console".to_owned())])?)
+            Ok(context.sightings.store_unless_repeated(&principal, vec![(sighting, "console".to_owned())])?)
         })
         .await?;
     Ok(Redirect::to(&format!("/about/{token}?sighted=yes")).into_response())
