@@ -30,8 +30,7 @@ step_beside() {
   (
     start=$SECONDS status=0
     CRESSET_SKIPS=$log.skips "${@:2}" >"$log" 2>&1 </dev/null || status=$?
-    echo $((SECONDS - start)) >"$log.seconds"
-    exit $status
+    echo $status $((SECONDS - start)) >"$log.result"
   ) &
   beside+=("$! $log $1")
 }
@@ -48,15 +47,17 @@ record_step() { # NAME STATUS SECONDS FILE_OF_SKIPS
 }
 
 wait_for_steps() {
-  local one pid log name status
+  local one pid log name status seconds
   for one in "${beside[@]}"; do
     read -r pid log name <<<"$one"
-    status=0
-    wait "$pid" || status=$?
+    # Bash forgets the status of an ended child when a later child gets its process id, so a file has it. A killed step has no file.
+    [ -s "$log.result" ] || wait "$pid" || true
+    status=1 seconds=0
+    [ ! -s "$log.result" ] || read -r status seconds <"$log.result"
     echo "== $name (beside the other steps)"
     cat "$log"
-    record_step "$name" $status "$(cat "$log.seconds")" "$log.skips" || true
-    rm -f "$log" "$log.seconds"
+    record_step "$name" "$status" "$seconds" "$log.skips" || true
+    rm -f "$log" "$log.result"
   done
   beside=()
 }

@@ -43,6 +43,14 @@ class Rotation(unittest.TestCase):
         self.assertEqual(set.union(*reached), scenarios("all"))
 
 
+class Steps(unittest.TestCase):
+    def test_a_step_keeps_its_result_when_bash_has_forgotten_its_process(self):
+        # A bare `wait` makes Bash forget all statuses, as a reused process id does for one.
+        script = "cd $1/..; . .ci/steps.bash; step_beside good true; step_beside bad false; wait; finish"
+        result = run("bash", "-c", script, "steps", CI)
+        self.assertEqual((result.returncode, result.stdout.splitlines()[-1]), (1, "failed: bad"))
+
+
 class Runner(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
