@@ -17,6 +17,7 @@ mod reference {
     mod build;
     mod catalogue;
     mod entity;
+    mod generic;
     mod parse;
     pub mod samples;
     mod source;

@@ -1,10 +1,24 @@
 //! What a CSAF provider offers. The parts of the input are the `distributions` of its metadata, a ROLIE feed and `changes.csv`.
 #![no_main]
 
+extern crate self as cresset_gateway;
+
 mod parts;
 mod seeds;
 
 use libfuzzer_sys::fuzz_target;
+
+/// Stands in for the part of the gateway that keeps a source's key out of messages. This provider has no key.
+mod connector {
+    #[derive(Debug, Default)]
+    pub struct Redactor;
+
+    impl Redactor {
+        pub fn redact(&self, message: &str) -> String {
+            message.to_owned()
+        }
+    }
+}
 
 #[allow(dead_code, reason = "the hub uses the rest")]
 #[path = "../../../crates/features/csaf/src/fetch"]
@@ -21,7 +35,7 @@ mod fetch {
         let url = "https://vendor.example/csaf/provider-metadata.json".parse().expect("a URL");
         let provider = source::RemoteProvider { url, distributions, feed, changes };
 
-        let mut summary = report::FetchSummary::new("vendor");
+        let mut summary = report::FetchSummary::new("vendor", crate::connector::Redactor);
         let listed = listing::list_advisories(&provider, Some(jiff::civil::date(2026, 1, 1)), &mut summary);
         let listed = listed.now_or_never().expect("the files are in memory");
         summary.summarise_faults();

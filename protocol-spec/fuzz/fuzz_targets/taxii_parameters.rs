@@ -24,6 +24,7 @@ mod read {
     pub mod document;
     pub mod filter;
     mod properties;
+    mod upgrade;
 }
 
 const OBJECT: &str = r#"{"type":"indicator","name":"A, b","confidence":50,"modified":"2026-03-01T12:00:00Z","labels":["c2"],
