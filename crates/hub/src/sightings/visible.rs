@@ -92,9 +92,11 @@ impl SightingService {
         mut seen: Vec<(Sighting, String)>,
     ) -> Result<Vec<ReportedSighting>, StoreError> {
         let _alone = self.repeat_check.lock();
-        let since = self.log.now().0.saturating_sub(REPEAT_WINDOW_S);
+        let now = self.log.now().0;
+        // A sighting that was stored while the clock was ahead must not hold back new ones until that time.
+        let window = now.saturating_sub(REPEAT_WINDOW_S)..=now;
         let is_recent = |reported: &ReportedSighting| {
-            reported.stored.0 >= since
+            window.contains(&reported.stored.0)
                 && reported.sighting.kind == SightingKind::Seen
                 && matches!(reported.reporter, SightingReporter::Account { account, .. } if account == principal.account)
         };
