@@ -1,12 +1,15 @@
 //! In-memory metadata of all alerts and messages. It holds no text, and rows are served only after a `Reader` access check.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use cresset_hub::access::ObjectHandle;
 use cresset_interop::alert::MessageKind;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
+
+/// Changes that the index remembers. Whoever is further behind lists all alerts again.
+const RECENT_CHANGES_MAX: usize = 64;
 
 pub(crate) struct AlertRow {
     pub(crate) handle: ObjectHandle,
@@ -50,6 +53,8 @@ pub(crate) struct AlertIndex {
     pub(crate) quarantines: Option<u64>,
     /// Incremented on every change.
     pub(crate) generation: u64,
+    /// The latest changes, newest first: the generation before each, and the object that it concerns.
+    recent_changes: VecDeque<(u64, ObjectUuid)>,
     /// Incremented when an event changes that may be a joint case, or an addition to one.
     pub(crate) case_changes: u64,
     /// Alerts whose lifecycle steps may not all be in the hub's log yet.
@@ -86,8 +91,8 @@ impl AlertIndex {
         self.references.extend(row.warns_of.map(|alert| (alert, id)));
         self.unlogged.insert(id);
         self.unreceipted.extend(row.wants_receipt.then_some(id));
+        self.record_alert_change(&row);
         self.alerts.insert(id, Arc::new(row));
-        self.generation += 1;
     }
 
     pub(crate) fn add_message(&mut self, row: MessageRow) {
@@ -96,16 +101,32 @@ impl AlertIndex {
         if row.kind == MessageKind::Acknowledgement {
             self.unlogged.extend(row.about);
         }
+        self.record_change(row.about.unwrap_or(id));
         self.messages.insert(id, Arc::new(row));
-        self.generation += 1;
     }
 
     pub(crate) fn remove(&mut self, id: &ObjectUuid) {
-        let warns_of = self.alerts.remove(id).map(|row| row.warns_of);
-        if let Some(about) = warns_of.or(self.messages.remove(id).map(|row| row.about)) {
-            about.map(|about| self.references.remove(&(about, *id)));
-            self.generation += 1;
+        if let Some(row) = self.alerts.remove(id) {
+            row.warns_of.map(|alert| self.references.remove(&(alert, *id)));
+            self.record_alert_change(&row);
         }
+        if let Some(row) = self.messages.remove(id) {
+            row.about.map(|about| self.references.remove(&(about, *id)));
+            self.record_change(row.about.unwrap_or(*id));
+        }
+    }
+
+    /// Starts a generation in which any alert may have changed.
+    pub(crate) fn record_change_of_all(&mut self) {
+        self.recent_changes.clear();
+        self.generation += 1;
+    }
+
+    /// The objects that have changed, or got a message, since the generation that `is_known` accepts. `None` if that is too
+    /// long ago, or if other alerts may be affected.
+    pub(crate) fn find_changed_since(&self, is_known: impl Fn(u64) -> bool) -> Option<BTreeSet<ObjectUuid>> {
+        let oldest = self.recent_changes.iter().position(|(before, _)| is_known(*before))?;
+        Some(self.recent_changes.range(..=oldest).map(|(_, id)| *id).collect())
     }
 
     pub(crate) fn has_version(&self, handle: &ObjectHandle) -> bool {
@@ -156,6 +177,28 @@ impl AlertIndex {
     pub(crate) fn find_next_deadline(&self, now: u64) -> Option<u64> {
         let open = self.alerts.values().filter(|row| !row.cleared);
         open.filter_map(|row| row.acknowledge_by).filter(|at| *at > now).min()
+    }
+
+    /// The latest deadline that has passed for one of this hub's own alerts.
+    pub(crate) fn find_last_own_deadline(&self, now: u64) -> Option<u64> {
+        let own = self.alerts.values().filter(|row| row.own);
+        own.filter_map(|row| row.acknowledge_by).filter(|at| *at <= now).max()
+    }
+
+    fn record_alert_change(&mut self, row: &AlertRow) {
+        // Only the newest routine reports count as open, so one of them displaces or reveals another.
+        if row.is_routine { self.record_change_of_all() } else { self.record_change(row.id()) }
+    }
+
+    fn record_change(&mut self, id: ObjectUuid) {
+        // Only a list can tell whether a routine report is among the newest.
+        if self.alerts.get(&id).is_some_and(|row| row.is_routine) {
+            return self.record_change_of_all();
+        }
+
+        self.recent_changes.push_front((self.generation, id));
+        self.recent_changes.truncate(RECENT_CHANGES_MAX);
+        self.generation += 1;
     }
 
     fn iter_ids_referring_to(&self, id: ObjectUuid) -> impl Iterator<Item = &ObjectUuid> {

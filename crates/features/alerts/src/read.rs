@@ -84,15 +84,19 @@ impl AlertService {
         drop(index);
         rows.sort_unstable_by_key(|row| (row.acknowledge_by, row.id()));
 
-        let mut escalations = Vec::new();
-        for row in rows {
-            if let Some(entry) = self.build_entry(reader, &row)?.filter(|entry| entry.overdue) {
-                let missing =
-                    self.list_recipient_statuses(reader, &row)?.into_iter().filter(|receipt| receipt.overdue).collect();
-                escalations.push(Escalation { entry, missing });
-            }
-        }
-        Ok(escalations)
+        rows.iter().filter_map(|row| self.build_escalation(reader, row).transpose()).collect()
+    }
+
+    /// An alert with the hubs that have missed its deadline; `None` if it is hidden or not overdue.
+    pub(crate) fn build_escalation(
+        &self,
+        reader: &Reader<'_>,
+        row: &AlertRow,
+    ) -> Result<Option<Escalation>, ServiceError> {
+        let Some(entry) = self.build_entry(reader, row)?.filter(|entry| entry.overdue) else { return Ok(None) };
+        let missing =
+            self.list_recipient_statuses(reader, row)?.into_iter().filter(|receipt| receipt.overdue).collect();
+        Ok(Some(Escalation { entry, missing }))
     }
 
     pub(crate) fn find_current_alert_row(&self, id: &ObjectUuid) -> Result<Option<Arc<AlertRow>>, ServiceError> {

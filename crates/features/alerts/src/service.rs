@@ -180,7 +180,7 @@ impl AlertService {
                 }
             }
         }
-        index.generation += 1;
+        index.record_change_of_all();
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Alerts and messages as items of the work queue.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_gateway::work::{UNREAD_AGE_MAX_S, WorkItem, WorkKind, WorkSource, WorkState, derive_version};
@@ -53,22 +54,29 @@ impl WorkSource for AlertWork {
     fn find_work(&self, reader: &Reader<'_>, id: &str) -> Result<Option<WorkItem>, ServiceError> {
         let reader = reader.with_red();
         let Some(uuid) = parse_optional_uuid(id.strip_prefix("alert-")) else { return Ok(None) };
-        let Some(entry) = self.0.find_entry(&reader, &uuid)? else { return Ok(None) };
+        let Some(row) = self.0.find_current_alert_row(&uuid)? else { return Ok(None) };
 
         let now = self.0.now();
-        if entry.own && entry.overdue {
-            let late = self.0.list_escalations(&reader)?.into_iter().find(|late| late.entry.id == entry.id);
-            return Ok(Some(
-                late.map_or_else(|| build_alert_item(&entry, now), |late| build_escalation_item(&late, now)),
-            ));
+        if row.own
+            && let Some(late) = self.0.build_escalation(&reader, &row)?
+        {
+            return Ok(Some(build_escalation_item(&late, now)));
         }
-        Ok(Some(build_alert_item(&entry, now)))
+        Ok(self.0.build_entry(&reader, &row)?.map(|entry| build_alert_item(&entry, now)))
     }
 
     fn version(&self) -> Result<u64, ServiceError> {
-        // The next deadline changes when one passes, which may start an escalation.
+        // A deadline that passes may start an escalation.
         let index = self.0.lock_and_refresh_index()?;
-        Ok(derive_version((index.generation, index.find_next_deadline(self.0.now()))))
+        Ok(derive_version((index.generation, index.find_last_own_deadline(self.0.now()))))
+    }
+
+    fn find_ids_changed_since(&self, version: u64) -> Result<Option<BTreeSet<String>>, ServiceError> {
+        // If a deadline has passed since, no earlier generation gives that version.
+        let index = self.0.lock_and_refresh_index()?;
+        let deadline = index.find_last_own_deadline(self.0.now());
+        let changed = index.find_changed_since(|generation| derive_version((generation, deadline)) == version);
+        Ok(changed.map(|ids| ids.iter().map(|id| alert_work_id(&id.hyphenated())).collect()))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Work that waits for a person. Each feature supplies its items as a [`WorkSource`]; the inbox, the count in the console's menu
 //! and notifications only read these.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cresset_hub::access::Reader;
@@ -148,6 +149,12 @@ pub trait WorkSource: Send + Sync {
 
     /// A number that changes when any reader's items do. Counts are kept until then, so it must cost much less than a list.
     fn version(&self) -> Result<u64, ServiceError>;
+
+    /// The ids of the only items that may have changed since that [version](Self::version), if the source knows. A count then
+    /// finds these items, and needs no list.
+    fn find_ids_changed_since(&self, _version: u64) -> Result<Option<BTreeSet<String>>, ServiceError> {
+        Ok(None)
+    }
 
     /// How long a [version](Self::version) may be reused, if finding it reads the store.
     fn version_lifetime(&self) -> Duration {

@@ -1,5 +1,6 @@
 //! The inbox of a hub to which Estonia sends alerts and cases.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -229,6 +230,53 @@ async fn a_count_lists_nothing_until_a_change_and_a_note_ends_a_day_after_its_it
     hub.hub.pass(86_400);
     queue.sweep().unwrap();
     assert!(!is_stored());
+}
+
+/// Its version is its newest item, and only that and the one before are open. It counts how often it is listed.
+#[derive(Default)]
+struct Rolling {
+    newest: AtomicU64,
+    lists: AtomicU64,
+}
+
+impl WorkSource for Rolling {
+    fn prefixes(&self) -> &'static [&'static str] {
+        &["test"]
+    }
+
+    fn list_work(&self, _: &Reader<'_>) -> Result<Vec<WorkItem>, ServiceError> {
+        self.lists.fetch_add(1, Ordering::SeqCst);
+        Ok(vec![WorkItem::new(WorkKind::Review, "test-0".into(), Tlp::Green, 0)])
+    }
+
+    fn find_work(&self, _: &Reader<'_>, id: &str) -> Result<Option<WorkItem>, ServiceError> {
+        let is_open = id["test-".len()..].parse::<u64>().unwrap() + 1 >= self.version()?;
+        Ok(is_open.then(|| WorkItem::new(WorkKind::Review, id.into(), Tlp::Green, 0)))
+    }
+
+    fn version(&self) -> Result<u64, ServiceError> {
+        Ok(self.newest.load(Ordering::SeqCst))
+    }
+
+    fn find_ids_changed_since(&self, version: u64) -> Result<Option<BTreeSet<String>>, ServiceError> {
+        Ok(Some((version.saturating_sub(1)..=self.version()?).map(|number| format!("test-{number}")).collect()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_count_follows_named_changes_without_a_list() {
+    let hub = TestGateway::start().await;
+    let source = Arc::new(Rolling::default());
+    let mut services = fixture::services(&hub.context);
+    services.work = Arc::new(WorkQueue::new(&hub.context, vec![source.clone()]));
+    let router = Console::new(&hub.context, &ConsoleConfig::default(), services).unwrap().build_router();
+    let browser = Browser::signed_in(router, &hub.context, &account(&hub, AccountKind::Person, &[]));
+
+    for (newest, open) in [(0, 1), (1, 2), (2, 2), (9, 2)] {
+        source.newest.store(newest, Ordering::SeqCst);
+        assert_eq!(count(&browser).await, open, "with item {newest}");
+    }
+    assert_eq!(source.lists.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

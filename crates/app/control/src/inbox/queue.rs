@@ -102,7 +102,7 @@ impl WorkQueue {
         self.find_item(reader, id)?.map(|item| self.build_entry(reader, item, true)).transpose()
     }
 
-    /// Counts the open items. It lists a source only after that has changed.
+    /// Counts the open items. It reads from a source only after that has changed.
     pub fn count(&self, reader: &Reader<'_>) -> Result<WorkCount, ServiceError> {
         let now = self.context.hub.now().0;
         let mut count = WorkCount::default();
@@ -224,7 +224,12 @@ impl WorkQueue {
 
     fn tally(&self, reader: &Reader<'_>, tallied: &TalliedSource) -> Result<Arc<[OpenItem]>, ServiceError> {
         // A count shows no title, so it is not recorded as a read.
-        tallied.get_or_list(reader.principal(), || self.list_source(&reader.for_internal_use(), tallied))
+        let reader = reader.for_internal_use();
+        tallied.get_or_update(
+            reader.principal(),
+            || self.list_source(&reader, tallied),
+            |id| self.find_item(&reader, id),
+        )
     }
 
     fn list_source(&self, reader: &Reader<'_>, tallied: &TalliedSource) -> Result<Vec<WorkItem>, ServiceError> {

@@ -1,6 +1,6 @@
 //! Remembers which items of one source are open for each account, so that the count on every page lists nothing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 const TALLY_LIFETIME: Duration = Duration::from_secs(60);
 
 /// What the count needs of an open item. It has no content.
+#[derive(Clone)]
 pub(super) struct OpenItem {
+    id: String,
     pub(super) kind: WorkKind,
     pub(super) deadline: Option<u64>,
     pub(super) unread: Option<UnreadPage>,
@@ -31,9 +33,11 @@ pub struct UnreadPage {
     pub(super) is_closed: bool,
 }
 
+#[derive(Clone)]
 struct Tally {
     version: u64,
     rights: Client,
+    /// When the source was last listed whole.
     taken: Instant,
     items: Arc<[OpenItem]>,
 }
@@ -53,7 +57,7 @@ impl From<&WorkItem> for OpenItem {
             path: item.path.clone(),
             is_closed: item.tlp == Tlp::Red && item.kind != WorkKind::Reply,
         });
-        Self { kind: item.kind, deadline: item.pending_deadline(), unread }
+        Self { id: item.id.clone(), kind: item.kind, deadline: item.pending_deadline(), unread }
     }
 }
 
@@ -62,24 +66,31 @@ impl TalliedSource {
         Self { source, version: Mutex::default(), tallies: Mutex::default() }
     }
 
-    /// The principal's open items. Calls `list` only if they may have changed.
-    pub(super) fn get_or_list(
+    /// The principal's open items. Calls `find` for each item that may have changed, or `list` if the source cannot name them.
+    pub(super) fn get_or_update(
         &self,
         principal: &Principal,
         list: impl FnOnce() -> Result<Vec<WorkItem>, ServiceError>,
+        find: impl Fn(&str) -> Result<Option<WorkItem>, ServiceError>,
     ) -> Result<Arc<[OpenItem]>, ServiceError> {
-        // Taken before the list, so that a change in between is noticed the next time.
+        // Taken before the items, so that a change in between is noticed the next time.
         let version = self.current_version()?;
-        if let Some(tally) = self.tallies.lock().get(&principal.account)
-            && tally.version == version
-            && tally.rights == principal.client
-            && tally.taken.elapsed() < TALLY_LIFETIME
-        {
-            return Ok(tally.items.clone());
+        let known = self.tallies.lock().get(&principal.account).cloned();
+        let known = known.filter(|tally| tally.rights == principal.client && tally.taken.elapsed() < TALLY_LIFETIME);
+        if let Some(known) = known.as_ref().filter(|known| known.version == version) {
+            return Ok(known.items.clone());
         }
 
-        let items: Arc<[OpenItem]> = list()?.iter().filter(|item| item.is_open()).map(OpenItem::from).collect();
-        let tally = Tally { version, rights: principal.client.clone(), taken: Instant::now(), items: items.clone() };
+        let tally = if let Some(known) = known
+            && let Some(changed) = self.source.find_ids_changed_since(known.version)?
+        {
+            Tally { version, items: replace_items(&known.items, &changed, find)?, ..known }
+        } else {
+            let items = list()?.iter().filter(|item| item.is_open()).map(OpenItem::from).collect();
+            Tally { version, rights: principal.client.clone(), taken: Instant::now(), items }
+        };
+
+        let items = tally.items.clone();
         let mut tallies = self.tallies.lock();
         tallies.retain(|_, tally| tally.taken.elapsed() < TALLY_LIFETIME);
         tallies.insert(principal.account, tally);
@@ -107,4 +118,17 @@ impl TalliedSource {
         *known = Some((Instant::now(), version));
         Ok(version)
     }
+}
+
+/// Returns `known` with the `changed` items as they are now.
+fn replace_items(
+    known: &[OpenItem],
+    changed: &BTreeSet<String>,
+    find: impl Fn(&str) -> Result<Option<WorkItem>, ServiceError>,
+) -> Result<Arc<[OpenItem]>, ServiceError> {
+    let mut items = Vec::from_iter(known.iter().filter(|item| !changed.contains(&item.id)).cloned());
+    for id in changed {
+        items.extend(find(id)?.filter(WorkItem::is_open).as_ref().map(OpenItem::from));
+    }
+    Ok(items.into())
 }

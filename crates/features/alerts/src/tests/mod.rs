@@ -6,6 +6,7 @@ mod life;
 mod messages;
 mod roles;
 mod warnings;
+mod work;
 
 use std::ops::Deref;
 use std::sync::Arc;
