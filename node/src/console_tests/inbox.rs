@@ -41,6 +41,31 @@ async fn an_unclear_label_is_listed_by_its_event_and_answered_by_a_cleared_opera
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn several_unclear_labels_are_listed_and_take_no_answer_but_red() {
+    let bench = Bench::start().await;
+    let cleared = bench.person(&[Publishes, Cleared]).await;
+    let attribute = |number: u8, tag: &str| {
+        json!({
+            "uuid": format!("5f1c2d8e-0d3c-4a3d-9f5e-00000000000{number}"), "type": "domain", "category": "Network activity",
+            "value": format!("held{number}.example.org"), "comment": "do not share", "Tag": [{ "name": tag }],
+        })
+    };
+    let event = json!({ "Event": {
+        "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-000000000001", "info": "Heron", "timestamp": "1790000000", "distribution": "3",
+        "Tag": [{ "name": "tlp:green" }], "Attribute": [attribute(2, "tlp:unclear"), attribute(3, "tlp:orange")],
+    }});
+    bench.publish(event.to_string(), 0).await;
+    let reviews = &bench.hub.node.control.reviews;
+    let case = format!("/release/reviews/{}", reviews.list_cases().unwrap().cases[0].id);
+
+    assert!(cleared.get("/inbox").await.text().contains(&case));
+    assert!(!bench.person(&[Publishes]).await.get("/inbox").await.text().contains("Heron"));
+    let refused = cleared.post(&case, &[("action", "plan"), ("signs", "green"), ("open", "yes")]).await.text();
+    assert!(refused.contains("several labels cannot be read"), "{refused}");
+    assert_eq!(reviews.list_cases().unwrap().cases.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_absent_hub_is_listed_with_the_start_of_its_absence() {
     let bench = Bench::start().await;
     let person = bench.person(&[]).await;

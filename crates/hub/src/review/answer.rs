@@ -206,7 +206,9 @@ fn add_label(
         return Ok(Some(amended));
     }
 
-    if has_signs { Ok(None) } else { Err(error.into()) }
+    // Several unclear labels would stay held, while the reviewer believes that they are answered.
+    let is_unanswered = matches!(error, CorrectionError::SeveralLabels(_));
+    if has_signs && !is_unanswered { Ok(None) } else { Err(error.into()) }
 }
 
 /// Labels a document whose format has no corrections. `None` unless all its objects take the label.

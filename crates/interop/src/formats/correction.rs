@@ -41,7 +41,7 @@ pub enum CorrectionError {
     /// The event has a valid label, which cannot be overridden.
     #[error("the event already has a valid label; change it at the source")]
     Labelled,
-    /// One correction cannot replace several unreadable labels.
+    /// No label but TLP:RED can replace several unreadable ones.
     #[error("several labels cannot be read: `{0}`; replace each at the source")]
     SeveralLabels(String),
     /// The element is missing or its UUID is not unique.

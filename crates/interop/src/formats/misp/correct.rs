@@ -12,7 +12,9 @@ use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::MispModel;
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::values::json::{self, Kind, Value, quote_json_string};
-use crate::values::labelling::{StatedHandling, escape_for_display, lowercase_and_remove_whitespace};
+use crate::values::labelling::{Label, StatedHandling, escape_for_display, lowercase_and_remove_whitespace};
+
+const CHATHAM_HOUSE_TAG: &str = "tlp:ex:chr";
 
 /// Applies a correction to a document that contains one event.
 ///
@@ -39,27 +41,48 @@ struct TokenEdits<'a> {
 impl TokenEdits<'_> {
     fn set_missing_or_unclear_tlp(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
         let label = tlp.label().to_lowercase();
-        let mut unclear = Vec::new();
-        for_each_element(event, &mut |element| {
-            unclear.extend(tag_names(element).filter(|name| is_unclear_label_tag(name)))
-        });
+        let mut elements = Vec::new();
+        for_each_element(event, &mut |element| elements.extend(unclear_tag_names(element).next().map(|_| element)));
+        let unclear = elements.iter().flat_map(|element| unclear_tag_names(element));
         let names: BTreeSet<String> =
-            unclear.iter().filter_map(|name| name.text()).map(|name| escape_for_display(&name)).collect();
+            unclear.filter_map(|name| name.text()).map(|name| escape_for_display(&name)).collect();
+        let listed = Vec::from_iter(names.iter().map(String::as_str)).join("`, `");
 
         match names.first() {
             None if tag_names(event).any(|name| read_tag_handling(name).tlp.is_some()) => {
                 Err(CorrectionError::Labelled)
             }
             None => {
-                self.add_tag(event, &label)?;
+                self.add_tags(event, &[&label])?;
                 Ok(format!("add the tag `{label}` to the event"))
             }
-            Some(name) if names.len() == 1 => {
-                unclear.iter().for_each(|token| self.replace(token, quote_json_string(&label)));
-                Ok(format!("replace the label `{name}` by `{label}`"))
+            // Different labels may mean different things, so only the strictest answer can stand for them all.
+            Some(_) if names.len() > 1 && tlp != Tlp::Red => Err(CorrectionError::SeveralLabels(listed)),
+            Some(_) => {
+                elements.iter().try_for_each(|element| self.replace_unclear_tags(element, &label))?;
+                Ok(format!("replace the label `{listed}` by `{label}`"))
             }
-            Some(_) => Err(CorrectionError::SeveralLabels(names.into_iter().collect::<Vec<_>>().join("`, `"))),
         }
+    }
+
+    /// Replaces an element's unclear tags by `label`. A tag such as `TLP:AMBER PAP:RED` also states what no TLP label can, and
+    /// that gets a tag of its own.
+    fn replace_unclear_tags(&mut self, element: &Value<'_>, label: &str) -> Result<(), CorrectionError> {
+        let mut kept = BTreeSet::new();
+        for name in unclear_tag_names(element) {
+            let mentioned = name.text().map(|name| Label::find_mentioned_restrictions(&name)).unwrap_or_default();
+            kept.extend(mentioned.into_iter().filter_map(|restriction| match restriction {
+                Label::Pap(pap) => Some(pap.label()),
+                Label::ChathamHouse => Some(CHATHAM_HOUSE_TAG),
+                _ => None,
+            }));
+            self.replace(name, quote_json_string(label));
+        }
+
+        if kept.is_empty() {
+            return Ok(());
+        }
+        self.add_tags(element, &Vec::from_iter(kept))
     }
 
     /// Tags the elements with these UUIDs with `role`. Returns advice on how to make the same change at the source.
@@ -73,7 +96,7 @@ impl TokenEdits<'_> {
         let targets = find_elements(event, elements)?;
 
         for (_, element) in &targets {
-            self.add_tag(element, tag)?;
+            self.add_tags(element, &[tag])?;
             // MISP accepts a tag change only if the attribute is newer. The caller updates the event's own timestamp.
             if !std::ptr::eq(*element, event) && element.get("timestamp").is_some() {
                 self.increment_timestamp(element)?;
@@ -83,15 +106,16 @@ impl TokenEdits<'_> {
         Ok(format!("add the tag `{tag}` to {}", describe_element_counts(event, &targets)))
     }
 
-    fn add_tag(&mut self, element: &Value<'_>, name: &str) -> Result<(), CorrectionError> {
-        let tag = format!("{{\"name\":{}}}", quote_json_string(name));
+    fn add_tags(&mut self, element: &Value<'_>, names: &[&str]) -> Result<(), CorrectionError> {
+        let added =
+            Vec::from_iter(names.iter().map(|name| format!("{{\"name\":{}}}", quote_json_string(name)))).join(",");
         match (element.get("Tag"), &element.kind) {
             (Some(Value { kind: Kind::Array(tags), raw }), _) => {
                 let separator = if tags.is_empty() { "" } else { "," };
-                self.insert_at_container_start(raw, format!("{tag}{separator}"));
+                self.insert_at_container_start(raw, format!("{added}{separator}"));
             }
             (None, Kind::Object(members)) if !members.is_empty() => {
-                self.insert_at_container_start(element.raw, format!("\"Tag\":[{tag}],"));
+                self.insert_at_container_start(element.raw, format!("\"Tag\":[{added}],"));
             }
             _ => return Err(CorrectionError::NoTags),
         }
@@ -193,6 +217,10 @@ fn describe_element_counts(event: &Value<'_>, elements: &[(MispModel, &Value<'_>
 fn tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'a>> {
     let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)?.as_slice()).flatten();
     tags.map(|tag| tag.get("Tag").unwrap_or(tag)).map(|tag| tag.get("name").unwrap_or(tag))
+}
+
+fn unclear_tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'a>> {
+    tag_names(element).filter(|name| is_unclear_label_tag(name))
 }
 
 fn is_unclear_label_tag(name: &Value<'_>) -> bool {

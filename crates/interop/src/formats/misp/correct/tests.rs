@@ -1,5 +1,5 @@
 use cresset_protocol::object::cti::UnitKind;
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{Marking, Pap};
 
 use super::*;
 use crate::formats::format::Format;
@@ -40,6 +40,24 @@ fn a_label_that_cannot_be_read_is_replaced_and_stricter_ones_count() {
     let corrected = correct(event(tags).as_bytes(), &Correction::Label(Tlp::Green)).unwrap();
     assert!(markings(&corrected.native).1.iter().all(|unit| unit.tlp == Tlp::Amber && unit.held.is_none()));
     assert_eq!(corrected.at_the_source, "replace the label `tlp:gren` by `tlp:green`");
+}
+
+#[test]
+fn red_answers_several_unreadable_labels_at_once() {
+    let tags = r#""Tag":[{"name":"tlp:gren"},{"name":"tlp:purple"}],"#;
+    let corrected = correct(event(tags).as_bytes(), &Correction::Label(Tlp::Red)).unwrap();
+    assert!(markings(&corrected.native).1.iter().all(|unit| unit.tlp == Tlp::Red && unit.held.is_none()));
+}
+
+#[test]
+fn an_answer_keeps_the_pap_and_the_chatham_house_rule_of_the_tag_that_it_replaces() {
+    let answer =
+        |tags: &str, tlp| markings(&correct(event(tags).as_bytes(), &Correction::Label(tlp)).unwrap().native).1;
+    let one = answer(r#""Tag":[{"name":"TLP:AMBER PAP:RED"}],"#, Tlp::Amber);
+    assert!(one.iter().all(|unit| (unit.tlp, unit.pap, unit.held) == (Tlp::Amber, Pap::Red, None)), "{one:?}");
+
+    let two = answer(r#""Tag":[{"name":"TLP:AMBER PAP:RED"},{"name":"tlp:ex-chr"}],"#, Tlp::Red);
+    assert!(two.iter().all(|unit| unit.pap == Pap::Red && unit.strip_attribution && unit.held.is_none()), "{two:?}");
 }
 
 #[test]
