@@ -116,6 +116,14 @@ async fn seen_reports_only_the_values_themselves_and_says_what_it_left_out() {
     assert!(again.contains("You had just reported 1 value already") && again.contains(">1 sighting<"), "{again}");
     browser(&hub, &[Publishes]).post(ACT, &form).await;
     assert!(operator.get(&table).await.text().contains(">2 sightings<"));
+
+    // One that was stored while the clock was ahead holds back nothing.
+    let analyst = browser(&hub, &[Publishes]);
+    for shift in [300, -300] {
+        hub.hub.shift_wall_clock(shift);
+        let page = analyst.get(analyst.post(ACT, &form).await.header("location")).await.text();
+        assert!(page.contains("<b>Recorded 1 sighting</b>"), "{page}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
