@@ -77,6 +77,7 @@ export async function aRequestIsAnswered({ browser, at, ee, ids }) {
   const [austria, estonia] = [await signIn(browser, at, "duty-officer"), await signIn(browser, ee, "duty-officer", BARE)];
   await austria.goto("/inbox");
   await press(austria, "Have your grid operators seen", "link");
+  await shows(austria, /The answer goes only to Estonia, unless you tick/);
   await press(austria, "Send the answer");
   assert.match(await austria.getByRole("alert").innerText(), /Text: /);
   assert.deepEqual(await inspect(austria, "form-error"), []);

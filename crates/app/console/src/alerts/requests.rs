@@ -37,6 +37,8 @@ struct NewRequestPage {
 struct ThreadPage {
     page: Page,
     first: MessageEntry,
+    /// Whether this hub has written or imported the request. An answer then goes to its recipients, and else to its sender.
+    is_published_here: bool,
     messages: Vec<MessageEntry>,
     /// URL path and title of the object that the thread is about, if the viewer may see it.
     subject: Option<(String, String)>,
@@ -150,6 +152,7 @@ impl ThreadPage {
         let messages = alerts.read_thread(&reader.with_red(), id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
+        let is_published_here = reader.current_handle(id)?.is_some_and(|handle| handle.origin == context.hub.id());
 
         let subject = match &first.about {
             Some(about) => present::find_object_path_and_title(reader, about)?,
@@ -158,6 +161,6 @@ impl ThreadPage {
         let holding = present::find_objects_with_disclosed_value(context, reader, &first)?;
 
         page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
-        Ok(Self { page, first, messages, subject, holding, form })
+        Ok(Self { page, first, is_published_here, messages, subject, holding, form })
     }
 }
