@@ -60,3 +60,8 @@ pub enum CorrectionError {
     #[error("documents of this format cannot be corrected here; correct it at the source")]
     Unsupported,
 }
+
+/// Continues the advice on replacing an unclear label. Without it, an author who follows that advice would drop these tags.
+pub(crate) fn format_kept_tags_advice(kept: &BTreeSet<&str>) -> String {
+    kept.iter().map(|tag| [", and add the tag `", tag, "`"].concat()).collect()
+}

@@ -234,6 +234,38 @@ fn a_reviewer_says_whose_an_unclassified_address_is() {
 }
 
 #[test]
+fn an_answer_keeps_what_the_replaced_fields_restrict() {
+    let answer = |event: Value, correction: &dyn Fn(&CtiObject) -> Correction| {
+        let native = document(&event.to_string(), None).unwrap();
+        let corrected = IntelMqFormat.correct(&native, &correction(&IntelMqFormat.parse(&native).unwrap())).unwrap();
+        IntelMqFormat.parse(&corrected.native).unwrap().units.get(1).unwrap().marking.clone()
+    };
+
+    let event = json!({ "source.ip": "203.0.113.1", "tlp": "AMBER\nPAP:RED tlp:ex:chr" });
+    let labelled = answer(event, &|_| Correction::Label(Tlp::Amber));
+    assert_eq!((labelled.tlp, labelled.pap, labelled.held), (Tlp::Amber, Pap::Red, None));
+    assert!(labelled.strip_attribution);
+
+    let event = json!({ "source.ip": "203.0.113.1", "tlp": "GREEN", "extra.cresset_tags": "tlp:red" });
+    let with_role = answer(event, &|object| Correction::Role {
+        elements: object.units.get(1).unwrap().uuid.into_iter().collect(),
+        role: IdentifierRole::Attacker,
+    });
+    assert!(with_role.held.is_some(), "{with_role:?}");
+}
+
+#[test]
+fn an_answer_does_not_lower_the_label_of_the_batch() {
+    let events = json!([{ "source.ip": "203.0.113.1" }, { "source.ip": "203.0.113.2", "tlp": "GREEN PAP:RED" }]);
+    let native = document(&events.to_string(), Some(Tlp::Red)).unwrap();
+    let corrected = IntelMqFormat.correct(&native, &Correction::Label(Tlp::Green)).unwrap();
+    assert_eq!(corrected.at_the_source, "set `tlp` to GREEN, and add the tag `PAP:RED`");
+
+    let after = IntelMqFormat.parse(&corrected.native).unwrap();
+    assert_eq!(after.units.get(1).unwrap().marking.tlp, Tlp::Red);
+}
+
+#[test]
 fn indicators_of_other_formats_become_events() {
     let event = json!({ "Event": {
         "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "Beacons", "Tag": [{ "name": "tlp:clear" }],

@@ -12,17 +12,17 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::batch::{Batch, EVENTS, SKIPPED, group_into_batches, is_batch, strip_brackets};
 use super::events::{ObjectWriter, check_event, invalid_json_error};
-use super::harmonization::TAGS;
+use super::harmonization::{TAGS, is_empty_or_placeholder};
 use super::labels::{is_intelmq, read_event_labels};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
 use super::units::{EventLabeller, parse_batch};
-use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError, format_kept_tags_advice};
 use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
 use crate::formats::intake::{
     Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
 };
 use crate::values::json::{self, Value, quote_json_string};
-use crate::values::labelling::to_four_level_tlp;
+use crate::values::labelling::{Label, to_four_level_tlp};
 
 /// Batches of IntelMQ events.
 #[derive(Clone, Copy, Debug, Default)]
@@ -121,8 +121,8 @@ impl Format for IntelMqFormat {
 
         let (corrected, at_the_source) = match correction {
             Correction::Label(tlp) => {
-                let corrected = label_unlabelled_events(events, *tlp)?;
-                (corrected, format!("set `tlp` to {}", to_four_level_tlp(*tlp)))
+                let (corrected, kept) = label_unlabelled_events(&batch, events, *tlp)?;
+                (corrected, format!("set `tlp` to {}{}", to_four_level_tlp(*tlp), format_kept_tags_advice(&kept)))
             }
             Correction::Role { elements, role } => {
                 let tag = IdentifierRole::tag(*role).ok_or(CorrectionError::NoRole)?;
@@ -152,14 +152,31 @@ fn starts_with_batch(text: &[u8]) -> bool {
     matches!(values.next(), Some(Ok(first)) if is_batch(&first))
 }
 
-/// Sets `tlp` in each event that has no readable label. Returns all events, separated by commas.
-fn label_unlabelled_events(events: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
+/// Sets `tlp` in each event that has no readable label. Returns all events, separated by commas, and the tags that keep what
+/// the replaced labels also stated.
+fn label_unlabelled_events(
+    batch: &Batch,
+    events: &Value<'_>,
+    tlp: Tlp,
+) -> Result<(String, BTreeSet<&'static str>), CorrectionError> {
     let label = quote_json_string(tlp.label().trim_start_matches("TLP:"));
+    let mut all_kept = BTreeSet::new();
     let corrected = rewrite_events(events, |event| {
-        let has_label = read_event_labels(event, &mut Vec::new()).tlp.is_some();
-        Ok(if has_label { None } else { Some(("tlp", label.clone())) })
+        let stated = read_event_labels(event, &mut Vec::new());
+        let has_own_field = event.get("tlp").is_some_and(|field| field.raw != "null");
+        if stated.tlp.is_some() || (batch.default_tlp.is_some() && !has_own_field) {
+            return Ok(Vec::new());
+        }
+
+        let mut fields = vec![("tlp", label.clone())];
+        let kept = Label::find_non_tlp_tags(&event.get("tlp").map(Value::join_keys_and_texts).unwrap_or_default());
+        if !kept.is_empty() {
+            fields.push((TAGS, append_to_tag_list(event, &kept)));
+        }
+        all_kept.extend(kept);
+        Ok(fields)
     })?;
-    corrected.ok_or(CorrectionError::Labelled)
+    Ok((corrected.ok_or(CorrectionError::Labelled)?, all_kept))
 }
 
 /// Adds `tag` to the events with these UUIDs. Returns all events, separated by commas.
@@ -173,7 +190,7 @@ fn tag_events(
     let mut labeller = EventLabeller::new(batch).map_err(|_| CorrectionError::Unsupported)?;
     let corrected = rewrite_events(events, |event| {
         let (uuid, _) = labeller.derive_next_uuid_and_marking(event).map_err(|_| CorrectionError::Unsupported)?;
-        Ok(if uuids.contains(&uuid) { Some((TAGS, append_to_tag_list(event, tag))) } else { None })
+        Ok(if uuids.contains(&uuid) { vec![(TAGS, append_to_tag_list(event, &[tag]))] } else { Vec::new() })
     })?;
     corrected.ok_or(CorrectionError::NoElement)
 }
@@ -214,36 +231,47 @@ fn find_least_restrictive_label(batch: &Batch, events: &Value<'_>) -> StatedLabe
     widest.map_or(StatedLabel::Unreadable, StatedLabel::Tag)
 }
 
-/// Sets the field that `change` returns in each event, and joins the events with commas. `None` if nothing changed.
+/// Sets the fields that `change` returns in each event, and joins the events with commas. `None` if nothing changed.
 fn rewrite_events(
     events: &Value<'_>,
-    mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectionError>,
+    mut change: impl FnMut(&Value<'_>) -> Result<Vec<(&'static str, String)>, CorrectionError>,
 ) -> Result<Option<String>, CorrectionError> {
     let mut written = Vec::new();
     let mut is_changed = false;
     for event in events.members() {
-        let Some((changed_key, json)) = change(&event)? else {
+        let changed = change(&event)?;
+        if changed.is_empty() {
             written.push(Cow::Borrowed(event.raw));
             continue;
-        };
+        }
 
-        written.push(write_event_with_field(&event, changed_key, &json).into());
+        written.push(write_event_with_fields(&event, &changed).into());
         is_changed = true;
     }
     Ok(is_changed.then(|| written.join(",")))
 }
 
-/// Serialises an event with `json` as the value of `changed_key`, which becomes its last field.
-fn write_event_with_field(event: &Value<'_>, changed_key: &str, json: &str) -> String {
+/// Serialises an event with the `changed` keys and their JSON values, which become its last fields.
+fn write_event_with_fields(event: &Value<'_>, changed: &[(&str, String)]) -> String {
     let mut writer = ObjectWriter::default();
-    for (key, value) in event.fields().filter(|(key, _)| *key != changed_key) {
+    for (key, value) in event.fields().filter(|(key, _)| changed.iter().all(|(other, _)| key != other)) {
         writer.write_raw_field(key, value.raw);
     }
-    writer.write_raw_field(changed_key, json);
+    for (key, json) in changed {
+        writer.write_raw_field(key, json);
+    }
     writer.finish()
 }
 
-fn append_to_tag_list(event: &Value<'_>, tag: &str) -> String {
-    let tags = event.get(TAGS).into_iter().flat_map(Value::members).map(|known| known.raw.to_owned());
-    format!("[{}]", tags.chain([quote_json_string(tag)]).collect::<Vec<_>>().join(","))
+/// Returns the event's tags and `added`, as a JSON list.
+fn append_to_tag_list(event: &Value<'_>, added: &[&str]) -> String {
+    let mut tags = Vec::new();
+    match event.get(TAGS).filter(|known| !is_empty_or_placeholder(known)) {
+        Some(known) if known.raw.starts_with('[') => tags.extend(known.members().map(|tag| tag.raw.to_owned())),
+        // A value that is not a list could mean anything. As a nested list, it keeps the event held.
+        known => tags.extend(known.map(|malformed| format!("[{}]", malformed.raw))),
+    }
+
+    tags.extend(added.iter().map(|tag| quote_json_string(tag)));
+    format!("[{}]", tags.join(","))
 }

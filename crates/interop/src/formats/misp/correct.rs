@@ -10,11 +10,9 @@ use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 use super::WRAPPER;
 use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::MispModel;
-use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
+use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError, format_kept_tags_advice};
 use crate::values::json::{self, Kind, Value, quote_json_string};
 use crate::values::labelling::{Label, StatedHandling, escape_for_display, lowercase_and_remove_whitespace};
-
-const CHATHAM_HOUSE_TAG: &str = "tlp:ex:chr";
 
 /// Applies a correction to a document that contains one event.
 ///
@@ -59,30 +57,32 @@ impl TokenEdits<'_> {
             // Different labels may mean different things, so only the strictest answer can stand for them all.
             Some(_) if names.len() > 1 && tlp != Tlp::Red => Err(CorrectionError::SeveralLabels(listed)),
             Some(_) => {
-                elements.iter().try_for_each(|element| self.replace_unclear_tags(element, &label))?;
-                Ok(format!("replace the label `{listed}` by `{label}`"))
+                let mut kept = BTreeSet::new();
+                for element in elements {
+                    kept.extend(self.replace_unclear_tags(element, &label)?);
+                }
+                Ok(format!("replace the label `{listed}` by `{label}`{}", format_kept_tags_advice(&kept)))
             }
         }
     }
 
     /// Replaces an element's unclear tags by `label`. A tag such as `TLP:AMBER PAP:RED` also states what no TLP label can, and
-    /// that gets a tag of its own.
-    fn replace_unclear_tags(&mut self, element: &Value<'_>, label: &str) -> Result<(), CorrectionError> {
+    /// that gets a tag of its own. Returns those tags.
+    fn replace_unclear_tags(
+        &mut self,
+        element: &Value<'_>,
+        label: &str,
+    ) -> Result<BTreeSet<&'static str>, CorrectionError> {
         let mut kept = BTreeSet::new();
         for name in unclear_tag_names(element) {
-            let mentioned = name.text().map(|name| Label::find_mentioned_restrictions(&name)).unwrap_or_default();
-            kept.extend(mentioned.into_iter().filter_map(|restriction| match restriction {
-                Label::Pap(pap) => Some(pap.label()),
-                Label::ChathamHouse => Some(CHATHAM_HOUSE_TAG),
-                _ => None,
-            }));
+            kept.extend(Label::find_non_tlp_tags(&name.text().unwrap_or_default()));
             self.replace(name, quote_json_string(label));
         }
 
-        if kept.is_empty() {
-            return Ok(());
+        if !kept.is_empty() {
+            self.add_tags(element, &Vec::from_iter(kept.iter().copied()))?;
         }
-        self.add_tags(element, &Vec::from_iter(kept))
+        Ok(kept)
     }
 
     /// Tags the elements with these UUIDs with `role`. Returns advice on how to make the same change at the source.

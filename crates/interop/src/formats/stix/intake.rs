@@ -142,7 +142,10 @@ fn apply_reviewer_label(
     let content = label_and_record_eligible_objects(document, &analysis, label, header);
 
     let advice = if !original.unreadable.is_empty() {
-        format!("use the standard definition of {} in place of the unknown ones", label.label())
+        format!(
+            "use the standard definition of {} in place of the unknown ones, and mark any PAP or Chatham House Rule separately",
+            label.label()
+        )
     } else if content.is_some() {
         format!("mark the objects that have no TLP as {}", label.label())
     } else {

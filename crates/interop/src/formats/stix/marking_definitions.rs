@@ -53,6 +53,9 @@ impl MarkingDefinitions {
             // A reviewer has said what the definition means.
             stated.held = None;
             stated.tlp = stated.tlp.max(Some(*answer));
+            for tag in Label::find_non_tlp_tags(&object.join_keys_and_texts()) {
+                stated = stated.merge(&StatedHandling::from_tag(tag));
+            }
         } else {
             warnings.append(&mut own_warnings);
         }

@@ -56,6 +56,13 @@ impl<'a> Value<'a> {
         fields.iter().map(|(key, value)| (key.as_ref(), value))
     }
 
+    /// All keys and decoded strings inside the value, in order and separated by spaces.
+    pub(crate) fn join_keys_and_texts(&self) -> String {
+        let fields = self.fields().map(|(key, value)| format!("{key} {}", value.join_keys_and_texts()));
+        let members = self.members().map(|member| member.join_keys_and_texts());
+        Vec::from_iter(self.text().map(Cow::into_owned).into_iter().chain(fields).chain(members)).join(" ")
+    }
+
     /// The members of an array that is not [long](Kind::Long).
     pub(crate) fn as_slice(&self) -> Option<&[Value<'a>]> {
         if let Kind::Array(members) = &self.kind { Some(members) } else { None }

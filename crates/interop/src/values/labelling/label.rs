@@ -66,9 +66,7 @@ impl<'t> Label<'t> {
     /// tlp:Red` or `ais-marking:TLPMarking="AMBER"`. Such a tag is not a standard label, but ignoring it would
     /// share the data more widely than its author meant.
     pub(crate) fn find_mentioned_restrictions(text: &str) -> Vec<Self> {
-        // Compare words by how they look, so that case, look-alike letters and separators hide nothing.
-        let words: Vec<String> =
-            text.split(|c: char| !c.is_alphanumeric()).map(normalise_confusable_characters).collect();
+        let words = split_into_folded_words(text);
         let joined = words.concat();
 
         // `tlp:ex:chr` is the Chatham House Rule: the source must not be named.
@@ -86,6 +84,24 @@ impl<'t> Label<'t> {
 
         labels.extend(Self::find_restrictive_pap(&words, &joined).map(Self::Pap));
         labels
+    }
+
+    /// The tags for what an unclear label restricts and no TLP level can state: a PAP, and the Chatham House Rule.
+    /// A reviewer answers with a TLP level alone, so these must outlive the answer.
+    pub(crate) fn find_non_tlp_tags(text: &str) -> Vec<&'static str> {
+        let words = split_into_folded_words(text);
+        let joined = words.concat();
+
+        // Here `pap` with no readable level counts as PAP:RED, as it does in a tag of its own.
+        let has_known_level =
+            |pair: &[String]| matches!(pair, [pap, level] if pap == "pap" && parse_pap(level).is_some());
+        let has_unknown_pap = words.iter().any(|word| word == "pap") && !words.windows(2).any(has_known_level);
+        let pap = Self::find_restrictive_pap(&words, &joined).or(has_unknown_pap.then_some(Pap::Red));
+
+        let is_chatham_house = joined.contains("tlpexchr")
+            || joined.contains("chathamhouse")
+            || words.windows(2).any(|pair| pair == ["ex", "chr"]);
+        pap.map(Pap::label).into_iter().chain(is_chatham_house.then_some("tlp:ex:chr")).collect()
     }
 
     /// Finds PAP:RED, or else PAP:AMBER, among folded `words`. The other levels are below the default.
@@ -186,6 +202,12 @@ fn parse_pap(colour: &str) -> Option<Pap> {
         "clear" | "white" => Some(Pap::Clear),
         _ => None,
     }
+}
+
+/// Splits a text into words that compare by how they look, so that case, look-alike letters and separators hide nothing.
+fn split_into_folded_words(text: &str) -> Vec<String> {
+    let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    words.map(normalise_confusable_characters).collect()
 }
 
 /// `field="value"` of a machine tag.

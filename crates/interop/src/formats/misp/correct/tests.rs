@@ -61,6 +61,20 @@ fn an_answer_keeps_the_pap_and_the_chatham_house_rule_of_the_tag_that_it_replace
 }
 
 #[test]
+fn an_answer_keeps_restrictions_in_other_spellings_and_its_advice_names_them() {
+    for (tag, kept) in [
+        ("TLP:AMBER (Chatham House Rule)", ", and add the tag `tlp:ex:chr`"),
+        ("tlp:amber:ex:chr", ", and add the tag `tlp:ex:chr`"),
+        ("TLP:AMBER PAP:ROT", ", and add the tag `PAP:RED`"),
+        ("TLP:AMBER PAP: GREEN", ""),
+    ] {
+        let tags = format!(r#""Tag":[{{"name":"{tag}"}}],"#);
+        let corrected = correct(event(&tags).as_bytes(), &Correction::Label(Tlp::Amber)).unwrap();
+        assert_eq!(corrected.at_the_source, format!("replace the label `{tag}` by `tlp:amber`{kept}"));
+    }
+}
+
+#[test]
 fn a_colour_does_not_answer_for_an_iep_policy() {
     let tags = r#""Tag":[{"name":"tlp:gren"},{"name":"iep2-policy:attribution=\"MUST NOT\""}],"#;
     let corrected = correct(event(tags).as_bytes(), &Correction::Label(Tlp::Green)).unwrap();
