@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::Formats;
+use cresset_interop::stix::{STIX_MEDIA_TYPE, markings_may_state_pap_amber};
 use cresset_policy::detectors::NationalSources;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::schema::Schema;
@@ -215,7 +216,7 @@ impl AccessService {
     pub(super) fn new_profile(
         &self,
         handle: &ObjectHandle,
-        summary: CatalogSummary,
+        mut summary: CatalogSummary,
     ) -> Result<Arc<ObjectProfile>, StoreError> {
         let snapshot = self.log.membership.snapshot();
         let imported_from = match handle.record.as_deref() {
@@ -227,8 +228,17 @@ impl AccessService {
             let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
             country.map(|country| country.to_string()).unwrap_or_default()
         };
-        let default_pap =
+        let mut default_pap =
             if handle.is_draft() { None } else { self.default_pap.find_pap_amber_replacement(&summary, country) };
+
+        // An earlier release did not record whether a STIX marking states the PAP, so the object itself must say.
+        if default_pap.is_some() && summary.marks_pap_amber.is_none() && handle.media_type() == Some(STIX_MEDIA_TYPE) {
+            let view = self.catalog.open_if_readable(&handle.object)?;
+            let is_marked = view.is_none_or(|view| markings_may_state_pap_amber(view.units()));
+            summary.marks_pap_amber = Some(is_marked);
+            default_pap = default_pap.filter(|_| !is_marked);
+        }
+
         let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));
         Ok(Arc::new(ObjectProfile::new(handle, summary, kind, default_pap, imported_from)))
     }

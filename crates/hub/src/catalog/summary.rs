@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use cresset_interop::dates::StatedDates;
 use cresset_interop::feed::FEED_TAG;
 use cresset_interop::fields::{of_object, states_pap_amber, texts};
+use cresset_interop::stix::markings_may_state_pap_amber;
 use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_protocol::codec;
@@ -136,12 +137,15 @@ pub struct CatalogSummary {
     /// Whether it has tags that are not listed.
     #[n(7)]
     pub more_tags: bool,
-    /// Whether PAP:AMBER is stated somewhere, and not only assumed.
+    /// Whether a tag states PAP:AMBER somewhere, so that it is not only assumed.
     #[n(8)]
     pub states_pap_amber: bool,
     /// `None` in a summary that an earlier release stored.
     #[n(9)]
     pub authorship: Option<Authorship>,
+    /// Whether a STIX marking may state PAP:AMBER. `None` in a summary that an earlier release stored.
+    #[n(10)]
+    pub marks_pap_amber: Option<bool>,
 }
 
 /// Which marking classes hold an object's dates and creator, so that a reader who sees only some classes need not open it.
@@ -268,6 +272,7 @@ impl CatalogSummary {
             more_tags: tags.has_omitted,
             states_pap_amber: states_pap_amber(schema, units),
             authorship: Some(authorship),
+            marks_pap_amber: Some(markings_may_state_pap_amber(units)),
         })
     }
 

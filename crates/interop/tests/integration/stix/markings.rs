@@ -1,10 +1,10 @@
 //! Markings that objects inherit, within a document and from stored objects.
 
 use cresset_interop::intake::Amendment;
-use cresset_interop::stix::{StixFormat, StoredDependencies, StoredObject, answers_in};
+use cresset_interop::stix::{StixFormat, StoredDependencies, StoredObject, answers_in, markings_may_state_pap_amber};
 use cresset_interop::{Correction, Format, ParsedObject, Warning};
 use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
-use cresset_protocol::object::marking::{HeldReason, Marking, Tlp};
+use cresset_protocol::object::marking::{HeldReason, Marking, Pap, Tlp};
 use serde_json::{Value, json};
 
 use super::fixtures::*;
@@ -214,6 +214,40 @@ fn a_stored_statement_does_not_keep_the_label_from_its_users() {
     let user = having(tool(1, None), "object_marking_refs", json!([id("marking-definition", 2)]));
     check(&[user.clone(), object("marking-definition", 2, None, terms)], GREEN, &[1]);
     check(&[user], GREEN, &[]);
+}
+
+#[test]
+fn an_answer_keeps_the_pap_that_an_unreadable_definition_names() {
+    for (kind, text) in [("tlp", "AMBER PAP:RED"), ("statement", "TLP:AMBER\nPAP:RED"), ("x_pap", "red")] {
+        let content = json!({ "definition_type": kind, "definition": { kind: text } });
+        let user = having(tool(1, None), "object_marking_refs", json!([id("marking-definition", 9)]));
+        let native = taken_in(&[user, object("marking-definition", 9, None, content)], None);
+
+        let answered = StixFormat.correct(&native, &Correction::Label(Tlp::Amber)).unwrap().native;
+        let marking = marking_of(&StixFormat.parse(&answered).unwrap(), "tool", 1);
+        assert_eq!((marking.tlp, marking.pap, marking.held), (Tlp::Amber, Pap::Red, None), "{kind}");
+    }
+}
+
+#[test]
+fn a_pap_amber_in_a_marking_differs_from_the_default() {
+    let is_stated = |reference: &str, definition: Option<(&str, &str)>| {
+        let user = having(tool(1, None), "object_marking_refs", json!([id_of_colour(Tlp::Green, true), reference]));
+        let definition = definition.map(|(kind, text)| {
+            object("marking-definition", 9, None, json!({ "definition_type": kind, "definition": { kind: text } }))
+        });
+        markings_may_state_pap_amber(&parsed(&bundle(&Vec::from_iter([user].into_iter().chain(definition)))).units)
+    };
+    let own = id("marking-definition", 9);
+
+    assert!(is_stated("marking-definition--60f8932b-e51e-4458-b265-a2e8be9a80ab", None));
+    assert!(is_stated(&own, Some(("statement", "PAP:AMBER"))));
+    assert!(is_stated(&own, Some(("pap", "amber"))));
+    assert!(is_stated(&own, None), "a definition in another document could say anything");
+
+    assert!(!is_stated(&id_of_colour(Tlp::Amber, true), None));
+    assert!(!is_stated(&own, Some(("tlp", "amber"))));
+    assert!(!is_stated(&own, Some(("statement", "Copyright Example"))));
 }
 
 #[test]

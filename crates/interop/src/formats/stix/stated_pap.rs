@@ -1,0 +1,68 @@
+//! Distinguishes a PAP:AMBER that a STIX marking states from the default.
+
+use std::collections::BTreeSet;
+
+use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::marking::Pap;
+use cresset_protocol::object::units::Units;
+
+use super::document::DocumentShape;
+use super::well_known;
+use crate::values::json::keys;
+use crate::values::labelling::Label;
+
+const DEFINITION: &str = "marking-definition";
+
+/// Whether a marking in a STIX document states PAP:AMBER, or may do so because its definition was sent in another document.
+/// `false` for other formats.
+pub fn markings_may_state_pap_amber(units: &Units) -> bool {
+    let shapes = [DocumentShape::Bundle, DocumentShape::List, DocumentShape::Object].map(DocumentShape::name);
+    if !units
+        .of_kind(UnitKind::Container)
+        .next()
+        .is_some_and(|container| shapes.contains(&container.type_name.as_str()))
+    {
+        return false;
+    }
+
+    let mut referenced = BTreeSet::new();
+    let mut defined = BTreeSet::new();
+    for unit in units.iter() {
+        if unit.type_name == DEFINITION && names_pap_amber(&unit) {
+            return true;
+        }
+
+        for field in unit.attributes.iter().filter(|field| field.value.starts_with("\"marking-definition--")) {
+            let ids = if keys(field).next_back() == Some("id") { &mut defined } else { &mut referenced };
+            let id = field.value.trim_matches('"');
+            if !ids.contains(id) {
+                ids.insert(id.to_owned());
+            }
+        }
+    }
+
+    referenced.iter().any(|id| match well_known::handling_for_id(id) {
+        Some(meaning) => meaning.pap == Some(Pap::Amber),
+        None => !defined.contains(id),
+    })
+}
+
+/// Whether a definition names PAP:AMBER in any form, or has the permitted actions of an IEP policy.
+fn names_pap_amber(definition: &Unit) -> bool {
+    let is_about_pap = is_about_pap(definition);
+    definition.attributes.iter().any(|field| {
+        let key = keys(field).next_back().unwrap_or_default();
+        let text = serde_json::from_str::<String>(&field.value).unwrap_or_default();
+        (is_about_pap && text.eq_ignore_ascii_case("amber"))
+            || key == "permitted_actions"
+            || matches!(Label::from_tag(&text), Label::Iep { field: "permitted_actions", .. })
+            || Label::find_non_tlp_tags(&text).contains(&Pap::Amber.label())
+    })
+}
+
+/// Whether a definition has `pap` as its type or as a key.
+fn is_about_pap(definition: &Unit) -> bool {
+    let is_pap =
+        |name: &str| name.trim_matches('"').rsplit('_').next().is_some_and(|word| word.eq_ignore_ascii_case("pap"));
+    definition.attributes.iter().any(|field| is_pap(&field.value) || keys(field).any(is_pap))
+}
