@@ -13,6 +13,7 @@ use rayon::{ThreadPool, ThreadPoolBuilder};
 pub(crate) static PUBLISH: LazyThreadPool = LazyThreadPool(LazyLock::new(|| build_pool("publish")));
 pub(crate) static INGEST: LazyThreadPool = LazyThreadPool(LazyLock::new(|| build_pool("ingest")));
 pub(crate) static EXTRACT: LazyThreadPool = LazyThreadPool(LazyLock::new(|| build_pool("extract")));
+pub(crate) static READ: LazyThreadPool = LazyThreadPool(LazyLock::new(|| build_pool("read")));
 
 /// Fewer items are done in the caller's thread, so that a single object never waits for the pool.
 const ITEMS_MIN: usize = 16;

@@ -58,8 +58,10 @@ impl ValueTableRegistry {
         };
         let (batch, others): (Vec<_>, Vec<_>) = handles.into_iter().partition(is_batched);
 
-        for (handle, extracted) in batch.iter().zip(reader.read_extracts::<BlockListExtract>(&batch)?) {
-            visit(handle, self.build_and_intern_table(reader, handle, extracted?)?)?;
+        let build = |handle: &ObjectHandle, extracted| self.build_and_intern_table(reader, handle, extracted);
+        for (handle, table) in batch.iter().zip(reader.map_extracts_in_parallel::<BlockListExtract, _>(&batch, build)?)
+        {
+            visit(handle, table)?;
         }
 
         let grants = reader.decide_grants(&others)?;

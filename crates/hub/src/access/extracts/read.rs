@@ -16,6 +16,7 @@ use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::reader::Reader;
 use crate::access::recording::ReadExtent;
+use crate::parallel;
 
 /// The extracts of larger objects are not read ahead, so that a batch needs little memory.
 const BATCHED_UNITS_MAX: u64 = 1_024;
@@ -78,6 +79,23 @@ impl<'a> Reader<'a> {
 
         // Policy is asked only when the caller takes an item.
         Ok(entries.into_iter().map(move |(handle, ahead)| self.read_extract_prefetched::<E>(handle, ahead)))
+    }
+
+    /// Like [`Self::read_extracts`], but spreads the versions over the cores, at a low priority, and passes each result to `convert`.
+    /// For bulk reads: while the follower lags behind, they must open every object.
+    pub fn map_extracts_in_parallel<E: Extract, T: Send>(
+        &self,
+        handles: &[ObjectHandle],
+        convert: impl Fn(&ObjectHandle, Option<Extracted<E::Row>>) -> Result<T, StoreError> + Send + Sync,
+    ) -> Result<Vec<T>, StoreError> {
+        let mut entries = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
+        self.prefetch_extracts(Extractor::new::<E>(), &mut entries)?;
+
+        let read = |(handle, ahead)| convert(handle, self.read_extract_prefetched::<E>(handle, ahead)?);
+
+        // The context names the requester in the records of these reads.
+        let jobs = Vec::from_iter(entries.into_iter().map(|entry| cresset_tasks::bind_to_context(|| read(entry))));
+        parallel::READ.map(jobs, |job| job()).into_iter().collect()
     }
 
     /// Loads ahead what is needed to read many small objects, with two store reads in all instead of two for each.
