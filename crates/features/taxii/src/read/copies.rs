@@ -196,6 +196,11 @@ impl<'a> StixReadSession<'a> {
         rivals: &[Rc<VisibleDocument>],
         versions: &VersionFilter,
     ) -> Result<bool, StoreError> {
+        // Most objects have no other copy, and need no search for one.
+        if rivals.is_empty() && !document.repeats_ids {
+            return Ok(comparison.is_version_requested(versions));
+        }
+
         let holder = comparison.holder;
         for other in select_documents_to_compare(holder, rivals, versions) {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open_document(other)? };

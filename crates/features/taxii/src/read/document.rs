@@ -74,6 +74,8 @@ pub(crate) struct StixDocumentView {
     pub(crate) objects: Vec<ServedStixObject>,
     /// Indexes into `objects`, sorted by id, version and position.
     by_id: Vec<usize>,
+    /// Whether any id occurs several times, as versions or as duplicates.
+    pub(super) repeats_ids: bool,
     bytes: usize,
 }
 
@@ -90,8 +92,11 @@ impl StixDocumentView {
         let mut by_id: Vec<usize> = (0..objects.len()).collect();
         by_id.sort_by_key(|position| objects.get(*position).map(|object| (&object.id, object.time)));
 
+        let sorted_ids = by_id.iter().filter_map(|position| objects.get(*position)).map(|object| &object.id);
+        let repeats_ids = sorted_ids.clone().zip(sorted_ids.skip(1)).any(|(id, next)| id == next);
+
         let bytes = objects.iter().map(ServedStixObject::memory_bytes).sum();
-        Some(Self { objects, by_id, bytes })
+        Some(Self { objects, by_id, repeats_ids, bytes })
     }
 
     /// The objects from a position on, with their positions. If there are `ids`, only those, without a pass over the others.

@@ -18,6 +18,8 @@ use super::types::{CurrentView, Notice, ServedElement};
 const NOTICE_DAYS: u64 = 30;
 /// How many elements of one copy wait in memory while the disk is full.
 const DEFERRED_MAX: usize = 200_000;
+/// With fewer elements, reading each one's row costs no more than asking whether there are any.
+const PROBED_ELEMENTS_MIN: usize = 16;
 const MICROS_PER_DAY: u64 = SECONDS_PER_DAY * 1_000_000;
 
 /// How far this process has compared a copy. Without a checkpoint, it checks the state of every served document.
@@ -262,9 +264,14 @@ impl ClientCopy<'_> {
         let keys = by_digest.keys().flat_map(|digest| [format!("{prefix}{digest}"), self.rows.latest_key(digest)]);
         let _prefetch = self.rows.dataset.prefetch(keys);
 
+        // If the client gets a large document for the first time, one read shows that none of its elements is known.
+        let is_first_read =
+            elements.len() >= PROBED_ELEMENTS_MIN && self.rows.dataset.read_range(&prefix, "", 1)?.is_empty();
+
         for (digest, element) in by_digest {
             let key = format!("{prefix}{digest}");
-            let is_known = self.rows.load::<ElementRow>(&key)?.is_some_and(|row| {
+            let earlier = if is_first_read { None } else { self.rows.load::<ElementRow>(&key)? };
+            let is_known = earlier.is_some_and(|row| {
                 !row.is_ended && row.element.version >= element.version && row.element.note == element.note
             });
             if !is_known {
