@@ -95,7 +95,7 @@ mail-reports =
     }
 mail-withheld-entry = { $entry }: Dieser Kanal überträgt den Inhalt nicht
 mail-withheld = Der Inhalt ist { $tlp } und wird über diesen Kanal nicht übertragen.
-mail-details = Alle Einzelheiten stehen auf dem Hub unter /feeds/mine/page, maschinenlesbar unter /feeds/mine. Verwenden Sie Ihren API-Schlüssel.
+mail-details = Alle Einzelheiten stehen auf dem Hub unter { $url }/feeds/mine/page, maschinenlesbar unter { $url }/feeds/mine. Verwenden Sie Ihren API-Schlüssel.
 mail-warning = Eine Warnung betrifft Ihre Organisation
 mail-warning-facts = Schweregrad: { $severity }. Empfangen: { $time }.
 mail-warning-details = Die Warnung und ihre Indikatoren stehen auf dem Hub unter { $path }. Verwenden Sie Ihren API-Schlüssel.

@@ -95,7 +95,7 @@ mail-reports =
     }
 mail-withheld-entry = { $entry }: this channel does not carry its content
 mail-withheld = The content is { $tlp }, which this channel does not carry.
-mail-details = Full details are on the hub at /feeds/mine/page, and machine-readable at /feeds/mine. Use your API key.
+mail-details = Full details are on the hub at { $url }/feeds/mine/page, and machine-readable at { $url }/feeds/mine. Use your API key.
 mail-warning = A warning concerns your organisation
 mail-warning-facts = Severity: { $severity }. Received: { $time }.
 mail-warning-details = The warning and its indicators are on the hub at { $path }. Use your API key.

@@ -95,7 +95,7 @@ mail-reports =
     }
 mail-withheld-entry = { $entry } : ce canal ne transmet pas son contenu
 mail-withheld = Le contenu est { $tlp }, ce que ce canal ne transmet pas.
-mail-details = Tous les détails sont sur le hub à l’adresse /feeds/mine/page, et au format machine à /feeds/mine. Utilisez votre clé d’API.
+mail-details = Tous les détails sont sur le hub à l’adresse { $url }/feeds/mine/page, et au format machine à { $url }/feeds/mine. Utilisez votre clé d’API.
 mail-warning = Une alerte concerne votre organisation
 mail-warning-facts = Gravité : { $severity }. Reçue le { $time }.
 mail-warning-details = L’alerte et ses indicateurs sont sur le hub à l’adresse { $path }. Utilisez votre clé d’API.

@@ -92,6 +92,7 @@ impl Features {
         // The context is the features' shared access to the core and to user accounts.
         let context = GatewayContext {
             submissions: node.submissions.clone(),
+            public_url: national.url.clone(),
             ..GatewayContext::new(services, accounts.clone(), national.default_pap.clone())
         };
 

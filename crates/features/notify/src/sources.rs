@@ -30,6 +30,8 @@ pub(crate) struct ChannelSources {
     pub(crate) alerts: Arc<AlertService>,
     pub(crate) cases: CaseWork,
     pub(crate) concerns: ConcernService,
+    /// Begins the links in mails to constituents; empty if none is configured.
+    pub(crate) public_url: String,
     pub(crate) conditions: Arc<dyn ConditionSource>,
     /// How often overdue alerts and the hub's conditions are checked.
     pub(crate) state_period: Duration,
@@ -61,6 +63,7 @@ impl ChannelSourcesFactory {
             alerts: self.alerts.clone(),
             cases: CaseWork(self.alerts.clone()),
             concerns: ConcernService::new(&self.context).with_alerts(self.alerts.clone()),
+            public_url: self.context.public_url.clone().unwrap_or_default(),
             conditions: self.conditions.clone(),
             state_period: self.state_period,
             watched: config.watch.clone(),

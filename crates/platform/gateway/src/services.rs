@@ -40,6 +40,8 @@ pub struct GatewayContext {
     pub endings: Arc<EndingLedger>,
     /// Handles for a gateway's private state.
     pub storage: GatewayStorage,
+    /// `[national] url`, for links that no request names a host for.
+    pub public_url: Option<String>,
 }
 
 impl GatewayContext {
@@ -67,6 +69,7 @@ impl GatewayContext {
             submissions: Arc::new(SubmissionQueue::new(hub)),
             endings: Arc::new(EndingLedger::new(hub, accounts)),
             storage: GatewayStorage::from_hub(hub),
+            public_url: None,
         }
     }
 }

@@ -85,7 +85,7 @@ fn compose_asset_match_notice(
         items.iter().map(|item| format_digest_entry(item, config.ceiling, &locale)).collect();
     entries.extend(exploited.iter().map(|vulnerability| sanitise_text(&vulnerability.reason.describe(&locale))));
     notice.add_list(&entries);
-    notice.add_paragraph(locale.text("mail-details"));
+    notice.add_paragraph(locale.message("mail-details").with("url", &sources.public_url).to_string());
 
     // The machine-readable content has only what the channel may carry.
     if !notice.is_withheld {

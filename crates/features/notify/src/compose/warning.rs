@@ -47,7 +47,7 @@ pub(super) fn compose_warning(
         notice.mark_content_withheld();
     }
 
-    let path = format!("/feeds/mine/page?object={}", entry.id);
+    let path = format!("{}/feeds/mine/page?object={}", sources.public_url, entry.id);
     notice.add_paragraph(locale.message("mail-warning-details").with("path", path).to_string());
     Ok(Some(notice))
 }

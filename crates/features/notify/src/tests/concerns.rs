@@ -196,6 +196,7 @@ async fn a_warning_is_passed_on_once_and_counts_as_sent_only_when_a_server_has_i
     assert!(bodies.len() == 1 && !bodies[0].to_string().contains("secret"), "{bodies:?}");
     let expected = ["Une alerte concerne votre organisation", "Wiper", "ce canal ne transmet pas", "modèle de langue"];
     assert!(expected.iter().all(|part| text(&bodies[0]).contains(part)), "{bodies:?}");
+    assert!(text(&bodies[0]).contains("https://hub.example/feeds/mine/page?object="), "{bodies:?}");
     running.until(|target| target.error.is_none()).await;
     let operator = Browser::for_feature(&hub, running.notifier.clone(), &[TestPermission::Publishes]);
     let page = operator.get(&path).await.text();

@@ -60,6 +60,7 @@ impl Running {
     }
 
     fn with_conditions(context: &GatewayContext, settings: &str, conditions: Arc<Scripted>) -> Self {
+        let context = &GatewayContext { public_url: Some("https://hub.example".to_owned()), ..context.clone() };
         let alerts = Arc::new(AlertService::new(context));
         let configs = parse(settings).unwrap();
         let notifier = Arc::new(
