@@ -236,7 +236,9 @@ impl AccessService {
             let view = self.catalog.open_if_readable(&handle.object)?;
             let is_marked = view.is_none_or(|view| markings_may_state_pap_amber(view.units()));
             summary.marks_pap_amber = Some(is_marked);
-            default_pap = default_pap.filter(|_| !is_marked);
+            if is_marked {
+                default_pap = None;
+            }
         }
 
         let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));

@@ -55,7 +55,7 @@ pub(crate) const RULE_VALUE_TYPES: [&str; 12] = [
 ];
 
 pub(crate) fn can_build_rules(type_name: &str, value: &str) -> bool {
-    // Names make up most lists, and every valid one has rules, so there is no need to format them.
+    // Most values are host names, and every valid one has rules, so there is no need to format them.
     if matches!(type_name, "domain" | "hostname") {
         return normalise_host_name(value.strip_prefix("*.").unwrap_or(value)).is_some();
     }
