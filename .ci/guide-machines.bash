@@ -209,14 +209,19 @@ stop_hub() { # what `systemctl stop cresset` does
 hub_answers() { cresset status >/dev/null 2>&1; }
 
 audit_hubs() { # HUB...: both verifiers pass what these hubs export
-  local place bundles=()
+  local place bundles=() period
+  # The hubs go on logging between the exports, so a later bundle has leaves that an earlier one lacks. The audited period
+  # therefore ends before the first export, and after everything that the guide did.
+  period=(--until "$(date +%s)")
+  sleep 1
   for place in "$@"; do
     machine "$place"
     cresset export "$home/audited.tar" || [ $? -eq 3 ]
     bundles+=("$home/audited.tar")
   done
-  cresset-audit replay "${bundles[@]}" --consortium "$SCRATCH/officer-1/consortium.id" --require signed-only
-  "$ROOT/.ci/verifier-python" -m cresset_verify "${bundles[@]}" --consortium "$SCRATCH/officer-1/consortium.id" || [ $? -eq 10 ]
+  cresset-audit replay "${bundles[@]}" --consortium "$SCRATCH/officer-1/consortium.id" "${period[@]}" --require signed-only
+  "$ROOT/.ci/verifier-python" -m cresset_verify "${bundles[@]}" --consortium "$SCRATCH/officer-1/consortium.id" "${period[@]}" ||
+    [ $? -eq 10 ]
 }
 
 refused() { # COMMAND...: it must fail; `! COMMAND` would end no run
