@@ -5,7 +5,7 @@
 . .ci/env.bash
 export CRESSET_TEST_DATA=${CRESSET_TEST_DATA:-$(cd .. && pwd)/shared}
 
-failed=() times=() beside=()
+failed=() times=() beside=() failure_excerpts=()
 owns_skips=
 if [ -z "${CRESSET_SKIPS:-}" ]; then
   CRESSET_SKIPS=$(mktemp)
@@ -46,6 +46,13 @@ record_step() { # NAME STATUS SECONDS FILE_OF_SKIPS
   [ "$2" -eq 0 ]
 }
 
+# Hosts keep only the end of a long log, so `finish` repeats where a step in the background failed: the lines up to its
+# first FAILED, or else its last lines.
+excerpt_failure() { # NAME LOG
+  echo "== where $1 failed"
+  sed '/FAILED/q' "$2" | tail -n 30 | cut -c 1-300
+}
+
 wait_for_steps() {
   local one pid log name status seconds
   for one in "${beside[@]}"; do
@@ -56,7 +63,7 @@ wait_for_steps() {
     [ ! -s "$log.result" ] || read -r status seconds <"$log.result"
     echo "== $name (beside the other steps)"
     cat "$log"
-    record_step "$name" "$status" "$seconds" "$log.skips" || true
+    record_step "$name" "$status" "$seconds" "$log.skips" || failure_excerpts+=("$(excerpt_failure "$name" "$log")")
     rm -f "$log" "$log.result"
   done
   beside=()
@@ -65,6 +72,7 @@ wait_for_steps() {
 # Ends the script with a table of its steps. The outermost script also lists the skips.
 finish() {
   wait_for_steps
+  [ ${#failure_excerpts[@]} -eq 0 ] || printf '%s\n' "${failure_excerpts[@]}"
   if [ -n "$owns_skips" ]; then
     echo "skipped: $(sort -u "$CRESSET_SKIPS" | wc -l)"
     sort -u "$CRESSET_SKIPS" | sed 's/^/  /'

@@ -50,6 +50,11 @@ class Steps(unittest.TestCase):
         result = run("bash", "-c", script, "steps", CI)
         self.assertEqual((result.returncode, result.stdout.splitlines()[-1]), (1, "failed: bad"))
 
+    def test_the_end_of_the_log_says_where_a_step_failed(self):
+        bad = "sh -c 'echo the cause; echo part: FAILED; seq 100; false'"
+        result = run("bash", "-c", f"cd $1/..; . .ci/steps.bash; step_beside bad {bad}; step_beside long seq 500; finish", "steps", CI)
+        self.assertIn("== where bad failed\nthe cause\npart: FAILED\n", result.stdout[-300:])
+
 
 class Runner(unittest.TestCase):
     def setUp(self):
