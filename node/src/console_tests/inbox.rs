@@ -60,9 +60,16 @@ async fn several_unclear_labels_are_listed_and_take_no_answer_but_red() {
 
     assert!(cleared.get("/inbox").await.text().contains(&case));
     assert!(!bench.person(&[Publishes]).await.get("/inbox").await.text().contains("Heron"));
-    let refused = cleared.post(&case, &[("action", "plan"), ("signs", "green"), ("open", "yes")]).await.text();
+
+    // The refusal quotes the tags, so it is a logged read even if the item was never opened.
+    let refused = cleared.post(&case, &[("action", "plan"), ("signs", "green")]).await.text();
     assert!(refused.contains("several labels cannot be read"), "{refused}");
-    assert_eq!(reviews.list_cases().unwrap().cases.len(), 1);
+    assert_eq!((reviews.list_cases().unwrap().cases.len(), bench.red_reads()), (1, 1));
+
+    let opened = cleared.post(&case, &[("open", "yes")]).await.text();
+    let (_, rest) = opened.split_once(r#"name="signs""#).unwrap();
+    let (options, _) = rest.split_once("</select>").unwrap();
+    assert!(options.contains("TLP:RED") && !options.contains("TLP:AMBER"), "{options}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

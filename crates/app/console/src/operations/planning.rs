@@ -282,7 +282,8 @@ impl ConsoleReleasePlanner {
         role: Option<String>,
         signs: Option<String>,
     ) -> Result<PlanInput, ServiceError> {
-        self.queues.require_visible(reader, PendingKind::Review, id)?;
+        // An answer can lower the label, and a refusal quotes tags. Both show content that counts as TLP:RED until then.
+        self.queues.require_opened(reader, PendingKind::Review, id)?;
         let reviews = &self.queues.reviews;
         let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(not_found_error()) };
 

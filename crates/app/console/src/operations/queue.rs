@@ -16,9 +16,11 @@ use cresset_hub::publish::hold::{self, HeldPublish};
 use cresset_hub::publish::parse_single_object_with_warnings;
 use cresset_hub::review::{self, LocalReviewCase, ReceivedCase};
 use cresset_hub::text::escape_untrusted;
+use cresset_interop::{Correction, CorrectionError};
 use cresset_misp::contributions::{ContributionSummary, RefuseContribution};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 
@@ -127,6 +129,13 @@ impl DecisionQueues {
     /// Fails, with the same error, if an item is absent or hidden from the reader.
     pub(super) fn require_visible(&self, reader: &Reader<'_>, kind: PendingKind, id: u64) -> Result<(), ServiceError> {
         self.find_summary(reader, kind, id)?.ok_or_else(not_found_error)?;
+        Ok(())
+    }
+
+    /// Like [`Self::require_visible`], and logs the read if the item has TLP:RED content.
+    pub(super) fn require_opened(&self, reader: &Reader<'_>, kind: PendingKind, id: u64) -> Result<(), ServiceError> {
+        let item = self.find_item(kind, id)?.ok_or_else(not_found_error)?;
+        self.open_content(reader, &item)?.ok_or_else(not_found_error)?;
         Ok(())
     }
 
@@ -405,12 +414,20 @@ impl DecisionQueues {
     ) -> Result<(Vec<OpenQuestionKind>, Vec<String>), ServiceError> {
         let publisher = &self.documents.publisher;
         let format = publisher.find_format(case.order.media_type.as_deref());
-        let parsed =
-            parse_single_object_with_warnings(publisher, format, &self.reviews.load_document(QueueNumber(id))?)?;
+        let document = self.reviews.load_document(QueueNumber(id))?;
+        let parsed = parse_single_object_with_warnings(publisher, format, &document)?;
         let object = &parsed.object;
+
+        let is_unclear = object.units.markings().any(has_unclear_label);
+        let takes_only_red = is_unclear
+            && matches!(
+                format.correct(&document, &Correction::Label(Tlp::Amber)),
+                Err(CorrectionError::SeveralLabels(_))
+            );
         let open = [
             (OpenQuestionKind::Label, object.units.markings().any(|marking| marking.tlp_is_default)),
-            (OpenQuestionKind::UnclearLabel, object.units.markings().any(has_unclear_label)),
+            (OpenQuestionKind::UnclearLabel, is_unclear && !takes_only_red),
+            (OpenQuestionKind::SeveralUnclearLabels, takes_only_red),
             (OpenQuestionKind::Role, !case.units_of_unknown_role(object).is_empty()),
             (OpenQuestionKind::Signs, !cresset_hub::review::unresolved_restriction_fingerprints(&parsed).is_empty()),
             (OpenQuestionKind::Distribution, case.has_distribution_question()),

@@ -87,6 +87,8 @@ pub(crate) enum OpenQuestionKind {
     Label,
     /// Which TLP is meant by a label that is unknown, or only looks like one.
     UnclearLabel,
+    /// Whether TLP:RED may stand for several different unclear labels. No other answer can.
+    SeveralUnclearLabels,
     /// Whether identifiers belong to an attacker, a victim or a bystander.
     Role,
     /// Whether text such as "do not share" in the object really restricts it.

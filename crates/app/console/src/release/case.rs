@@ -29,6 +29,7 @@ const MEANT_LABELS: [(&str, &str); 6] = [
     ("amber+strict", "TLP:AMBER+STRICT"),
     ("red", "TLP:RED"),
 ];
+const ONLY_RED: [(&str, &str); 2] = [("", "Not answered"), ("red", "TLP:RED")];
 
 #[derive(Template)]
 #[template(path = "release/case.html")]
@@ -48,6 +49,7 @@ struct CasePage {
     /// Options for what an unclear label means; empty if there is none. The answer is given like that on `signs`.
     meant_labels: &'static [(&'static str, &'static str)],
     unclear_labels: Vec<String>,
+    takes_only_red: bool,
 }
 
 /// Renders a queued item's content, with the form on which an operator decides about it.
@@ -56,6 +58,14 @@ pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormField
     let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
     let choices = select_form_choices(viewer, item.kind, &questions);
+    let takes_only_red = questions.contains(&OpenQuestionKind::SeveralUnclearLabels);
+    let meant_labels: &[_] = if takes_only_red {
+        &ONLY_RED
+    } else if questions.contains(&OpenQuestionKind::UnclearLabel) {
+        &MEANT_LABELS
+    } else {
+        &[]
+    };
 
     let page = CasePage {
         page: viewer.new_page(navigation::RELEASE, units::format_heading(context, &view)),
@@ -68,8 +78,9 @@ pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormField
         choices,
         roles: if questions.contains(&OpenQuestionKind::Role) { &ROLES } else { &[] },
         signs: if questions.contains(&OpenQuestionKind::Signs) { &SIGNS } else { &[] },
-        meant_labels: if questions.contains(&OpenQuestionKind::UnclearLabel) { &MEANT_LABELS } else { &[] },
+        meant_labels,
         unclear_labels,
+        takes_only_red,
     };
     render_with_status(page.form.status(), &page)
 }
