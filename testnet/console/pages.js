@@ -100,6 +100,12 @@ export async function theMenuFitsAndNarrowScreensLoseNothing({ browser, at }) {
     await page.keyboard.type("/a/b");
     assert.equal(await page.getByLabel("Quick find").inputValue(), "a/b");
   }
+
+  await page.goto("/search");
+  await page.getByLabel("The key / leads").uncheck();
+  await page.goto("/alerts");
+  await page.keyboard.type("/a");
+  assert.equal(await page.getByLabel("Quick find").inputValue(), "");
   await close(page);
 }
 

@@ -82,10 +82,22 @@ void navigator.locks.request("events", () => {
 });
 adjust();
 
+// Speech input can trigger a one-key shortcut by mistake, so the search page can turn it off for this browser (WCAG 2.1.4).
+const SHORTCUT_OFF = "search-key-off";
+const shortcutSwitch = document.getElementById("search-key");
+if (shortcutSwitch instanceof HTMLInputElement) {
+  shortcutSwitch.checked = !localStorage.getItem(SHORTCUT_OFF);
+  shortcutSwitch.parentElement?.removeAttribute("hidden");
+  shortcutSwitch.addEventListener("change", () => {
+    if (shortcutSwitch.checked) localStorage.removeItem(SHORTCUT_OFF);
+    else localStorage.setItem(SHORTCUT_OFF, "yes");
+  });
+}
+
 // "/" leads to the search box, unless it is being typed.
 document.addEventListener("keydown", (event) => {
   const isTyping = event.target instanceof Element && event.target.matches("textarea, select, input:not([type=checkbox], [type=radio])");
-  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey || isTyping) return;
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.altKey || isTyping || localStorage.getItem(SHORTCUT_OFF)) return;
   const box = document.querySelector("#menu .find [type=search]");
   if (!(box instanceof HTMLElement)) return;
   event.preventDefault();
