@@ -8,6 +8,7 @@ use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
+use cresset_protocol::diagnostic::Problem;
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,8 @@ pub(crate) struct Channel {
     pub(crate) handle: ConnectorHandle,
     /// When the server last accepted a message. An empty outbox does not show that the server works.
     last_accepted: Arc<Mutex<Option<u64>>>,
+    /// Since when the server has rejected every message. A rejection is no failure to the connector, which goes on with the next.
+    rejected_since: Arc<Mutex<Option<u64>>>,
     change: Option<SubscriptionChange>,
     /// Cancelled when a subscription change replaces this channel.
     pub(crate) replaced: CancellationToken,
@@ -75,6 +78,7 @@ impl Channel {
             opened_at: sources.access.feed_head()?,
             opened_s: sources.hub.now().0,
             last_accepted: Arc::new(Mutex::new(outbox.load_state(LAST_SUCCESS)?)),
+            rejected_since: Arc::default(),
             replaced: CancellationToken::new(),
             change,
             config,
@@ -95,6 +99,7 @@ impl Channel {
             opened_at: sources.access.feed_head()?,
             opened_s: sources.hub.now().0,
             last_accepted: self.last_accepted.clone(),
+            rejected_since: self.rejected_since.clone(),
             outbox: self.outbox.clone(),
             handle: self.handle.clone(),
             replaced: CancellationToken::new(),
@@ -106,6 +111,8 @@ impl Channel {
 
     pub(crate) fn status(&self) -> ChannelStatus {
         let last_success = *self.last_accepted.lock();
+        let target = self.handle.status();
+        let failing_since = self.rejected_since.lock().or(target.failing_since);
         ChannelStatus {
             destination: self.config.describe_destination(),
             topics: self.config.subscribe.iter().copied().collect(),
@@ -114,13 +121,25 @@ impl Channel {
             watched: self.config.watch.len(),
             changed: self.change.clone(),
             ceiling: self.config.ceiling.label().to_owned(),
-            target: TargetStatus { backlog: self.outbox.backlog(), last_success, ..self.handle.status() },
+            target: TargetStatus { backlog: self.outbox.backlog(), last_success, failing_since, ..target },
         }
     }
 
     pub(crate) fn record_success(&self) -> Result<(), ServiceError> {
         let now = self.sources.hub.now().0;
         *self.last_accepted.lock() = Some(now);
+        *self.rejected_since.lock() = None;
         self.outbox.set_state(LAST_SUCCESS, &now)
+    }
+
+    pub(crate) fn record_rejection(&self, error: String) {
+        self.rejected_since.lock().get_or_insert(self.sources.hub.now().0);
+        self.handle.set_item_problem(Some(Problem::new(error)));
+    }
+
+    /// Forgets the rejections, once none of those messages waits any more.
+    pub(crate) fn clear_rejections(&self) {
+        *self.rejected_since.lock() = None;
+        self.handle.set_item_problem(None);
     }
 }

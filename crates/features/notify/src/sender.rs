@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::connector::{self, Connector, StepProgress, StepTrigger};
-use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_tasks::block_in_place;
 use tokio::time::Instant;
@@ -56,7 +55,7 @@ impl OutboxSender {
 
         let progress = send_first_entry(channel, &transport).await?;
         if outbox.backlog() == 0 {
-            channel.handle.set_item_problem(None);
+            channel.clear_rejections();
         }
         self.transport = Some(transport);
         Ok(progress)
@@ -77,7 +76,7 @@ async fn send_first_entry(channel: &Channel, transport: &Transport) -> Result<St
         Err(Rejected(error)) => {
             tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
             block_in_place(|| outbox.defer(&entry))?;
-            channel.handle.set_item_problem(Some(Problem::new(error)));
+            channel.record_rejection(error);
         }
         Err(failure) => return Err(failure),
     }

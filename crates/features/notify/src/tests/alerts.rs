@@ -103,11 +103,12 @@ async fn a_hanging_channel_and_a_rejected_message_delay_no_other() {
     picky.respond(400);
     let running = Running::start(&hub.context, &(picky.channel("picky", "") + &slow.channel("slow", "")));
     running.send(alert("first", "green")).await;
-    running.until(|target| target.error.is_some()).await;
+    running.until(|target| target.error.is_some() && target.failing_since.is_some()).await;
     picky.respond(200);
     running.send(alert("second", "green")).await;
     assert_eq!(titles(&picky.accepted(1).await), ["second"]);
-    assert!(running.until(|target| target.backlog == 1).await.error.unwrap().to_string().contains("400"));
+    let target = running.until(|target| target.backlog == 1).await;
+    assert!(target.error.unwrap().to_string().contains("400") && target.failing_since.is_none());
     eventually(|| (running.notifier.connector_statuses()[1].backlog == 2).then_some(())).await;
     running.stop().await;
 }
