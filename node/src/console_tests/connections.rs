@@ -63,8 +63,15 @@ async fn a_failing_connector_shows_with_cause_and_remedy_until_it_works() {
         assert!(page.contains("returned status 503") && page.contains("the hub retries and loses nothing"), "{page}");
     }
 
+    assert!(!person.get("/inbox").await.text().contains("Failing connections"));
+    bench.hub.pass(300);
+    let inbox = person.get("/inbox").await.text();
+    assert!(inbox.contains("The connection vendor (csaf) fails") && inbox.contains("returned status 503"), "{inbox}");
+    assert_eq!(person.get("/inbox/connection-csaf-vendor").await.status, StatusCode::OK);
+
     is_up.store(true, Ordering::SeqCst);
-    for page in [page_with(&person, "Working").await, person.get("/health").await.text()] {
+    let working = page_with(&person, "Working").await;
+    for page in [working, person.get("/health").await.text(), person.get("/inbox").await.text()] {
         assert!(!page.contains("status 503"), "{page}");
     }
     stop.cancel();

@@ -19,6 +19,7 @@ use cresset_control::export::scheduled::ScheduledExport;
 use cresset_control::inbox::WorkQueue;
 use cresset_control::status::absent_hubs::AbsentHubs;
 use cresset_control::status::conditions::HubConditions;
+use cresset_control::status::failing_connectors::FailingConnectors;
 use cresset_csaf::CsafGateway;
 use cresset_feeds::{BlockLists, FeedsGateway};
 use cresset_gateway::accounts::Accounts;
@@ -164,10 +165,11 @@ impl Features {
             all.push(Arc::new(export));
         }
 
-        // The inbox has the work of every feature, the hub's own decisions, and absent hubs.
+        // The inbox has the work of every feature, the hub's own decisions, absent hubs and failing connectors.
         let mut sources = Vec::from_iter(all.iter().flat_map(|feature| feature.clone().work_sources()));
         sources.push(build_decision_source(services, &node.control, &context, node.pending.clone()));
         sources.push(Arc::new(AbsentHubs(status.clone())));
+        sources.push(Arc::new(FailingConnectors(status.clone())));
         let work = Arc::new(WorkQueue::new(&context, sources));
         data.push(work.store.clone());
         all.push(work.clone());

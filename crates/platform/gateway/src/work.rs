@@ -41,6 +41,8 @@ cresset_protocol::states! {
         Query = "query",
         /// A hub that is not connected.
         AbsentHub = "absent-hub",
+        /// A connector or notification channel that keeps failing.
+        Connection = "connection",
     }
 }
 

@@ -29,11 +29,13 @@ enum Section {
     Decisions,
     News,
     AbsentHubs,
+    Connections,
     InHand,
 }
 
 impl Section {
-    const ALL: [Self; 6] = [Self::Calls, Self::Warnings, Self::Decisions, Self::News, Self::AbsentHubs, Self::InHand];
+    const ALL: [Self; 7] =
+        [Self::Calls, Self::Warnings, Self::Decisions, Self::News, Self::AbsentHubs, Self::Connections, Self::InHand];
 
     fn of(item: &WorkItem) -> Self {
         match (item.state, item.kind) {
@@ -42,6 +44,7 @@ impl Section {
             (WorkState::Waiting, WorkKind::Escalation) => Self::Calls,
             (WorkState::Waiting, WorkKind::Alert) => Self::Warnings,
             (WorkState::Waiting, WorkKind::AbsentHub) => Self::AbsentHubs,
+            (WorkState::Waiting, WorkKind::Connection) => Self::Connections,
             (WorkState::Waiting, _) => Self::Decisions,
         }
     }
@@ -53,6 +56,7 @@ impl Section {
             Self::Decisions => "Requests and decisions",
             Self::News => "To read",
             Self::AbsentHubs => "Absent hubs",
+            Self::Connections => "Failing connections",
             Self::InHand => "In hand",
         }
     }
@@ -87,6 +91,7 @@ impl InboxPage {
             (None, WorkKind::Alert | WorkKind::Escalation) => ("severity", "Sealed".to_owned()),
             (None, WorkKind::Hold) => ("", "On hold".to_owned()),
             (None, WorkKind::AbsentHub) => ("warn", "Away".to_owned()),
+            (None, WorkKind::Connection) => ("warn", "Failing".to_owned()),
             (None, kind) => ("", humanise_identifier(kind)),
         }
     }

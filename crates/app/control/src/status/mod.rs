@@ -7,6 +7,7 @@ pub mod checks;
 pub mod commands;
 pub mod conditions;
 pub mod deadlines;
+pub mod failing_connectors;
 pub mod metrics;
 pub mod monitors;
 pub(crate) mod patches;
