@@ -8,6 +8,7 @@ mod lists;
 mod objects;
 mod provider;
 mod roles;
+mod warnings;
 mod writing;
 
 use axum::http::StatusCode;

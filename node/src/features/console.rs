@@ -40,6 +40,7 @@ impl Features {
             work: self.work.clone(),
             reports: self.reports.clone(),
             attachments: Some(node.attachments.clone()),
+            notifier: Some(self.notifier.clone()),
             operations: Some(operations),
         }
     }

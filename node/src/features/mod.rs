@@ -60,6 +60,7 @@ pub(crate) struct Features {
     alerts: Arc<AlertService>,
     pub(crate) work: Arc<WorkQueue>,
     reports: Arc<ReportService>,
+    notifier: Arc<Notifier>,
 }
 
 /// A feature cannot load its stored state or its files.
@@ -155,7 +156,7 @@ impl Features {
             Arc::new(AnalysisGateway::new(&context)),
             Arc::new(ProposalService::new(services)),
             Arc::new(AttachmentRoutes::new(&context, node.attachments.clone())),
-            notifier,
+            notifier.clone(),
             node.attachments.clone(),
         ];
 
@@ -174,7 +175,7 @@ impl Features {
         data.push(work.store.clone());
         all.push(work.clone());
 
-        Ok(Self { context, all, data, misp, block_lists, alerts, work, reports })
+        Ok(Self { context, all, data, misp, block_lists, alerts, work, reports, notifier })
     }
 
     pub(crate) fn build_router(&self, tokens: Option<TokenVerifier>) -> Router {

@@ -13,11 +13,13 @@ use cresset_control::inbox::WorkQueue;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::error::ServiceError;
+use cresset_notify::Notifier;
 use cresset_report::{ReportPlanner, ReportService};
 use cresset_ui::{ConsoleSite, DraftStore, Layout};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::alerts::ConstituentServices;
 use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::operations::OperatorServices;
@@ -40,6 +42,8 @@ pub struct ConsoleServices {
     pub reports: Arc<ReportService>,
     /// If `None`, alerts list no attachments.
     pub attachments: Option<Arc<AttachmentService>>,
+    /// If `None`, alerts do not say which constituents were told.
+    pub notifier: Option<Arc<Notifier>>,
     /// If `None`, the release, withdrawal and operations pages are not mounted.
     pub operations: Option<OperatorServices>,
 }
@@ -114,7 +118,8 @@ impl Console {
     /// Builds the routes of all pages for people who are signed in: the console's own, and those of each feature.
     fn build_page_routes(&self) -> Router {
         let services = &self.services;
-        let mut pages = self.build_core_routes().layer(Extension(self.concerns.clone()));
+        let constituents = ConstituentServices { concerns: self.concerns.clone(), notifier: services.notifier.clone() };
+        let mut pages = self.build_core_routes().layer(Extension(constituents));
         for feature in &services.features {
             pages = pages.merge(feature.clone().pages());
         }

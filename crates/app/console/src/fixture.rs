@@ -18,7 +18,7 @@ pub(crate) fn services(context: &GatewayContext) -> ConsoleServices {
     let reports = Arc::new(ReportService::new(context, alerts.clone()));
     let features: Vec<Arc<dyn HubFeature>> = vec![reports.clone(), Arc::new(AnalysisGateway::new(context))];
     let work = Arc::new(WorkQueue::new(context, [alerts.clone().work_sources(), matching.work_sources()].concat()));
-    ConsoleServices { features, alerts, work, reports, attachments: None, operations: None }
+    ConsoleServices { features, alerts, work, reports, attachments: None, notifier: None, operations: None }
 }
 
 pub(crate) fn console(context: &GatewayContext) -> Console {

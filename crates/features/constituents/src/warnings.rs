@@ -133,9 +133,28 @@ impl ConcernService {
         account: &Account,
         id: &ObjectUuid,
     ) -> Result<Option<WarningConcern>, ServiceError> {
-        let reader = self.account_reader(account);
-        let Some(entry) = self.alerts.find_entry(&reader, id)? else { return Ok(None) };
-        Ok(self.match_warning(&reader, account, entry)?.filter(WarningConcern::is_open_and_relevant))
+        self.find_relevant_warning(&self.account_reader(account), account, id)
+    }
+
+    /// The state of a warning, if [`Self::find_open_warning`] would find it. This is for staff, so it is not recorded as a
+    /// read by the account.
+    pub fn find_open_warning_entry(
+        &self,
+        account: &Account,
+        id: &ObjectUuid,
+    ) -> Result<Option<AlertEntry>, ServiceError> {
+        let reader = self.account_reader(account).for_internal_use();
+        Ok(self.find_relevant_warning(&reader, account, id)?.map(|warning| warning.entry))
+    }
+
+    fn find_relevant_warning(
+        &self,
+        reader: &Reader<'_>,
+        account: &Account,
+        id: &ObjectUuid,
+    ) -> Result<Option<WarningConcern>, ServiceError> {
+        let Some(entry) = self.alerts.find_entry(reader, id)? else { return Ok(None) };
+        Ok(self.match_warning(reader, account, entry)?.filter(WarningConcern::is_open_and_relevant))
     }
 
     /// Compares a warning with an account, whether or not it concerns it. `None` if its content is withheld.

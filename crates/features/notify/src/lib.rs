@@ -36,6 +36,7 @@ mod transport;
 pub use channel::ChannelStatus;
 pub use conditions::{ConditionSource, HubCondition};
 pub use config::{ChannelConfig, ConfigError, NotificationTopic, validate};
+pub use passing::ReachStatus;
 pub use service::Notifier;
 pub use subscription::{SubscribeError, Subscription, SubscriptionChange};
 pub use transport::check_key_and_certificate_files;

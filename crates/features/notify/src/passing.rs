@@ -7,6 +7,7 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_ui::StatusTone;
 
 use crate::channel::Channel;
 use crate::destination::find_destination;
@@ -29,6 +30,36 @@ pub(crate) enum Reach {
     Accepted(u64),
 }
 
+/// How far a warning has reached one account, as the console says it.
+pub struct ReachStatus {
+    /// The colour of the state.
+    pub tone: StatusTone,
+    /// The state, such as `Not sent`.
+    pub state: &'static str,
+    /// What the state means, in a sentence.
+    pub remark: &'static str,
+    /// When a server accepted the notice.
+    pub accepted: Option<u64>,
+}
+
+impl Reach {
+    pub(crate) fn describe(self) -> ReachStatus {
+        let (tone, state, remark, accepted) = match self {
+            Self::Hidden => (StatusTone::Bad, "May not read it", "It is not on its page, and cannot be sent.", None),
+            Self::NoChannel => {
+                (StatusTone::Warn, "Only on its page", "It has no contact address, or no channel.", None)
+            }
+            Self::NotSent => (StatusTone::Idle, "Not sent", "So far it sees the warning only on its own page.", None),
+            Self::Queued => (StatusTone::Info, "Queued", "No server has accepted it yet.", None),
+            Self::Announced(at) => {
+                (StatusTone::Warn, "Sent without content", "The label is above the channel's ceiling.", Some(at))
+            }
+            Self::Accepted(at) => (StatusTone::Ok, "Sent", "The server accepted it.", Some(at)),
+        };
+        ReachStatus { tone, state, remark, accepted }
+    }
+}
+
 pub(crate) struct Recipient {
     pub(crate) warned: WarnedAccount,
     pub(crate) reach: Reach,
@@ -43,6 +74,11 @@ impl Recipient {
 }
 
 impl Notifier {
+    /// How far the current version of a warning has reached an account that it concerns. Blocking.
+    pub fn describe_reach(&self, account: &Account, id: &ObjectUuid) -> Result<ReachStatus, ServiceError> {
+        Ok(self.find_reach(&self.current_channels(), account, id, &mut Vec::new())?.describe())
+    }
+
     /// The constituents that a warning concerns by what `reader` sees. `None` if it is hidden, cleared or TLP:RED. Blocking.
     pub(crate) fn list_recipients(
         &self,
@@ -87,13 +123,13 @@ impl Notifier {
         id: &ObjectUuid,
         unsent: &mut Vec<(usize, PassedWarning)>,
     ) -> Result<Reach, ServiceError> {
-        let Some(warning) = self.concerns.find_open_warning(account, id)? else { return Ok(Reach::Hidden) };
+        let Some(entry) = self.concerns.find_open_warning_entry(account, id)? else { return Ok(Reach::Hidden) };
 
         let mut furthest = Reach::NoChannel;
         for (position, channel) in channels.iter().enumerate() {
             let notice = PassedWarning {
-                alert: warning.entry.id.clone(),
-                version: warning.entry.version,
+                alert: entry.id.clone(),
+                version: entry.version,
                 account: account.id.to_string(),
                 since: channel.sources.hub.now().0,
                 accepted: None,
@@ -103,7 +139,7 @@ impl Notifier {
                 Some(PassedWarning { accepted: Some(at), is_withheld: false, .. }) => Reach::Accepted(at),
                 Some(PassedWarning { accepted: Some(at), .. }) => {
                     // The channel's ceiling may have been raised since.
-                    let can_send_content = warning.entry.tlp <= channel.config.ceiling;
+                    let can_send_content = entry.tlp <= channel.config.ceiling;
                     if can_send_content && find_destination(&channel.config, account).is_some() {
                         unsent.push((position, notice));
                     }

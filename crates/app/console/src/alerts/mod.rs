@@ -17,6 +17,8 @@ use axum::Router;
 use axum::routing::{get, post};
 use cresset_alerts::AlertService;
 
+pub(crate) use self::constituents::ConstituentServices;
+
 pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
         .route("/alerts", get(list::show_alerts))

@@ -9,10 +9,10 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::log::events::ActionKind;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Pager, Viewer, parse_object_id, render};
 
 use crate::config::NotificationTopic;
-use crate::passing::{Reach, Recipient};
+use crate::passing::{Reach, ReachStatus, Recipient};
 use crate::service::Notifier;
 
 /// The menu entry that this page is shown under. The console owns it.
@@ -41,10 +41,7 @@ struct RecipientRow {
     organisation: String,
     name: String,
     cause: &'static str,
-    tone: StatusTone,
-    state: &'static str,
-    remark: &'static str,
-    accepted: Option<u64>,
+    status: ReachStatus,
 }
 
 pub(super) async fn show_recipients(
@@ -112,27 +109,12 @@ fn not_open_error() -> PageError {
 
 impl RecipientRow {
     fn new(Recipient { warned, reach, .. }: &Recipient) -> Self {
-        let (tone, state, remark, accepted) = match *reach {
-            Reach::Hidden => (StatusTone::Bad, "May not read it", "It is not on its page, and cannot be sent.", None),
-            Reach::NoChannel => {
-                (StatusTone::Warn, "Only on its page", "It has no contact address, or no channel.", None)
-            }
-            Reach::NotSent => (StatusTone::Idle, "Not sent", "So far it sees the warning only on its own page.", None),
-            Reach::Queued => (StatusTone::Info, "Queued", "No server has accepted it yet.", None),
-            Reach::Announced(at) => {
-                (StatusTone::Warn, "Sent without content", "The label is above the channel's ceiling.", Some(at))
-            }
-            Reach::Accepted(at) => (StatusTone::Ok, "Sent", "The server accepted it.", Some(at)),
-        };
         Self {
             account: warned.account.id.to_string(),
             organisation: warned.account.organisation.name.clone(),
             name: warned.account.name.clone(),
             cause: warned.describe_cause(),
-            tone,
-            state,
-            remark,
-            accepted,
+            status: reach.describe(),
         }
     }
 }
