@@ -41,7 +41,7 @@ impl DefaultPap {
         summary: &CatalogSummary,
         country: impl FnOnce() -> String,
     ) -> Option<Pap> {
-        if self.0.is_empty() || summary.states_pap_amber || summary.marks_pap_amber == Some(true) {
+        if self.0.is_empty() || summary.states_pap_amber || summary.may_state_pap_amber == Some(true) {
             return None;
         }
         let sources = [summary.source.as_deref().unwrap_or_default(), &summary.source_name, &country(), ANY];
@@ -57,8 +57,10 @@ impl DefaultPap {
 
 #[cfg(test)]
 mod tests {
+    use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+    use cresset_interop::misp::MISP_MEDIA_TYPE;
     use cresset_interop::stix::STIX_MEDIA_TYPE;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::access::{AccessService, ObjectHandle, Query};
@@ -66,32 +68,116 @@ mod tests {
     use crate::startup::HubServices;
     use crate::startup::fixture::TestHub;
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_stix_marking_keeps_its_pap_amber_also_with_the_summary_of_an_earlier_release() {
-        const TLP_GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
-        const PAP_AMBER: &str = "marking-definition--60f8932b-e51e-4458-b265-a2e8be9a80ab";
-        const TIME: &str = "2026-11-20T09:00:00.000Z";
+    const TLP_GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
+    const PAP_AMBER: &str = "marking-definition--60f8932b-e51e-4458-b265-a2e8be9a80ab";
+    const INDICATOR: &str = "indicator--0b1c2d3e-0000-4000-8000-000000000002";
+    const IEP_TAG: &str = r#"iep2-policy:permitted_actions="externally-visible-indirect-actions""#;
+    const TIME: &str = "2026-11-20T09:00:00.000Z";
 
-        for (markings, expected) in [(vec![TLP_GREEN], Some(Pap::Green)), (vec![TLP_GREEN, PAP_AMBER], None)] {
-            let hub = TestHub::start(|_| ()).await;
-            let HubServices { log, policy, catalog, publisher, .. } = &hub.services;
-            let bundle = json!({ "type": "bundle", "id": "bundle--0b1c2d3e-0000-4000-8000-000000000001", "objects": [{
-                "type": "indicator", "spec_version": "2.1", "id": "indicator--0b1c2d3e-0000-4000-8000-000000000002",
-                "created": TIME, "modified": TIME, "valid_from": TIME, "object_marking_refs": markings,
-                "pattern_type": "stix", "pattern": "[ipv4-addr:value = '203.0.114.7']",
-            }] });
-            let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
-            publisher.publish(Some(1_001), bundle.to_string().into_bytes(), query).await.unwrap();
+    fn bundle(number: u8, mut object: Value, more: Value) -> (&'static str, Value) {
+        let common = json!({ "spec_version": "2.1", "created": TIME, "modified": TIME });
+        for fields in [common, more] {
+            object.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        }
+        let id = format!("bundle--0b1c2d3e-0000-4000-8000-0000000001{number:02}");
+        (STIX_MEDIA_TYPE, json!({ "type": "bundle", "id": id, "objects": [object] }))
+    }
 
-            let default = toml::from_str("'*' = 'green'").unwrap();
-            let access = AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), default);
-            let record = catalog.scan(&Query::default()).next().unwrap().unwrap();
+    fn indicator(number: u8, more: Value) -> (&'static str, Value) {
+        let object = json!({
+            "type": "indicator", "id": INDICATOR, "valid_from": TIME,
+            "pattern_type": "stix", "pattern": "[ipv4-addr:value = '203.0.114.7']",
+        });
+        bundle(number, object, more)
+    }
+
+    fn report(markings: &[&str]) -> (&'static str, Value) {
+        let object = json!({
+            "type": "report", "id": "report--0b1c2d3e-0000-4000-8000-000000000003", "name": "Heron",
+            "published": TIME, "object_refs": [INDICATOR],
+        });
+        bundle(9, object, json!({ "object_marking_refs": markings }))
+    }
+
+    /// Publishes the documents, and returns the PAP that `"*" = "green"` gives each stored object. The summary of an
+    /// earlier release must give the same.
+    async fn defaults_after(documents: &[(&str, Value)]) -> Vec<Option<Pap>> {
+        let hub = TestHub::start(|_| ()).await;
+        let HubServices { log, policy, catalog, publisher, .. } = &hub.services;
+        for (media_type, document) in documents {
+            let query = PublishQuery { media_type: Some((*media_type).to_owned()), ..PublishQuery::default() };
+            publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
+        }
+
+        let default = toml::from_str("'*' = 'green'").unwrap();
+        let access = AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), default);
+        let mut defaults = Vec::new();
+        for record in catalog.scan(&Query::default()).map(Result::unwrap) {
             let current = catalog.load_summary(&record).unwrap().unwrap();
-            let earlier = CatalogSummary { marks_pap_amber: None, ..current.clone() };
-            for summary in [current, earlier] {
-                let profile = access.new_profile(&ObjectHandle::from(record.clone()), summary).unwrap();
-                assert_eq!(profile.default_pap, expected, "{markings:?}");
-            }
+            let earlier = CatalogSummary { may_state_pap_amber: None, ..current.clone() };
+            let handle = ObjectHandle::from(record);
+            let [now, before] = [current, earlier].map(|it| access.new_profile(&handle, it).unwrap().default_pap);
+            assert_eq!(now, before);
+            defaults.push(now);
+        }
+        defaults
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_stix_object_keeps_the_pap_amber_of_a_marking_a_label_or_a_text() {
+        let green = |key: &str, value: Value| indicator(1, json!({ "object_marking_refs": [TLP_GREEN], key: value }));
+        let prose = green("description", json!("A paper on file permissions, shared with amber.example."));
+        assert_eq!(defaults_after(&[prose]).await, [Some(Pap::Green)]);
+
+        for document in [
+            indicator(1, json!({ "object_marking_refs": [TLP_GREEN, PAP_AMBER] })),
+            green("labels", json!([IEP_TAG])),
+            green("labels", json!(["Threat PAP:AMBER"])),
+            green("description", json!(format!("{}\nPAP: amber", "Seen again. ".repeat(200)))),
+        ] {
+            assert_eq!(defaults_after(std::slice::from_ref(&document)).await, [None], "{}", document.1);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn events_keep_the_pap_amber_of_a_comment_or_a_field() {
+        let misp = |comment: &str| {
+            let event = json!({ "Event": {
+                "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": "Heron",
+                "Tag": [{ "name": "tlp:green" }],
+                "Attribute": [{ "type": "domain", "value": "heron.example", "comment": comment }],
+            } });
+            (MISP_MEDIA_TYPE, event)
+        };
+        let intelmq = |key: &str, value: Value| {
+            let event = json!({
+                "feed.name": "heron", "time.observation": "2026-11-20T09:00:00+00:00", "tlp": "GREEN",
+                "classification.type": "c2-server", "source.ip": "203.0.114.7", key: value,
+            });
+            (INTELMQ_MEDIA_TYPE, event)
+        };
+
+        for (document, expected) in [
+            (misp("from a paper"), Some(Pap::Green)),
+            (misp("PAP:AMBER"), None),
+            (intelmq("comment", json!("from a paper")), Some(Pap::Green)),
+            (intelmq("comment", json!("PAP:AMBER")), None),
+            (intelmq("extra.pap", json!("amber")), None),
+            (intelmq("extra.cresset_tags", json!([IEP_TAG])), None),
+        ] {
+            assert_eq!(defaults_after(std::slice::from_ref(&document)).await, [expected], "{}", document.1);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_pap_amber_from_another_file_stays_in_either_order() {
+        let unmarked = indicator(1, json!({}));
+        assert_eq!(defaults_after(&[report(&[TLP_GREEN]), unmarked.clone()]).await, [Some(Pap::Green); 2]);
+
+        let marked_copy = indicator(2, json!({ "object_marking_refs": [TLP_GREEN, PAP_AMBER] }));
+        for stating in [report(&[TLP_GREEN, PAP_AMBER]), marked_copy] {
+            assert_eq!(defaults_after(&[stating.clone(), unmarked.clone()]).await, [None; 2], "{}", stating.1);
+            assert_eq!(defaults_after(&[unmarked.clone(), stating.clone()]).await, [None; 2], "{}", stating.1);
         }
     }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::Formats;
-use cresset_interop::stix::{STIX_MEDIA_TYPE, markings_may_state_pap_amber};
 use cresset_policy::detectors::NationalSources;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::schema::Schema;
@@ -231,12 +230,12 @@ impl AccessService {
         let mut default_pap =
             if handle.is_draft() { None } else { self.default_pap.find_pap_amber_replacement(&summary, country) };
 
-        // An earlier release did not record whether a STIX marking states the PAP, so the object itself must say.
-        if default_pap.is_some() && summary.marks_pap_amber.is_none() && handle.media_type() == Some(STIX_MEDIA_TYPE) {
+        // An earlier release looked only at tags. Until the object is indexed again, it must say itself.
+        if default_pap.is_some() && summary.may_state_pap_amber.is_none() {
             let view = self.catalog.open_if_readable(&handle.object)?;
-            let is_marked = view.is_none_or(|view| markings_may_state_pap_amber(view.units()));
-            summary.marks_pap_amber = Some(is_marked);
-            if is_marked {
+            let current = view.and_then(|view| CatalogSummary::from_units(view.units(), self.schema_of(&view)));
+            summary.may_state_pap_amber = current.map_or(Some(true), |current| current.may_state_pap_amber);
+            if summary.may_state_pap_amber == Some(true) {
                 default_pap = None;
             }
         }

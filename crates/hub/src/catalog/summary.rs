@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use cresset_interop::dates::StatedDates;
 use cresset_interop::feed::FEED_TAG;
 use cresset_interop::fields::{of_object, states_pap_amber, texts};
+use cresset_interop::signs::unit_states_pap_amber;
 use cresset_interop::stix::markings_may_state_pap_amber;
 use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{Victims, stated_kind_in};
@@ -143,9 +144,9 @@ pub struct CatalogSummary {
     /// `None` in a summary that an earlier release stored.
     #[n(9)]
     pub authorship: Option<Authorship>,
-    /// Whether a STIX marking may state PAP:AMBER. `None` in a summary that an earlier release stored.
+    /// Whether any field or STIX marking may state PAP:AMBER. `None` in a summary that an earlier release stored.
     #[n(10)]
-    pub marks_pap_amber: Option<bool>,
+    pub may_state_pap_amber: Option<bool>,
 }
 
 /// Which marking classes hold an object's dates and creator, so that a reader who sees only some classes need not open it.
@@ -233,10 +234,12 @@ struct ListedParts {
     tags: TagCollector,
     title_class: Option<usize>,
     authorship: Authorship,
+    names_pap_amber: bool,
 }
 
 impl ListedParts {
     fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit, class: usize) {
+        self.names_pap_amber = self.names_pap_amber || unit_states_pap_amber(unit);
         self.authorship.add_unit(schema, unit, class);
         if unit.kind == UnitKind::Tag {
             self.tags.add_tag_unit(schema, unit, class);
@@ -258,7 +261,7 @@ impl CatalogSummary {
         let add_unit = |unit: &Unit, class| parts.add_unit(schema, unit, class);
         let UnitClassification { classes, container, .. } =
             UnitClassification::classify_and_visit(units, schema, &victims, add_unit)?;
-        let ListedParts { tags, title_class, authorship } = parts;
+        let ListedParts { tags, title_class, authorship, names_pap_amber } = parts;
 
         Some(Self {
             title: extract_short_title(schema, units),
@@ -272,7 +275,7 @@ impl CatalogSummary {
             more_tags: tags.has_omitted,
             states_pap_amber: states_pap_amber(schema, units),
             authorship: Some(authorship),
-            marks_pap_amber: Some(markings_may_state_pap_amber(units)),
+            may_state_pap_amber: Some(names_pap_amber || markings_may_state_pap_amber(units)),
         })
     }
 

@@ -16,8 +16,9 @@ use tokio::task::yield_now;
 use super::Catalog;
 use super::indexing::{PROGRESS_PERIOD, increment_uuid};
 
-/// Holds the UUID at which the pass continues, or [`DONE`]. Raise its number whenever an unchanged object gets new terms.
-const PROGRESS: &str = "catalog/words-4";
+/// Holds the UUID at which the pass continues, or [`DONE`]. Raise its number whenever an unchanged object gets new terms
+/// or a new summary.
+const PROGRESS: &str = "catalog/words-5";
 const DONE: [u8; 1] = [1];
 const BATCH: usize = 64;
 

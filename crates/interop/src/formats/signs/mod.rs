@@ -13,6 +13,7 @@ mod names;
 mod pass;
 mod quotation;
 mod stamps;
+mod stated_pap;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -26,6 +27,7 @@ pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;
 pub use pass::{Fingerprint, SignVerdict, fingerprint, restrict};
 pub(crate) use quotation::is_lure_text_column_header;
+pub use stated_pap::unit_states_pap_amber;
 pub use text::{by_line, in_cell, in_field, in_text};
 pub(crate) use text::{
     find_signs_in_list_cell, find_signs_in_list_lines, has_only_restriction_words, remove_restriction_and_filler_words,

@@ -3,18 +3,19 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 
 use super::anonymous::Placeholder;
 use super::document::StixDocument;
 use super::inheritance::{InheritanceGraph, InheritanceNode, InheritanceResult};
-use super::lattice::{common_restrictions, merge_strictest, restricting_tlp, unrestricted_marking};
+use super::lattice::{add_limits, common_restrictions, merge_strictest, restricting_tlp, unrestricted_marking};
 use super::links::ReferenceKind;
 use super::object_analysis::{
     ObjectAnalyser, ObjectAnalysis, ObjectMentions, StatedMarkingCache, WARNINGS_MAX, add_identifier_role_to_marking,
 };
 use super::object_markings::keep_only_restrictions;
 use super::selector::Step;
+use super::stated_pap::INHERITED_PAP_AMBER;
 use super::stored::OutsideObjects;
 use super::versions::VersionGroups;
 use super::well_known::{is_well_known, tlp_for_definition_id};
@@ -122,7 +123,29 @@ impl<'a> MarkingAnalysis<'a> {
         self.apply_imposed_markings();
         self.relax_unlabelled_skipped_objects(outside);
         versions.propagate_markings(&mut self.objects, |object| &mut object.marking);
+        self.record_pap_amber_from_outside();
         Ok(())
+    }
+
+    /// Adds a term of use to the objects whose PAP:AMBER only another document states. Without it, a hub would take
+    /// that PAP for the default, which its operator may replace.
+    fn record_pap_amber_from_outside(&mut self) {
+        let states_amber = |object: &ObjectAnalysis<'_>| object.stated.pap == Some(Pap::Amber);
+        let stating = self.outside_objects().iter().filter(|object| states_amber(object));
+        let stating_ids: HashSet<Cow<'a, str>> = stating.map(|object| object.id.clone()).collect();
+        let is_stated_here = self.own_objects().iter().any(|object| object.has_own_label && states_amber(object));
+        if stating_ids.is_empty() || is_stated_here {
+            return;
+        }
+
+        let term =
+            || HandlingRules { licences: [INHERITED_PAP_AMBER.to_owned()].into(), ..HandlingRules::new(Tlp::Clear) };
+        for object in self.objects.iter_mut().take(self.own).filter(|object| !object.has_own_label) {
+            // The PAP comes from a report on the object, or from another version of it.
+            if states_amber(object) || stating_ids.contains(&object.id) {
+                object.marking = add_limits(&object.marking, term());
+            }
+        }
     }
 
     pub(super) fn own_objects(&self) -> &[ObjectAnalysis<'a>] {

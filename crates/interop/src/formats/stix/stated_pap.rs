@@ -13,8 +13,11 @@ use crate::values::labelling::Label;
 
 const DEFINITION: &str = "marking-definition";
 
-/// Whether a marking in a STIX document states PAP:AMBER, or may do so because its definition was sent in another document.
-/// `false` for other formats.
+/// The term of use by which recipients learn of a PAP:AMBER that only another document states.
+pub(super) const INHERITED_PAP_AMBER: &str = "inherits PAP:AMBER from another STIX document";
+
+/// Whether a STIX document states PAP:AMBER in a marking, inherits it from another document, or may state it because a
+/// marking's definition was sent in another document. `false` for other formats.
 pub fn markings_may_state_pap_amber(units: &Units) -> bool {
     let shapes = [DocumentShape::Bundle, DocumentShape::List, DocumentShape::Object].map(DocumentShape::name);
     if !units
@@ -23,6 +26,10 @@ pub fn markings_may_state_pap_amber(units: &Units) -> bool {
         .is_some_and(|container| shapes.contains(&container.type_name.as_str()))
     {
         return false;
+    }
+
+    if units.markings().any(|marking| marking.licences.contains(INHERITED_PAP_AMBER)) {
+        return true;
     }
 
     let mut referenced = BTreeSet::new();
