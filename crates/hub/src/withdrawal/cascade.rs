@@ -97,6 +97,9 @@ impl Withdrawals {
 
     /// One round; returns whether there may be more to do.
     pub(super) fn propagate_withdrawals_to_derived_objects(&self) -> Result<bool, ServiceError> {
+        // A second round would take a withdrawal that the first has only begun for a finished one.
+        let _propagating = self.propagating.lock();
+
         // Run all steps even if one fails.
         let rebuilt = self.resolve_pending_inputs();
         let stored = self.propagate_next_change_page();

@@ -75,6 +75,8 @@ pub struct Withdrawals {
     destroy_after_s: u64,
     /// Held while the logs are followed.
     following: Mutex<()>,
+    /// Held during a round of the cascade to derived objects.
+    propagating: Mutex<()>,
     /// Read-locked during a withdrawal, so that the scan of the local log does not mistake it for one interrupted by a crash.
     ordering: RwLock<()>,
     /// Held while a [`WithdrawalCase`] is read and written back.
@@ -103,6 +105,7 @@ impl Withdrawals {
             review,
             destroy_after_s,
             following: Mutex::new(()),
+            propagating: Mutex::new(()),
             ordering: RwLock::new(()),
             cases: Mutex::new(()),
             recalls: Mutex::new(()),
