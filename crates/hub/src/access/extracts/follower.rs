@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::attachment::without_key;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::{EXTRACT_CURSORS, ExtractBytes, ExtractId};
@@ -112,13 +113,17 @@ impl AccessService {
         Ok(())
     }
 
-    /// Whether only few and small objects have changed after a position.
+    /// Whether only few objects have changed after a position, and those are small or IntelMQ batches.
     fn is_quiet_since(&self, position: Cursor, changes_max: u64) -> Result<bool, StoreError> {
         if self.catalog.feed_head()?.changes_since(position) > changes_max {
             return Ok(false);
         }
+
+        // IntelMQ batches do not count. They can arrive all day, so their extracts would fall ever further behind, and
+        // their senders have had an answer before they are published.
         let changes = self.catalog.changes_after(position, STEP_CHANGES).next_page()?.items;
-        Ok(changes.iter().map(|change| change.record.units).sum::<u64>() <= QUIET_UNITS_MAX)
+        let awaited = changes.iter().filter(|change| change.record.format != INTELMQ_MEDIA_TYPE);
+        Ok(awaited.map(|change| change.record.units).sum::<u64>() <= QUIET_UNITS_MAX)
     }
 
     /// A new extract or revision changes the name, and so starts from the first change.
@@ -372,5 +377,54 @@ impl AccessService {
             return Ok(patch);
         }
         Ok(whole)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_interop::misp::MISP_MEDIA_TYPE;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::publish::request::PublishQuery;
+    use crate::startup::HubServices;
+    use crate::startup::fixture::TestHub;
+
+    /// Publishes one object that exceeds the limit on units, and returns whether the hub still counts as quiet.
+    async fn is_quiet_after(media_type: &str, document: Value) -> bool {
+        let hub = TestHub::start(|_| ()).await;
+        let HubServices { log, policy, catalog, publisher, .. } = &hub.services;
+        let before = catalog.feed_head().unwrap();
+
+        let query = PublishQuery { media_type: Some(media_type.to_owned()), ..PublishQuery::default() };
+        publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
+        let changes = catalog.changes_after(before, STEP_CHANGES).next_page().unwrap().items;
+        assert!(changes.iter().any(|change| change.record.units > QUIET_UNITS_MAX));
+
+        let access =
+            AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), Default::default());
+        access.is_quiet_since(before, QUIET_CHANGES_MAX).unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn extracts_yield_to_a_large_event_but_not_to_an_intelmq_batch() {
+        let names = || (0..=QUIET_UNITS_MAX).map(|number| format!("host{number}.heron.example"));
+        let uuid = "0b1c2d3e-0000-4000-8000-000000000001";
+
+        let attributes = Vec::from_iter(names().map(|name| json!({ "type": "domain", "value": name })));
+        let event = json!({ "Event": {
+            "uuid": uuid, "timestamp": "1790000000", "info": "Heron",
+            "Tag": [{ "name": "tlp:green" }], "Attribute": attributes,
+        } });
+        assert!(!is_quiet_after(MISP_MEDIA_TYPE, event).await);
+
+        let events = Vec::from_iter(names().map(|name| {
+            json!({
+                "time.observation": "2026-11-20T09:00:00+00:00", "tlp": "GREEN",
+                "classification.type": "c2-server", "source.fqdn": name,
+            })
+        }));
+        let batch = json!({ "__type": "Batch", "uuid": uuid, "timestamp": 1_790_000_000, "events": events });
+        assert!(is_quiet_after(INTELMQ_MEDIA_TYPE, batch).await);
     }
 }
