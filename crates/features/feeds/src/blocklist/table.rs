@@ -68,8 +68,9 @@ impl BlockValueTable {
 
         // Store all texts in one string, and only their offsets in the rows.
         let version_time = in_seconds(object.version.0);
+        let text_bytes = extracted.rows.iter().map(|value| value.text.len() + value.pattern.len()).sum();
         let mut rows = Vec::with_capacity(values.len());
-        let mut texts = String::new();
+        let mut texts = String::with_capacity(text_bytes);
         for (_, value) in values {
             let report = value.times.to_report(version_time, reported);
             rows.extend(append_text_and_build_row(value, report, &mut texts));

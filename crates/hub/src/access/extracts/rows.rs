@@ -91,13 +91,19 @@ impl EncodedRows {
     }
 
     fn decode<R: for<'b> Decode<'b, ()>>(&self, is_wanted: impl Fn(usize) -> Option<bool>) -> Option<Vec<R>> {
-        let mut rows = Vec::new();
+        let mut wanted = Vec::new();
         let mut decoder = Decoder::new(&self.bytes);
         while decoder.position() < self.bytes.len() {
             let (class, row) = decode_class_and_row(&mut decoder)?;
             if is_wanted(class)? {
-                rows.push(minicbor::decode(row).ok()?);
+                wanted.push(row);
             }
+        }
+
+        // Decoded rows are large, and a growing vector would copy them into fresh pages several times.
+        let mut rows = Vec::with_capacity(wanted.len());
+        for row in wanted {
+            rows.push(minicbor::decode(row).ok()?);
         }
         Some(rows)
     }
