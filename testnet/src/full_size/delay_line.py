@@ -3,6 +3,7 @@
 usage: delay_line.py MILLISECONDS...    one for each destination, by the third byte of its address
 """
 
+import contextlib
 import fcntl
 import heapq
 import itertools
@@ -18,9 +19,15 @@ PACKET_BYTES_MAX = 2048
 DESTINATION_BYTE = 18
 # Packets that are read between two looks at the clock.
 READS_MAX = 64
+HIGHEST_PRIORITY = -20
 
 
 def main() -> None:
+    # A real network does not slow down when the hubs are busy. At their priority, this process would wait behind them
+    # until their connections time out, and the new handshakes would keep them busy. A container may forbid the change.
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, HIGHEST_PRIORITY)
+
     delays = [float(argument) / 1000 for argument in sys.argv[1:]]
     device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
     fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"delay", IFF_TUN_NO_PI))
