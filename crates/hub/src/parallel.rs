@@ -64,6 +64,11 @@ impl LazyThreadPool {
     }
 }
 
+/// Applies a function to every part of a bulk read, on all cores if there are many parts. The results are in their order.
+pub fn map_read_parts<T: Send, U: Send>(parts: Vec<T>, function: impl Fn(T) -> U + Send + Sync) -> Vec<U> {
+    READ.map(parts, function)
+}
+
 /// Returns a function that gives the result of `work`. If it `is_worth_a_thread`, it runs meanwhile, at the caller's priority.
 pub(crate) fn start<'scope, T: Send + 'scope>(
     scope: &'scope thread::Scope<'scope, '_>,

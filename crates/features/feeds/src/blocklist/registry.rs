@@ -9,7 +9,7 @@ use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
 
 use super::extract::{BlockListExtract, ExtractedValue};
-use super::table::BlockValueTable;
+use super::table::{BlockValueTable, TableBuilder};
 
 /// Objects with more units are loaded one at a time, so that concurrent requests do not each load a copy.
 const BATCHED_UNITS_MAX: u64 = 4_096;
@@ -40,10 +40,14 @@ impl ValueTableRegistry {
         let _loading = if must_load_large { Some(self.loading_large.lock()) } else { None };
 
         // Another request may have loaded the table while this one waited for the lock.
-        match find_loaded() {
-            Some(table) => Ok(Some(table)),
-            None => self.build_and_intern_table(reader, handle, reader.read_extract::<BlockListExtract>(handle)?),
+        if let Some(table) = find_loaded() {
+            return Ok(Some(table));
         }
+
+        let reported = reader.load_report_time(handle)?;
+        let new_builder = |values| TableBuilder::new(handle, reported, values);
+        let loaded = reader.read_extract_into::<BlockListExtract, _>(handle, new_builder)?;
+        Ok(loaded.map(|(grant, builder)| self.intern_table(builder.finish(handle, &grant))))
     }
 
     /// Checks policy, and visits the table of each handle. Reads the extracts of new, small objects in one batch.
@@ -71,30 +75,35 @@ impl ValueTableRegistry {
         Ok(())
     }
 
-    /// Builds a table from `extracted` and registers it. If an equal table is already in use, returns that one
-    /// instead.
+    /// Builds a table from rows that were read in a batch, and registers it.
     fn build_and_intern_table(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
         extracted: Option<Extracted<ExtractedValue>>,
     ) -> Result<VisibleTable, StoreError> {
-        let Some(extracted) = extracted else { return Ok(None) };
-        let table = Arc::new(BlockValueTable::new(handle, extracted, reader.load_report_time(handle)?));
+        let Some(Extracted { grant, rows }) = extracted else { return Ok(None) };
+        let mut builder = TableBuilder::new(handle, reader.load_report_time(handle)?, rows.len());
+        builder.extend(rows);
+        Ok(Some(self.intern_table(builder.finish(handle, &grant))))
+    }
 
+    /// Registers a table. If an equal one is already in use, returns that one instead.
+    fn intern_table(&self, table: BlockValueTable) -> Arc<BlockValueTable> {
+        let table = Arc::new(table);
         let mut tables = self.tables.lock();
         drop_unused_tables_if_full(&mut tables);
 
         // An object has one table for each selection of its content that policy grants to some reader.
-        let variants = tables.entry(handle.object).or_default();
+        let variants = tables.entry(table.object).or_default();
         if let Some(earlier) = find_table_for_grant(variants, table.grant_digest) {
-            return Ok(Some(earlier));
+            return earlier;
         }
 
         variants.retain(|table| table.strong_count() > 0);
         variants.reserve_exact(1);
         variants.push(Arc::downgrade(&table));
-        Ok(Some(table))
+        table
     }
 }
 

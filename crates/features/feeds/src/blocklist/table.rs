@@ -1,10 +1,12 @@
 //! One object's values in compact, sorted form, shared by all accounts with the same view of the object.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cresset_hub::access::{Extracted, ObjectHandle, ObjectSource};
+use cresset_hub::access::{ObjectHandle, ObjectSource, ReadGrant};
 use cresset_hub::detection::IndicatorReport;
+use cresset_hub::parallel::map_read_parts;
 use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::BlockListForm;
 use cresset_interop::misp::server::in_seconds;
@@ -14,6 +16,11 @@ use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
 
 use super::extract::ExtractedValue;
+
+/// Rows that one core checks against the guard at a time.
+const CHECKED_ROWS: usize = 1_024;
+/// Room for the text and the pattern of a value, before their length is known.
+const TYPICAL_VALUE_BYTES: usize = 64;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
@@ -27,6 +34,18 @@ pub(super) struct BlockValueRow {
     pub(super) indicator: ObjectUuid,
     /// The indicator's report, before sightings are applied.
     pub(super) report: IndicatorReport,
+}
+
+impl BlockValueRow {
+    fn text_in<'a>(&self, texts: &'a str) -> &'a str {
+        let start = self.start as usize;
+        texts.get(start..start + usize::from(self.text_len)).unwrap_or_default()
+    }
+
+    fn pattern_in<'a>(&self, texts: &'a str) -> &'a str {
+        let start = self.start as usize + usize::from(self.text_len);
+        texts.get(start..start + usize::from(self.pattern_len)).unwrap_or_default()
+    }
 }
 
 /// The blockable values that a reader may see in one object version. Expiry and scores are applied later, when a list is built.
@@ -60,33 +79,6 @@ impl BenignRows {
 }
 
 impl BlockValueTable {
-    /// Builds the sorted table of an object's extracted values. Its indicators age from `reported` at the latest.
-    pub(super) fn new(handle: &ObjectHandle, extracted: Extracted<ExtractedValue>, reported: UnixSeconds) -> Self {
-        let object = handle.object;
-        let mut values: Vec<_> = extracted.rows.iter().map(|value| (to_sort_prefix(&value.text), value)).collect();
-        values.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| one.1.text.cmp(&other.1.text)));
-
-        // Store all texts in one string, and only their offsets in the rows.
-        let version_time = in_seconds(object.version.0);
-        let text_bytes = extracted.rows.iter().map(|value| value.text.len() + value.pattern.len()).sum();
-        let mut rows = Vec::with_capacity(values.len());
-        let mut texts = String::with_capacity(text_bytes);
-        for (_, value) in values {
-            let report = value.times.to_report(version_time, reported);
-            rows.extend(append_text_and_build_row(value, report, &mut texts));
-        }
-
-        Self {
-            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
-            object,
-            grant_digest: extracted.grant.digest(),
-            source: ObjectSource::new(handle, &extracted.grant, extracted.rows.iter().map(|value| &value.text)),
-            rows: rows.into(),
-            texts: texts.into(),
-            benign: Mutex::default(),
-        }
-    }
-
     /// Checks the rows against the guard, once for all views.
     pub(super) fn get_or_compute_benign_rows(&self, guard: &Guard) -> Arc<BenignRows> {
         let generation = guard.generation();
@@ -95,8 +87,16 @@ impl BlockValueTable {
             return known.clone();
         }
 
-        let benign = self.rows.iter().enumerate().filter(|(_, row)| self.is_guarded(row.form, self.text(row), guard));
-        cached.insert(Arc::new(BenignRows { generation, rows: benign.map(|(at, _)| at).collect() })).clone()
+        let count = self.rows.len();
+        let parts = (0..count).step_by(CHECKED_ROWS).map(|first| first..count.min(first + CHECKED_ROWS));
+        let benign = map_read_parts(parts.collect(), |part| self.find_guarded_rows(part, guard));
+        cached.insert(Arc::new(BenignRows { generation, rows: benign.concat().into() })).clone()
+    }
+
+    /// The indexes in `part` whose rows the guard keeps out of the lists.
+    fn find_guarded_rows(&self, part: Range<usize>, guard: &Guard) -> Vec<usize> {
+        let is_guarded = |row: &BlockValueRow| self.is_guarded(row.form, self.text(row), guard);
+        part.filter(|at| self.rows.get(*at).is_some_and(is_guarded)).collect()
     }
 
     /// Whether the guard keeps a value of this table's object out of the lists.
@@ -105,13 +105,11 @@ impl BlockValueTable {
     }
 
     pub(super) fn text(&self, row: &BlockValueRow) -> &str {
-        let start = row.start as usize;
-        self.texts.get(start..start + usize::from(row.text_len)).unwrap_or_default()
+        row.text_in(&self.texts)
     }
 
     pub(super) fn pattern(&self, row: &BlockValueRow) -> &str {
-        let start = row.start as usize + usize::from(row.text_len);
-        self.texts.get(start..start + usize::from(row.pattern_len)).unwrap_or_default()
+        row.pattern_in(&self.texts)
     }
 
     pub(super) fn find_row_index(&self, text: &str) -> Option<usize> {
@@ -119,25 +117,78 @@ impl BlockValueTable {
     }
 }
 
-/// Appends a value to `texts`, and returns its row. Skips values over 64 KiB, which never occur in network traffic.
-fn append_text_and_build_row(
-    value: &ExtractedValue,
-    report: IndicatorReport,
-    texts: &mut String,
-) -> Option<BlockValueRow> {
-    let row = BlockValueRow {
-        start: u32::try_from(texts.len()).ok()?,
-        text_len: u16::try_from(value.text.len()).ok()?,
-        pattern_len: u16::try_from(value.pattern.len()).ok()?,
-        form: value.form(),
-        tlp: value.tlp,
-        indicator: value.indicator,
-        report,
-    };
+/// A [`BlockValueTable`] under construction, to which values are added in any order.
+pub(super) struct TableBuilder {
+    version_time: u64,
+    reported: UnixSeconds,
+    rows: Vec<BlockValueRow>,
+    texts: String,
+}
 
-    texts.push_str(&value.text);
-    texts.push_str(&value.pattern);
-    Some(row)
+impl TableBuilder {
+    /// Makes room for `values` values of an object version. Its indicators age from `reported` at the latest.
+    pub(super) fn new(handle: &ObjectHandle, reported: UnixSeconds, values: usize) -> Self {
+        Self {
+            version_time: in_seconds(handle.object.version.0),
+            reported,
+            rows: Vec::with_capacity(values),
+            texts: String::with_capacity(values * TYPICAL_VALUE_BYTES),
+        }
+    }
+
+    /// Sorts the values into the table of what `grant` shows.
+    pub(super) fn finish(self, handle: &ObjectHandle, grant: &ReadGrant) -> BlockValueTable {
+        let Self { mut rows, texts: unsorted, .. } = self;
+        let source = ObjectSource::new(handle, grant, rows.iter().map(|row| row.text_in(&unsorted)));
+        rows.sort_by_cached_key(|row| {
+            let text = row.text_in(&unsorted);
+            (to_sort_prefix(text), text)
+        });
+
+        // Lists read the rows in order, so their texts should be in that order too.
+        let mut texts = String::with_capacity(unsorted.len());
+        let mut next_start: u32 = 0;
+        for row in &mut rows {
+            texts.push_str(row.text_in(&unsorted));
+            texts.push_str(row.pattern_in(&unsorted));
+            row.start = next_start;
+            next_start = next_start.saturating_add(u32::from(row.text_len) + u32::from(row.pattern_len));
+        }
+
+        BlockValueTable {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            object: handle.object,
+            grant_digest: grant.digest(),
+            source,
+            rows: rows.into(),
+            texts: texts.into(),
+            benign: Mutex::default(),
+        }
+    }
+
+    /// The row of the next value. `None` for a value over 64 KiB, which never occurs in network traffic.
+    fn build_next_row(&self, value: &ExtractedValue) -> Option<BlockValueRow> {
+        Some(BlockValueRow {
+            start: u32::try_from(self.texts.len()).ok()?,
+            text_len: u16::try_from(value.text.len()).ok()?,
+            pattern_len: u16::try_from(value.pattern.len()).ok()?,
+            form: value.form(),
+            tlp: value.tlp,
+            indicator: value.indicator,
+            report: value.times.to_report(self.version_time, self.reported),
+        })
+    }
+}
+
+impl Extend<ExtractedValue> for TableBuilder {
+    fn extend<I: IntoIterator<Item = ExtractedValue>>(&mut self, values: I) {
+        for value in values {
+            let Some(row) = self.build_next_row(&value) else { continue };
+            self.rows.push(row);
+            self.texts.push_str(&value.text);
+            self.texts.push_str(&value.pattern);
+        }
+    }
 }
 
 /// The first 16 bytes of a value, which settle most comparisons without reading its text.

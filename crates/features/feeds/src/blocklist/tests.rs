@@ -142,6 +142,24 @@ async fn withdrawn_and_expired_indicators_leave_a_cached_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_large_event_is_listed_in_order_without_its_benign_values() {
+    let (hub, key) = start().await;
+
+    // Enough values to be checked on all cores. In sorted order, every second one is benign.
+    let names = |domain: &str| Vec::from_iter((0..9_000).rev().map(|number| format!("host{number}.{domain}")));
+    let mut listed = names("bad.example");
+    let all = [names("ours.example"), listed.clone()].concat();
+    let attributes = Vec::from_iter(all.iter().map(|name| attribute("domain", name)));
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &attributes, GREEN)).await;
+    mark_benign(&hub, "ours.example");
+
+    let list = hub.get(&key, TEXT).await;
+    listed.sort();
+    assert_eq!(Vec::from_iter(list.text().lines()), listed);
+    assert_eq!(list.header("x-skipped-elements-count"), "9000");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_value_has_one_entry_however_many_report_it() {
     let (hub, key) = start().await;
     let long = |end: &str| format!("the-same-first-sixteen-bytes.{end}.example");

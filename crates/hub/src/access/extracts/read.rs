@@ -69,6 +69,16 @@ impl<'a> Reader<'a> {
         self.read_extract_prefetched::<E>(handle, ReadAhead::default())
     }
 
+    /// Like [`Self::read_extract`], but adds each row to a collection as soon as it is decoded. `with_capacity` makes that
+    /// collection for a number of rows. For large versions, whose decoded rows would take more memory than the result.
+    pub fn read_extract_into<E: Extract, C: Extend<E::Row>>(
+        &self,
+        handle: &ObjectHandle,
+        with_capacity: impl Fn(usize) -> C,
+    ) -> Result<Option<(ReadGrant, C)>, StoreError> {
+        self.collect_visible_rows::<E, C>(handle, ReadAhead::default(), with_capacity)
+    }
+
     /// [`Self::read_extract`] for each of a few hundred versions, with a few reads of the store for all small ones.
     pub fn read_extracts<'r, E: Extract>(
         &'r self,
@@ -134,6 +144,16 @@ impl<'a> Reader<'a> {
     }
 
     fn read_extract_prefetched<E: Extract>(&self, handle: &ObjectHandle, ahead: ReadAhead) -> ExtractResult<E::Row> {
+        let collected = self.collect_visible_rows::<E, _>(handle, ahead, Vec::with_capacity)?;
+        Ok(collected.map(|(grant, rows)| Extracted { grant, rows }))
+    }
+
+    fn collect_visible_rows<E: Extract, C: Extend<E::Row>>(
+        &self,
+        handle: &ObjectHandle,
+        ahead: ReadAhead,
+        with_capacity: impl Fn(usize) -> C,
+    ) -> Result<Option<(ReadGrant, C)>, StoreError> {
         let profile = match self.access.cache.get(handle).or(ahead.profile) {
             None => self.access.load_profile_uncached(handle)?,
             known => known,
@@ -141,7 +161,7 @@ impl<'a> Reader<'a> {
         let Some(profile) = profile else { return Ok(None) };
         let Some(grant) = self.decide_visibility(handle, profile, None)?.grant() else { return Ok(None) };
         if !handle.media_type().is_some_and(E::covers_media_type) {
-            return Ok(Some(Extracted { grant, rows: Vec::new() }));
+            return Ok(Some((grant, with_capacity(0))));
         }
 
         let is_red = match E::USES_ALL_UNITS {
@@ -151,11 +171,12 @@ impl<'a> Reader<'a> {
         self.log_read_if_red(is_red, handle)?;
         self.record_read(handle, &grant, ReadExtent::Line);
 
-        let rows = match self.load_stored_rows::<E>(handle, &grant, ahead.extract)? {
-            None => self.compute_rows_from_object::<E>(handle, &grant)?,
-            stored => stored,
+        let stored = self.load_stored_rows::<E>(handle, &grant, ahead.extract)?;
+        let rows = match stored.and_then(|stored| stored.decode_visible::<E::Row, C>(&grant, &with_capacity)) {
+            None => self.compute_rows_from_object::<E, C>(handle, &grant, &with_capacity)?,
+            decoded => decoded,
         };
-        Ok(rows.map(|rows| Extracted { grant, rows }))
+        Ok(rows.map(|rows| (grant, rows)))
     }
 
     fn load_stored_rows<E: Extract>(
@@ -163,7 +184,7 @@ impl<'a> Reader<'a> {
         handle: &ObjectHandle,
         grant: &ReadGrant,
         read_ahead: Option<ExtractBytes>,
-    ) -> Result<Option<Vec<E::Row>>, StoreError> {
+    ) -> Result<Option<EncodedRows>, StoreError> {
         let store = &self.access.log.store;
         let extractor = Extractor::new::<E>();
         let Some(id) = handle.record.as_deref().and_then(|record| extractor.extract_id_for_record(record)) else {
@@ -182,21 +203,22 @@ impl<'a> Reader<'a> {
             loaded.header.matches_version(&handle.object)
                 && loaded.header.classes == classes_digest(&grant.profile.summary)
         };
-        Ok(loaded.filter(fits).and_then(|loaded| loaded.rows.decode_visible(grant)))
+        Ok(loaded.filter(fits).map(|loaded| loaded.rows))
     }
 
-    fn compute_rows_from_object<E: Extract>(
+    fn compute_rows_from_object<E: Extract, C: Extend<E::Row>>(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
-    ) -> Result<Option<Vec<E::Row>>, StoreError> {
+        with_capacity: impl Fn(usize) -> C,
+    ) -> Result<Option<C>, StoreError> {
         if let Some(known) = grant.find_memo::<RedactedRows<E>>() {
-            return Ok(known.0.decode_all());
+            return Ok(known.0.decode_all::<E::Row, C>(with_capacity));
         }
 
         let Some(shown) = self.open_without_access_log(handle, grant.clone())? else { return Ok(None) };
         let encoded = extract_and_encode_rows::<E>(self.access.formats(), shown.view(), None);
-        let rows = encoded.decode_all();
+        let rows = encoded.decode_all::<E::Row, C>(with_capacity);
         if E::USES_ALL_UNITS {
             self.memoise(grant, || RedactedRows::<E>(encoded, PhantomData));
         }

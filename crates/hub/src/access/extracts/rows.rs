@@ -71,7 +71,11 @@ impl<'a, R: Encode<()>> RowWriter<'a, R> {
 
 impl EncodedRows {
     /// The rows that a grant shows. `None` if the redacted object might have other rows, so that it has to be opened.
-    pub(super) fn decode_visible<R: for<'b> Decode<'b, ()>>(&self, grant: &ReadGrant) -> Option<Vec<R>> {
+    pub(super) fn decode_visible<R: for<'b> Decode<'b, ()>, C: Extend<R>>(
+        &self,
+        grant: &ReadGrant,
+        with_capacity: impl Fn(usize) -> C,
+    ) -> Option<C> {
         let is_shown = |class: usize| grant.verdict.get(class).is_some_and(Option::is_some);
         // Assets hide single units, which the classes do not tell apart.
         let is_exact = grant.victim_filter_digest().is_none()
@@ -80,17 +84,25 @@ impl EncodedRows {
         if !is_exact {
             return None;
         }
-        self.decode(
-            |class| if is_shown(class) { grant.shows_class_unredacted(class).then_some(true) } else { Some(false) },
-        )
+
+        let is_wanted =
+            |class| if is_shown(class) { grant.shows_class_unredacted(class).then_some(true) } else { Some(false) };
+        self.decode::<R, C>(is_wanted, with_capacity)
     }
 
     /// All rows. Only for those that were made from a redacted view.
-    pub(super) fn decode_all<R: for<'b> Decode<'b, ()>>(&self) -> Option<Vec<R>> {
-        self.decode(|_| Some(true))
+    pub(super) fn decode_all<R: for<'b> Decode<'b, ()>, C: Extend<R>>(
+        &self,
+        with_capacity: impl Fn(usize) -> C,
+    ) -> Option<C> {
+        self.decode::<R, C>(|_| Some(true), with_capacity)
     }
 
-    fn decode<R: for<'b> Decode<'b, ()>>(&self, is_wanted: impl Fn(usize) -> Option<bool>) -> Option<Vec<R>> {
+    fn decode<R: for<'b> Decode<'b, ()>, C: Extend<R>>(
+        &self,
+        is_wanted: impl Fn(usize) -> Option<bool>,
+        with_capacity: impl Fn(usize) -> C,
+    ) -> Option<C> {
         let mut wanted = Vec::new();
         let mut decoder = Decoder::new(&self.bytes);
         while decoder.position() < self.bytes.len() {
@@ -100,10 +112,10 @@ impl EncodedRows {
             }
         }
 
-        // Decoded rows are large, and a growing vector would copy them into fresh pages several times.
-        let mut rows = Vec::with_capacity(wanted.len());
+        // Decoded rows are large, and a growing collection would copy them into fresh pages several times.
+        let mut rows = with_capacity(wanted.len());
         for row in wanted {
-            rows.push(minicbor::decode(row).ok()?);
+            rows.extend([minicbor::decode::<R>(row).ok()?]);
         }
         Some(rows)
     }

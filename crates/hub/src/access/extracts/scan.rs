@@ -80,9 +80,8 @@ impl GroupDecision {
         visit: &mut impl FnMut(&ScannedObject<'_>, Vec<E::Row>),
     ) -> bool {
         let Self::Visible(first) = self else { return true };
-        let Some(rows) = layer.rows_unless_patch().and_then(|rows| rows.decode_visible(&first.grant)) else {
-            return false;
-        };
+        let Some(encoded) = layer.rows_unless_patch() else { return false };
+        let Some(rows) = encoded.decode_visible::<E::Row, _>(&first.grant, Vec::with_capacity) else { return false };
         visit(&first.build_scanned_object(&layer.header, id), rows);
         true
     }
