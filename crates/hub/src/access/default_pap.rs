@@ -60,6 +60,7 @@ mod tests {
     use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
     use cresset_interop::misp::MISP_MEDIA_TYPE;
     use cresset_interop::stix::STIX_MEDIA_TYPE;
+    use cresset_protocol::object::marking::Tlp;
     use serde_json::{Value, json};
 
     use super::*;
@@ -69,6 +70,7 @@ mod tests {
     use crate::startup::fixture::TestHub;
 
     const TLP_GREEN: &str = "marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da";
+    const TLP_RED: &str = "marking-definition--5e57c739-391a-4eb3-b6be-7d15ca92d5ed";
     const PAP_AMBER: &str = "marking-definition--60f8932b-e51e-4458-b265-a2e8be9a80ab";
     const INDICATOR: &str = "indicator--0b1c2d3e-0000-4000-8000-000000000002";
     const IEP_TAG: &str = r#"iep2-policy:permitted_actions="externally-visible-indirect-actions""#;
@@ -102,12 +104,23 @@ mod tests {
     /// Publishes the documents, and returns the PAP that `"*" = "green"` gives each stored object. The summary of an
     /// earlier release must give the same.
     async fn defaults_after(documents: &[(&str, Value)]) -> Vec<Option<Pap>> {
+        defaults_after_labelling(None, documents).await
+    }
+
+    async fn publish_all(label: Option<&str>, documents: &[(&str, Value)]) -> TestHub {
         let hub = TestHub::start(|_| ()).await;
-        let HubServices { log, policy, catalog, publisher, .. } = &hub.services;
+        let publisher = &hub.services.publisher;
         for (media_type, document) in documents {
-            let query = PublishQuery { media_type: Some((*media_type).to_owned()), ..PublishQuery::default() };
+            let media_type = Some((*media_type).to_owned());
+            let query = PublishQuery { media_type, label: label.map(str::to_owned), ..PublishQuery::default() };
             publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
         }
+        hub
+    }
+
+    async fn defaults_after_labelling(label: Option<&str>, documents: &[(&str, Value)]) -> Vec<Option<Pap>> {
+        let hub = publish_all(label, documents).await;
+        let HubServices { log, policy, catalog, .. } = &hub.services;
 
         let default = toml::from_str("'*' = 'green'").unwrap();
         let access = AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), default);
@@ -166,6 +179,63 @@ mod tests {
             (intelmq("extra.cresset_tags", json!([IEP_TAG])), None),
         ] {
             assert_eq!(defaults_after(std::slice::from_ref(&document)).await, [expected], "{}", document.1);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_later_file_that_adds_only_pap_amber_reaches_a_released_indicator() {
+        let released = indicator(1, json!({}));
+        let without_pap = [released.clone(), report(&[TLP_GREEN])];
+        assert_eq!(defaults_after_labelling(Some("green"), &without_pap).await, [Some(Pap::Green); 2]);
+
+        let mut labelled_report = report(&[TLP_GREEN]);
+        labelled_report.1["objects"][0]["labels"] = json!(["PAP:AMBER"]);
+        let marked_copy = indicator(2, json!({ "object_marking_refs": [TLP_GREEN, PAP_AMBER] }));
+        let on_pattern = json!([{ "marking_ref": PAP_AMBER, "selectors": ["pattern"] }]);
+        let granular_copy =
+            indicator(2, json!({ "object_marking_refs": [TLP_GREEN], "granular_markings": on_pattern }));
+        for stating in [report(&[TLP_GREEN, PAP_AMBER]), labelled_report, marked_copy, granular_copy] {
+            for files in [[released.clone(), stating.clone()], [stating.clone(), released.clone()]] {
+                assert_eq!(defaults_after_labelling(Some("green"), &files).await, [None; 2], "{files:?}");
+            }
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_indicator_gets_the_term_if_only_a_restricted_object_of_its_file_states_pap_amber() {
+        let (media_type, mut file) = indicator(1, json!({}));
+        let restricted = json!({
+            "type": "malware", "spec_version": "2.1", "id": "malware--0b1c2d3e-0000-4000-8000-000000000004",
+            "created": TIME, "modified": TIME, "name": "Egret", "is_family": true,
+            "object_marking_refs": [TLP_RED, PAP_AMBER],
+        });
+        file["objects"].as_array_mut().unwrap().push(restricted);
+        let (mixed, stating) = ((media_type, file), report(&[TLP_GREEN, PAP_AMBER]));
+
+        for files in [[mixed.clone(), stating.clone()], [stating, mixed]] {
+            let hub = publish_all(Some("green"), &files).await;
+            let catalog = &hub.services.catalog;
+            let records = catalog.scan(&Query::default()).map(Result::unwrap);
+            let views = Vec::from_iter(records.map(|it| catalog.open_if_readable(&it.object).unwrap().unwrap()));
+            let markings = views.iter().flat_map(|view| view.units().markings());
+            let terms = Vec::from_iter(markings.filter(|it| it.tlp == Tlp::Green).flat_map(|it| it.licences.clone()));
+            assert!(terms.iter().any(|term| term.starts_with("inherits PAP:AMBER")), "{files:?}");
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_a_later_version_adds_pap_amber_to_what_its_producer_labelled() {
+        let version = |number: u8, markings: &[&str]| {
+            let modified = format!("2026-11-2{number}T09:00:00.000Z");
+            indicator(number, json!({ "object_marking_refs": markings, "modified": modified }))
+        };
+        let count_defaults = async |files: &[(&str, Value)]| defaults_after(files).await.into_iter().flatten().count();
+        let stating = version(2, &[TLP_GREEN, PAP_AMBER]);
+
+        for (other, expected) in [(version(1, &[TLP_GREEN]), 0), (version(3, &[TLP_GREEN]), 1)] {
+            for files in [[other.clone(), stating.clone()], [stating.clone(), other.clone()]] {
+                assert_eq!(count_defaults(&files).await, expected, "{files:?}");
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
+use jiff::Timestamp;
 
 use super::anonymous::Placeholder;
 use super::document::StixDocument;
@@ -131,18 +132,31 @@ impl<'a> MarkingAnalysis<'a> {
     /// that PAP for the default, which its operator may replace.
     fn record_pap_amber_from_outside(&mut self) {
         let states_amber = |object: &ObjectAnalysis<'_>| object.stated.pap == Some(Pap::Amber);
-        let stating = self.outside_objects().iter().filter(|object| states_amber(object));
-        let stating_ids: HashSet<Cow<'a, str>> = stating.map(|object| object.id.clone()).collect();
-        let is_stated_here = self.own_objects().iter().any(|object| object.has_own_label && states_amber(object));
-        if stating_ids.is_empty() || is_stated_here {
+
+        // Each id that has PAP:AMBER outside, with the time of the newest such version.
+        let mut stating = HashMap::<Cow<'a, str>, Option<Timestamp>>::new();
+        for object in self.outside_objects().iter().filter(|object| states_amber(object)) {
+            let newest = stating.entry(object.id.clone()).or_default();
+            *newest = (*newest).max(object.modified);
+        }
+        if stating.is_empty() {
             return;
         }
 
+        let stating_here = self.own_objects().iter().filter(|object| object.has_own_label && states_amber(object));
+        let stating_markings: BTreeSet<Marking> = stating_here.map(|object| object.marking.clone()).collect();
         let term =
             || HandlingRules { licences: [INHERITED_PAP_AMBER.to_owned()].into(), ..HandlingRules::new(Tlp::Clear) };
-        for object in self.objects.iter_mut().take(self.own).filter(|object| !object.has_own_label) {
+        for object in self.objects.iter_mut().take(self.own) {
             // The PAP comes from a report on the object, or from another version of it.
-            if states_amber(object) || stating_ids.contains(&object.id) {
+            let other_version = stating.get(&object.id);
+            let inherits = match object.has_own_label {
+                true => is_indicator_or_container(object) && other_version.is_some_and(|time| *time >= object.modified),
+                false => states_amber(object) || other_version.is_some(),
+            };
+
+            // A statement in the document suffices if every recipient of the object gets it.
+            if inherits && !stating_markings.iter().any(|marking| object.marking.at_least_as_strict_as(marking)) {
                 object.marking = add_limits(&object.marking, term());
             }
         }
@@ -347,6 +361,10 @@ impl<'a> MarkingAnalysis<'a> {
             }
         }
     }
+}
+
+fn is_indicator_or_container(object: &ObjectAnalysis<'_>) -> bool {
+    matches!(object.type_name(), "indicator" | "report" | "grouping")
 }
 
 /// Adds to an object the labels of its containers, and the minimum TLP that referring objects require. Returns that

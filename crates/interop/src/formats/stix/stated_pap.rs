@@ -2,16 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::object::cti::{Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::units::Units;
 
 use super::document::DocumentShape;
 use super::well_known;
+use crate::values::fields::text;
 use crate::values::json::keys;
-use crate::values::labelling::Label;
+use crate::values::labelling::{Label, StatedHandling};
 
 const DEFINITION: &str = "marking-definition";
+/// How the id of a definition begins as a JSON string.
+const DEFINITION_ID_START: &str = "\"marking-definition--";
 
 /// The term of use by which recipients learn of a PAP:AMBER that only another document states.
 pub(super) const INHERITED_PAP_AMBER: &str = "inherits PAP:AMBER from another STIX document";
@@ -39,7 +42,7 @@ pub fn markings_may_state_pap_amber(units: &Units) -> bool {
             return true;
         }
 
-        for field in unit.attributes.iter().filter(|field| field.value.starts_with("\"marking-definition--")) {
+        for field in unit.attributes.iter().filter(|field| field.value.starts_with(DEFINITION_ID_START)) {
             let ids = if keys(field).next_back() == Some("id") { &mut defined } else { &mut referenced };
             let id = field.value.trim_matches('"');
             if !ids.contains(id) {
@@ -52,6 +55,25 @@ pub fn markings_may_state_pap_amber(units: &Units) -> bool {
         Some(meaning) => meaning.pap == Some(Pap::Amber),
         None => !defined.contains(id),
     })
+}
+
+/// Whether a unit has a PAP:AMBER that other STIX objects can inherit: from a definition, a well-known marking, a
+/// label, or another document.
+pub(super) fn unit_marks_pap_amber(unit: &Unit) -> bool {
+    unit.marking.licences.contains(INHERITED_PAP_AMBER)
+        || (unit.type_name == DEFINITION && names_pap_amber(unit))
+        || unit.attributes.iter().any(field_marks_pap_amber)
+}
+
+fn field_marks_pap_amber(field: &Attribute) -> bool {
+    let stated = if field.value.starts_with(DEFINITION_ID_START) {
+        well_known::handling_for_id(field.value.trim_matches('"'))
+    } else if keys(field).next_back() == Some("labels") {
+        text(field).map(|label| StatedHandling::from_tag(&label))
+    } else {
+        None
+    };
+    stated.is_some_and(|stated| stated.pap == Some(Pap::Amber))
 }
 
 /// Whether a definition names PAP:AMBER in any form, or has the permitted actions of an IEP policy.

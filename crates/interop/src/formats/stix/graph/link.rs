@@ -189,9 +189,10 @@ impl Node {
             );
         }
 
-        // The objects that it refers to: its victim under any marking, and weaker ones if it can restrict them.
+        // The objects that it refers to: weaker ones if it can restrict them. Its victim, and the members that may
+        // inherit its PAP:AMBER, can change under any marking.
         for id in self.references.keys() {
-            if self.victim == Some(*id) {
+            if self.victim == Some(*id) || self.pap_amber_heirs.contains(id) {
                 links.extend(Link::to_versions(*id));
             } else if self.can_restrict_target(id) {
                 links
@@ -206,11 +207,18 @@ impl Node {
         self.governed_ids.contains(id) || (self.is_explicitly_restricted() && self.creator != Some(*id))
     }
 
+    /// Whether a stated PAP:AMBER may pass to this object's other versions. That decides whether values may be blocked,
+    /// so it matters for indicators and for what contains them.
+    fn may_pass_pap_amber_to_versions(&self) -> bool {
+        self.may_state_pap_amber && (self.is_indicator() || self.is_report_like_container())
+    }
+
     /// The links to this object's other versions. One under the same plain TLP cannot be affected, except by a
-    /// corrected indicator or a stricter property.
+    /// corrected indicator, a stricter property or a stated PAP:AMBER.
     fn list_version_links(&self, class: IndexedMarkingClass) -> Vec<Link> {
         let mut links = Vec::from_iter(Link::to_versions(self.uuid));
-        if !self.is_indicator() && self.strictest == self.marking && class < IndexedMarkingClass::Limited {
+        let is_plain = self.strictest == self.marking && class < IndexedMarkingClass::Limited;
+        if is_plain && !self.is_indicator() && !self.may_pass_pap_amber_to_versions() {
             links.retain(|link| link.relation != Relation::Has(class));
         }
         links
@@ -219,6 +227,7 @@ impl Node {
     /// Whether this object may restrict referenced objects that have `link`, beyond adding terms of use.
     pub fn may_restrict(&self, link: Link) -> bool {
         restricting_tlp(&self.marking).is_some()
+            || self.pap_amber_heirs.contains(&link.id)
             || matches!(link.relation, Relation::Has(IndexedMarkingClass::Plain(tlp)) if tlp < self.marking.tlp)
     }
 
@@ -231,8 +240,12 @@ impl Node {
         // Another version of the same object.
         if self.uuid == other.uuid {
             let has_stricter_part = self.strictest != self.marking && self.digest != other.digest;
+            let adds_pap_amber = self.may_pass_pap_amber_to_versions()
+                && !other.may_state_pap_amber
+                && (other.can_inherit_marking() || self.modified >= other.modified);
             return is_stricter_or_finalises_target(&self.marking, &other.marking)
                 || has_stricter_part
+                || adds_pap_amber
                 || (self.is_correction_of(other) && other.has_values);
         }
 
@@ -255,7 +268,8 @@ impl Node {
             return true;
         }
         if self.governed_ids.contains(&other.uuid) {
-            return is_stricter_or_finalises_target(&self.marking, &other.marking);
+            return is_stricter_or_finalises_target(&self.marking, &other.marking)
+                || (self.pap_amber_heirs.contains(&other.uuid) && !other.may_state_pap_amber);
         }
 
         // Only containers propagate terms of use. Otherwise each relationship to ATT&CK would affect the other end's documents.

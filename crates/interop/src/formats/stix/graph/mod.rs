@@ -33,6 +33,7 @@ pub use restate::{
 
 use super::document::{LABELLED, OBJECTS, parse_header, read_string_list};
 use super::lattice::with_normalised_destroy_by;
+use super::stated_pap::unit_marks_pap_amber;
 use crate::values::json::keys;
 
 pub use self::{
@@ -57,7 +58,12 @@ impl Graph {
     /// Reads the objects of a whole or redacted document.
     pub fn of(units: &Units) -> Self {
         let mut graph = Self::default();
+        let mut pap_amber_markings = BTreeSet::new();
         for (number, unit) in units.iter().enumerate() {
+            if unit_marks_pap_amber(&unit) {
+                pap_amber_markings.insert(unit.marking.clone());
+            }
+
             let Some(step) = find_owning_object_path_step(&unit) else {
                 // The unit belongs to the bundle itself, not to one of its objects.
                 let mut properties = unit.attributes.iter().filter_map(|field| keys(field).next());
@@ -76,7 +82,27 @@ impl Graph {
         }
 
         graph.index_nodes();
+        graph.record_stated_pap_amber(pap_amber_markings);
         graph
+    }
+
+    /// Flags the objects whose recipients also get a statement of PAP:AMBER. `stating` has the markings of such statements.
+    fn record_stated_pap_amber(&mut self, mut stating: BTreeSet<Marking>) {
+        // A definition in another document may be one, too.
+        let lacks_definition = |node: &&Node| node.definitions.iter().any(|id| !self.versions.contains_key(id));
+        stating.extend(self.nodes.iter().filter(lacks_definition).map(|node| node.marking.clone()));
+
+        for node in &mut self.nodes {
+            if !stating.iter().any(|marking| node.marking.at_least_as_strict_as(marking)) {
+                continue;
+            }
+
+            // A member that the document contains is compared with its other copies itself.
+            let is_heir = |id: &&ObjectUuid| !self.versions.contains_key(*id) && !node.reusable_ids.contains(*id);
+            let heirs = node.governed_ids.iter().filter(is_heir).copied().collect();
+            node.pap_amber_heirs = heirs;
+            node.may_state_pap_amber = true;
+        }
     }
 
     /// Indexes the nodes by their own ids, and by the ids that they refer to.

@@ -27,6 +27,8 @@ const EXTENSION: &str = "extension-definition--";
 const CATALOG_TYPES: [&str; 2] = ["attack-pattern", "vulnerability"];
 /// Further types that unrelated reports have in common.
 const KNOWLEDGE_TYPES: [&str; 6] = ["campaign", "course-of-action", "intrusion-set", "malware", "threat-actor", "tool"];
+/// Types that name an author, a sector or a place.
+const CONTEXT_TYPES: [&str; 2] = ["identity", "location"];
 
 /// The explicit marking in an object's text, excluding terms of use and the publisher's label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,8 @@ pub struct Node {
     pub(super) references: BTreeMap<ObjectUuid, Marking>,
     /// The ids of its members and victim, and of a report's author.
     pub(super) governed_ids: BTreeSet<ObjectUuid>,
+    /// The ids that it refers to and that very many documents may have, such as authors and techniques.
+    pub(super) reusable_ids: BTreeSet<ObjectUuid>,
     pub(super) victim: Option<ObjectUuid>,
     pub(super) creator: Option<ObjectUuid>,
     /// The numbers of its units, ascending.
@@ -65,6 +69,11 @@ pub struct Node {
     /// The TLP of its last marking reference, if that has the form of a publisher's label.
     pub(super) last_colour: Option<Tlp>,
     pub(super) has_publisher_label: bool,
+    /// Whether it may come with a stated PAP:AMBER. Its marking cannot show that, because PAP:AMBER is also the default.
+    pub(super) may_state_pap_amber: bool,
+    /// Its members in other documents that may inherit that PAP. Reusable ones are left out: they have no value to
+    /// block, and each report would have to examine all documents that repeat them.
+    pub(super) pap_amber_heirs: BTreeSet<ObjectUuid>,
     /// The marking in the object's own JSON, parsed on first use.
     pub(super) statement: OnceLock<ExplicitMarking>,
     /// Whether it is a sector, a country or a region.
@@ -94,12 +103,15 @@ impl Node {
             digest: 0,
             references: BTreeMap::new(),
             governed_ids: BTreeSet::new(),
+            reusable_ids: BTreeSet::new(),
             victim: None,
             creator: None,
             units: Vec::new(),
             has_values: false,
             last_colour: None,
             has_publisher_label: false,
+            may_state_pap_amber: false,
+            pap_amber_heirs: BTreeSet::new(),
             statement: OnceLock::new(),
             is_category: false,
             has_colour: false,
@@ -169,6 +181,7 @@ impl Node {
         }
 
         for_each_id(field, &mut |(_, id)| self.add_object_reference(id, key, unit));
+        self.reusable_ids.extend(read_reusable_id(field));
     }
 
     /// Records that the property `key` refers to the object `id`.
@@ -237,7 +250,9 @@ impl Node {
 
     /// Whether `other` has the same content and marking. A definition's marking is derived from its users and is ignored.
     pub fn is_copy_of(&self, other: &Self) -> bool {
-        let is_marked_alike = self.has_marking_of(other) && self.strictest == other.strictest;
+        let is_marked_alike = self.has_marking_of(other)
+            && self.strictest == other.strictest
+            && self.may_state_pap_amber == other.may_state_pap_amber;
         self.digest == other.digest && (self.is_definition() || is_marked_alike)
     }
 
@@ -295,6 +310,14 @@ impl Node {
     pub(super) fn type_name(&self) -> &str {
         self.id.get(..self.id.len().saturating_sub("--".len() + UUID_CHARS)).unwrap_or_default()
     }
+}
+
+/// The id in a field, if it is of a type that unrelated reports have in common.
+fn read_reusable_id(field: &Attribute) -> Option<ObjectUuid> {
+    let id = field.value.trim_matches('"');
+    let type_name = id.get(..id.len().checked_sub("--".len() + UUID_CHARS)?)?;
+    let is_reusable = CATALOG_TYPES.iter().chain(&KNOWLEDGE_TYPES).chain(&CONTEXT_TYPES).any(|it| *it == type_name);
+    if is_reusable { Some(split_id(id)?.1) } else { None }
 }
 
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
