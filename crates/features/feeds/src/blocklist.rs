@@ -201,6 +201,8 @@ async fn serve_block_list(
     // The sharing rules distinguish detection rules from plain block lists, so tell them which this is.
     let output = select_output_target(syntax);
 
+    service::start_indexing_built_in_values();
+
     // Pad the response time, so that it reveals nothing about objects that the caller may not see.
     search_with_padded_latency(async move {
         // Requests with the same rights wait in line, so that only the first has to build the list.

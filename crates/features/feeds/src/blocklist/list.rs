@@ -13,14 +13,12 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::filter::{BlockListFilter, ValueKey};
 use super::object::BlockListObject;
-use super::table::{BlockValueRow, BlockValueTable, Prefix, to_sort_prefix};
+use super::table::{BlockValueRow, BlockValueTable, PREFETCH_ROWS, Prefix, to_sort_prefix};
 use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
 
 /// Scores fall with time, so a ranked list is sorted again after this many seconds.
 const RANKED_AGE_MAX_S: u64 = 3_600;
 const DIGEST_BLOCK_BYTES: usize = 64 << 10;
-/// Rows prefetched at a time, chosen to fit in the L1 cache.
-const PREFETCH_ROWS: usize = 128;
 
 /// A block list stored as references into per-object value tables: eight bytes per entry, however long its text.
 pub(super) struct MergedBlockList {

@@ -1,6 +1,6 @@
 //! Builds the block list for a request, reusing cached data that is still current.
 
-use std::sync::Weak;
+use std::sync::{Once, Weak};
 
 use axum::http::StatusCode;
 use cresset_gateway::{GatewayContext, HttpError};
@@ -8,6 +8,8 @@ use cresset_hub::access::{OutputTarget, Principal, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::format_utc_time;
+use cresset_interop::benign::Guard;
+use cresset_interop::observable::Observable;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
@@ -185,6 +187,15 @@ impl BlockLists {
         }
         Ok(())
     }
+}
+
+/// Has the guard index its built-in values on another core, while the first request loads its objects. The guard would
+/// otherwise do so at its first check, and the request would wait for it.
+pub(super) fn start_indexing_built_in_values() {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        drop(cresset_tasks::spawn_blocking(|| Guard::default().check(&Observable::read("host.example"))));
+    });
 }
 
 /// Refuses a list that reaches back to objects which a full view has dropped, and would silently lack them.

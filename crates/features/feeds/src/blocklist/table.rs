@@ -1,5 +1,6 @@
 //! One object's values in compact, sorted form, shared by all accounts with the same view of the object.
 
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +18,8 @@ use parking_lot::Mutex;
 
 use super::extract::ExtractedValue;
 
+/// Rows prefetched at a time, chosen to fit in the L1 cache.
+pub(super) const PREFETCH_ROWS: usize = 128;
 /// Rows that one core checks against the guard at a time.
 const CHECKED_ROWS: usize = 1_024;
 /// Room for the text and the pattern of a value, before their length is known.
@@ -138,21 +141,23 @@ impl TableBuilder {
 
     /// Sorts the values into the table of what `grant` shows.
     pub(super) fn finish(self, handle: &ObjectHandle, grant: &ReadGrant) -> BlockValueTable {
-        let Self { mut rows, texts: unsorted, .. } = self;
-        let source = ObjectSource::new(handle, grant, rows.iter().map(|row| row.text_in(&unsorted)));
-        rows.sort_by_cached_key(|row| {
-            let text = row.text_in(&unsorted);
-            (to_sort_prefix(text), text)
-        });
+        let text_of = |row: &BlockValueRow| row.text_in(&self.texts);
+        let source = ObjectSource::new(handle, grant, self.rows.iter().map(text_of));
+        let mut sorted = Vec::from_iter(self.rows.iter().map(|row| (to_sort_prefix(text_of(row)), row)));
+        sorted.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| text_of(one.1).cmp(text_of(other.1))));
 
         // Lists read the rows in order, so their texts should be in that order too.
-        let mut texts = String::with_capacity(unsorted.len());
-        let mut next_start: u32 = 0;
-        for row in &mut rows {
-            texts.push_str(row.text_in(&unsorted));
-            texts.push_str(row.pattern_in(&unsorted));
-            row.start = next_start;
-            next_start = next_start.saturating_add(u32::from(row.text_len) + u32::from(row.pattern_len));
+        let mut rows = Vec::with_capacity(sorted.len());
+        let mut texts = String::with_capacity(self.texts.len());
+        for chunk in sorted.chunks(PREFETCH_ROWS) {
+            // Only for speed: the rows are scattered, and a tight loop lets their cache misses overlap.
+            black_box(chunk.iter().map(|(_, row)| text_of(row).len()).sum::<usize>());
+
+            for (_, row) in chunk {
+                rows.push(BlockValueRow { start: u32::try_from(texts.len()).unwrap_or(u32::MAX), ..**row });
+                texts.push_str(text_of(row));
+                texts.push_str(row.pattern_in(&self.texts));
+            }
         }
 
         BlockValueTable {
