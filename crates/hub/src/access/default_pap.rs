@@ -210,7 +210,8 @@ mod tests {
             "object_marking_refs": [TLP_RED, PAP_AMBER],
         });
         file["objects"].as_array_mut().unwrap().push(restricted);
-        let (mixed, stating) = ((media_type, file), report(&[TLP_GREEN, PAP_AMBER]));
+        let mixed = (media_type, file);
+        let stating = report(&[TLP_GREEN, PAP_AMBER]);
 
         for files in [[mixed.clone(), stating.clone()], [stating, mixed]] {
             let hub = publish_all(Some("green"), &files).await;
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn only_a_later_version_adds_pap_amber_to_what_its_producer_labelled() {
+    async fn pap_amber_reaches_an_earlier_version_that_its_producer_labelled_but_no_later_one() {
         let version = |number: u8, markings: &[&str]| {
             let modified = format!("2026-11-2{number}T09:00:00.000Z");
             indicator(number, json!({ "object_marking_refs": markings, "modified": modified }))
