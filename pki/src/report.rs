@@ -1,6 +1,5 @@
 //! Command output as text or JSON. Results go to stdout; prompts and diagnostics go to stderr.
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use serde_json::Value;
@@ -40,10 +39,7 @@ impl CommandReport {
 
     pub(crate) fn print(&self, json: bool) -> ExitCode {
         let text = if json { format!("{:#}", self.json) } else { self.lines.join("\n") };
-        match writeln!(std::io::stdout(), "{text}") {
-            // A reader that stops early, such as `head`, is not an error.
-            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => ExitCode::FAILURE,
-            _ => ExitCode::from(self.code),
-        }
+        cresset_cli::print_or_exit(format!("{text}\n").as_bytes());
+        ExitCode::from(self.code)
     }
 }

@@ -63,7 +63,8 @@ impl ReplayArgs {
 }
 
 fn write_output_file(path: &Path, what: &str, text: &str) -> Result<()> {
-    std::fs::write(path, text).with_context(|| format!("cannot write `{}`", path.display()))?;
+    cresset_cli::write_whole_file(path, text.as_bytes(), 0o666)
+        .with_context(|| format!("cannot write `{}`", path.display()))?;
     eprintln!("Wrote the {what} to {}", std::path::absolute(path).as_deref().unwrap_or(path).display());
     Ok(())
 }

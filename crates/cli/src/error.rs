@@ -1,6 +1,7 @@
 //! Errors on stderr: text for people, or one line of JSON.
 
 use std::error::Error;
+use std::io;
 
 use clap::error::ErrorKind;
 use serde_json::{Value, json};
@@ -27,9 +28,14 @@ pub fn print_error(json: bool, error: &dyn Error, hint: Option<&str>, exit_code:
 /// Prints help or a usage error, as JSON if `--json` is among the arguments, and ends the process.
 pub fn exit_with_usage(error: &clap::Error) -> ! {
     const USAGE: u8 = 2;
-    if !error.use_stderr() || !has_json_flag() {
+    if !error.use_stderr() {
+        exit_if_unwritten(error.print());
+        std::process::exit(0);
+    }
+    if !has_json_flag() {
         error.exit();
     }
+
     let text = match error.kind() {
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => "a command is missing".to_owned(),
         _ => error.to_string(),
@@ -39,6 +45,21 @@ pub fn exit_with_usage(error: &clap::Error) -> ! {
     let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
     eprintln!("{}", to_json(&message, &[], Some("run the command with --help"), USAGE));
     std::process::exit(USAGE.into())
+}
+
+/// Ends the process if a write to standard output has failed. A reader that stops early, such as `head`, is no
+/// failure, and gives `false`.
+pub(crate) fn exit_if_unwritten(written: io::Result<()>) -> bool {
+    const FAILURE: u8 = 1;
+    let Err(cause) = written else { return true };
+    if cause.kind() == io::ErrorKind::BrokenPipe {
+        return false;
+    }
+
+    let error = io::Error::other(format!("cannot write to stdout: {cause}"));
+    let hint = "the command has run, but its output is lost; make room, and repeat it or check what it has changed";
+    print_error(has_json_flag(), &error, Some(hint), FAILURE);
+    std::process::exit(FAILURE.into())
 }
 
 fn to_json(error: &str, causes: &[String], hint: Option<&str>, exit_code: u8) -> Value {

@@ -1,4 +1,4 @@
-//! Internal command-line support for Cresset's programs: help, completions, error output, countries, file kinds, periods, keys and deadlines.
+//! Internal command-line support for Cresset's programs: help, completions, output, errors, countries, file kinds, periods, keys and deadlines.
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
@@ -9,9 +9,8 @@ mod error;
 mod file_kind;
 mod help;
 pub mod keys;
+mod output;
 pub mod period;
-
-use std::io::Write;
 
 use clap::{ArgMatches, Command, Parser};
 use clap_complete::Shell;
@@ -19,6 +18,7 @@ use clap_complete::Shell;
 pub use error::{exit_with_usage, has_json_flag, print_error};
 pub use file_kind::FileKind;
 pub use help::HelpLayout;
+pub use output::{print_or_exit, write_whole_file};
 
 /// Parses the program's arguments. Ends the process after `--help`, `completions` and a usage error.
 pub fn parse_arguments_or_exit<C: Parser>(help: &HelpLayout) -> C {
@@ -29,8 +29,7 @@ pub fn parse_arguments_or_exit<C: Parser>(help: &HelpLayout) -> C {
 pub fn parse_matches_or_exit(command: Command) -> ArgMatches {
     let matches = command.clone().try_get_matches().unwrap_or_else(|error| error::exit_with_usage(&error));
     if let Some(shell) = matches.subcommand_matches(help::COMPLETIONS).and_then(|sub| sub.get_one::<Shell>("shell")) {
-        // A reader that stops early, such as `head`, is not an error.
-        let _ = std::io::stdout().write_all(&generate_completions(*shell, command));
+        print_or_exit(&generate_completions(*shell, command));
         std::process::exit(0);
     }
     matches

@@ -429,3 +429,17 @@ fn a_restore_changes_nothing_before_its_backup_is_verified() {
     let (_, stderr) = hub.run(&["restore", "backups", "--name", "incomplete"], 5);
     assert!(stderr.contains("no complete backup") && fence.exists(), "{stderr}");
 }
+
+#[test]
+fn output_that_cannot_be_written_is_a_failure() {
+    let hub = Hub::initialised();
+    for arguments in [&["--version"][..], &["--help"], &["completions", "bash"], &["--json", "config", "check"]] {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cresset"));
+        command.arg("--config").arg(hub.path("cresset.toml")).args(arguments);
+        let output = command.stdout(fs::File::create("/dev/full").unwrap()).output().unwrap();
+
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}");
+        assert!(stderr.contains("cannot write to stdout: No space left"), "{arguments:?}: {stderr}");
+    }
+}

@@ -1,8 +1,7 @@
 //! Reading and writing the files given on the command line.
 
-use std::fs::{File, OpenOptions, Permissions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
@@ -94,19 +93,11 @@ pub fn to_absolute_path(path: &Path) -> Result<PathBuf, CommandError> {
 
 /// Writes a file that only its owner can read, for sensitive content.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
-    // The mode given to `open` applies only to a new file.
-    if path.is_file() {
-        let private = Permissions::from_mode(0o600);
-        std::fs::set_permissions(path, private).map_err(|source| CommandError::file_error(path, source))?;
-    }
     write_with_mode(path, bytes, 0o600)
 }
 
 fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
-    let file_error = |source| CommandError::file_error(path, source);
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path).map_err(file_error)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(file_error)
+    cresset_cli::write_whole_file(path, bytes, mode).map_err(|source| CommandError::file_error(path, source))
 }
 
 /// Decodes a file's content to UTF-8.
@@ -120,6 +111,9 @@ pub fn file_intake_error(path: &Path, error: &IntakeError) -> CommandError {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
 
     #[test]

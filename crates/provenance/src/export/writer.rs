@@ -1,5 +1,6 @@
 //! Writes the files of an audit bundle into a directory or one tar archive, and lists them in the manifest.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufWriter};
 use std::os::unix::fs::OpenOptionsExt;
@@ -20,7 +21,7 @@ pub enum BundleDestination<'p> {
     Archive(&'p Path),
 }
 
-/// A bundle that lacks only its manifest. Dropping it leaves no valid bundle behind.
+/// A bundle that lacks only its manifest. Dropping it removes what was written.
 pub struct UnfinishedBundle {
     writer: BundleWriter,
     manifest: BundleManifest,
@@ -46,8 +47,11 @@ impl UnfinishedBundle {
     /// Writes the manifest, and renames an archive to its final name.
     pub fn finish(mut self) -> Result<BundleManifest> {
         self.writer.add_file_without_manifest_entry(MANIFEST_PATH, &self.encoded)?;
-        if let BundleSink::Archive(archive) = &mut self.writer.sink {
-            archive.finish_sync_and_rename().map_err(StoreError::from_io(&archive.path))?;
+        match &mut self.writer.sink {
+            BundleSink::Archive(archive) => {
+                archive.finish_sync_and_rename().map_err(StoreError::from_io(&archive.path))?
+            }
+            BundleSink::Directory(directory) => directory.unfinished.clear(),
         }
         Ok(self.manifest)
     }
@@ -59,7 +63,7 @@ pub(super) struct BundleWriter {
 }
 
 enum BundleSink {
-    Directory(PathBuf),
+    Directory(Directory),
     Archive(Archive),
 }
 
@@ -75,7 +79,7 @@ impl BundleWriter {
                 if std::fs::read_dir(dir).map_err(StoreError::from_io(dir))?.next().is_some() {
                     return Err(StoreError::Foreign { what: "file; export to an empty directory" });
                 }
-                BundleSink::Directory(dir.to_owned())
+                BundleSink::Directory(Directory { path: dir.to_owned(), unfinished: BTreeSet::new() })
             }
         };
         Ok(Self { sink, files: Vec::new() })
@@ -97,9 +101,11 @@ impl BundleWriter {
         }
         match &mut self.sink {
             BundleSink::Archive(archive) => archive.append(path, content).map_err(StoreError::from_io(&archive.path)),
-            BundleSink::Directory(dir) => {
-                let full = dir.join(path);
-                let parent = full.parent().unwrap_or(dir);
+            BundleSink::Directory(directory) => {
+                directory.unfinished.extend(Path::new(path).iter().next().map(|top| directory.path.join(top)));
+
+                let full = directory.path.join(path);
+                let parent = full.parent().unwrap_or(&directory.path);
                 std::fs::create_dir_all(parent).map_err(StoreError::from_io(parent))?;
                 std::fs::write(&full, content).map_err(StoreError::from_io(&full))
             }
@@ -115,6 +121,21 @@ impl BundleWriter {
             return Err(StoreError::BundleTooLarge);
         }
         Ok(UnfinishedBundle { writer: self, manifest, encoded })
+    }
+}
+
+/// A directory that is emptied again unless its bundle is finished, so that the export can be repeated.
+struct Directory {
+    path: PathBuf,
+    /// The files and folders that the export has made directly in it.
+    unfinished: BTreeSet<PathBuf>,
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        for entry in &self.unfinished {
+            let _ = if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) };
+        }
     }
 }
 
@@ -170,5 +191,24 @@ impl Drop for Archive {
     fn drop(&mut self) {
         // Gone already if the archive was finished.
         let _ = std::fs::remove_file(&self.partial);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_export_can_be_repeated_into_the_same_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let destination = BundleDestination::Directory(directory.path());
+        let mut writer = BundleWriter::create(destination, UnixSeconds(0), 0o644).unwrap();
+        writer.add_listed_file("rosters", b"a file").unwrap();
+        writer.add_listed_file("logs/at/checkpoint", b"a file in a folder").unwrap();
+        assert!(writer.add_listed_file("rosters/1", b"below a file").is_err());
+        drop(writer);
+
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+        assert!(BundleWriter::create(destination, UnixSeconds(0), 0o644).is_ok());
     }
 }

@@ -1,7 +1,5 @@
 //! `cresset list`: what arrived and what this hub published.
 
-use std::io::{self, Write};
-
 use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output};
@@ -71,7 +69,7 @@ fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Out
             lines += &format_line(&object, output)?;
         }
 
-        if print_and_flush(&lines).is_err() {
+        if !cresset_cli::print_or_exit(lines.as_bytes()) {
             // The reader closed the pipe, as `head` does.
             return Ok(ExitCode::Ok);
         }
@@ -82,13 +80,6 @@ fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Out
         after = page.next.unwrap_or(page.latest);
         wait_s = FOLLOW_WAIT_S;
     }
-}
-
-/// Writes to standard output at once, so that a pipe sees each change as it happens.
-fn print_and_flush(text: &str) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
-    stdout.write_all(text.as_bytes())?;
-    stdout.flush()
 }
 
 /// Returns the objects to print first, and the cursor from which to follow changes.

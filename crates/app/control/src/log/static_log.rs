@@ -1,6 +1,5 @@
 //! `cresset log export-tiles` and `cresset log prove`.
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -42,10 +41,10 @@ pub fn export_tiles(client: &ControlClient, arguments: &ExportTilesArguments, ou
 
 pub fn write_proof(client: &ControlClient, arguments: &ProveArguments) -> CommandResult {
     let proof = fetch_proof(client, arguments.log.as_deref(), arguments.index)?;
-    match &arguments.out {
-        Some(file) => files::write(file, proof.as_bytes())?,
-        // Ignore a closed pipe.
-        None => drop(std::io::stdout().lock().write_all(proof.as_bytes())),
+    if let Some(file) = &arguments.out {
+        files::write(file, proof.as_bytes())?;
+    } else {
+        cresset_cli::print_or_exit(proof.as_bytes());
     }
     Ok(ExitCode::Ok)
 }

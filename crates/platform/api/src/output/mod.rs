@@ -8,8 +8,6 @@ mod recipients;
 pub mod table;
 pub mod target;
 
-use std::io::{self, Write};
-
 use cresset_hub::text::escape_untrusted;
 use serde::Serialize;
 
@@ -45,8 +43,7 @@ impl Output {
         if !out.ends_with('\n') {
             out.push('\n');
         }
-        // Ignore a closed pipe, as with `| head`.
-        let _ = io::stdout().lock().write_all(out.as_bytes());
+        cresset_cli::print_or_exit(out.as_bytes());
     }
 }
 
