@@ -87,3 +87,24 @@ async fn an_absent_hub_is_listed_with_the_start_of_its_absence() {
     assert!(person.get("/health").await.text().contains(&format!("away since {since}")));
     assert!(person.get("/consortium").await.text().contains(&format!(r#"Away since <time datetime="{since}""#)));
 }
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_waiting_review_is_counted() {
+        const WAITING: usize = 1_050;
+        let bench = Bench::start().await;
+        for number in 0..WAITING {
+            let event = json!({ "Event": {
+                "uuid": format!("5f1c2d8e-0d3c-4a3d-9f5e-{number:012}"), "info": "Heron", "timestamp": "1790000000",
+                "distribution": "3",
+            }});
+            bench.publish(event.to_string(), 0).await;
+        }
+        assert_eq!(bench.hub.node.control.reviews.list_cases().unwrap().cases.len(), WAITING);
+
+        let inbox = bench.person(&[Publishes]).await.get("/inbox").await.text();
+        assert!(inbox.replace(',', "").contains(&format!(">{WAITING}<")), "{inbox}");
+    }
+}

@@ -10,8 +10,6 @@ use cresset_ui::text::capitalise_first_letter;
 use super::queue::DecisionQueues;
 use super::queue_types::{PendingKind, PendingSummary};
 
-/// Only this many, the most urgent, are listed and counted, because each may need its document parsed.
-const LISTED_MAX: usize = 1_000;
 /// The version reads the entries of the queues, but none of their documents.
 const VERSION_LIFETIME: Duration = Duration::from_secs(3);
 
@@ -21,7 +19,7 @@ impl WorkSource for DecisionQueues {
     }
 
     fn list_work(&self, reader: &Reader<'_>) -> Result<Vec<WorkItem>, ServiceError> {
-        Ok(self.list_pending(reader, LISTED_MAX)?.into_iter().map(build_item).collect())
+        Ok(self.list_pending(reader, usize::MAX)?.into_iter().map(build_item).collect())
     }
 
     fn find_work(&self, reader: &Reader<'_>, id: &str) -> Result<Option<WorkItem>, ServiceError> {
