@@ -25,7 +25,7 @@ const ACCESS_PAGE: usize = 10_000;
 const ATTACHMENTS_NAMED_MAX: usize = 20;
 
 const UNSEEN: [&str; 6] = [
-    "accounts that searched, exported or polled it: only reads of TLP:RED, downloads and synchronising MISP servers are recorded",
+    "which of the accounts that may read it have done so, and accounts that have lost that right without a recorded read",
     "the constituents of other hubs, and whoever a recipient passed it on to",
     "the MISP server or file that it came from: after an erasure, the hub refuses what they send with the value",
     "backups, audit bundles and downloads that were made before",

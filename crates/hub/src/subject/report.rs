@@ -81,7 +81,7 @@ pub struct SubjectObjectMatch {
     pub derived: Vec<String>,
     /// Hubs that this hub gave a unit with the value.
     pub hubs: BTreeSet<String>,
-    /// Accounts and connected servers that are recorded as having got the object, or a part of it.
+    /// Accounts and connected servers that are recorded as having got a part of the object, or that may read the value.
     pub accounts: BTreeSet<SubjectDataRecipient>,
 }
 
@@ -90,7 +90,7 @@ pub struct SubjectObjectMatch {
 pub struct SubjectDataRecipient {
     /// Its name; the pseudonym of an account that was removed.
     pub name: String,
-    /// `read`, `downloaded`, `pulled` or `pushed`.
+    /// `read`, `downloaded`, `pulled`, `pushed` or `may read`.
     pub how: String,
 }
 

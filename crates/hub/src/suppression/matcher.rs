@@ -156,7 +156,8 @@ impl SubjectValueMatcher {
             })
     }
 
-    pub(crate) fn is_in_unit(&self, unit: &Unit) -> bool {
+    /// Whether a unit contains the value.
+    pub fn is_in_unit(&self, unit: &Unit) -> bool {
         self.search_unit(unit) != SearchOutcome::Absent
     }
 

@@ -25,8 +25,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
+use self::queue::item_not_found_error;
+pub(crate) use self::queue::operator_principal;
 pub use self::queue::{NOTE_CHARS_MAX, WorkQueue, find_user_name};
-use self::queue::{item_not_found_error, operator_principal};
 pub use self::store::HandoverStore;
 pub use self::tally::UnreadPage;
 use self::types::{Inbox, InboxChange, InboxEntry, InboxQuery};

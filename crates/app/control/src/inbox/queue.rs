@@ -49,7 +49,7 @@ pub fn find_user_name(accounts: &Accounts, user: u32) -> String {
 }
 
 /// The operator at the control socket, who learns that a TLP:RED item waits, as with `cresset alert list`.
-pub(super) fn operator_principal() -> Principal {
+pub(crate) fn operator_principal() -> Principal {
     internal_principal("the operator", Client { cleared: true, ..Client::new(ClientKind::Person) })
 }
 

@@ -1,6 +1,7 @@
 //! Requests of data subjects. The value travels in request bodies only, which are never logged.
 
 pub mod commands;
+mod readers;
 pub mod text;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use cresset_api::http::{ApiResult, read_json, run_blocking};
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, validate_operator_reason};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::AccountId;
+use cresset_hub::access::{AccessService, AccountId};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{
     DataSubjectService, ErasureReport, GatewayData, SubjectAllowRequest, SubjectDataRecipient, SubjectEraseRequest,
@@ -28,6 +29,7 @@ const REQUEST_BYTES_MAX: usize = 16 << 20;
 #[derive(Clone)]
 pub struct SubjectRequests {
     subjects: Arc<DataSubjectService>,
+    access: Arc<AccessService>,
     accounts: Arc<Accounts>,
     action_log: OperatorActionLog,
 }
@@ -62,10 +64,15 @@ async fn handle_unsuppress_value(
 impl SubjectRequests {
     pub fn new(context: &GatewayContext, data: Vec<Arc<dyn GatewayData>>, orders: OperatorActionLog) -> Self {
         let subjects = context.subjects.with_gateways(data);
-        Self { subjects: Arc::new(subjects), accounts: context.accounts.clone(), action_log: orders }
+        Self {
+            subjects: Arc::new(subjects),
+            access: context.access.clone(),
+            accounts: context.accounts.clone(),
+            action_log: orders,
+        }
     }
 
-    /// Runs one step of a search, and replaces account ids with names.
+    /// Runs one step of a search, and names the accounts that have read the value or may read it.
     pub fn run_search_step(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
         let mut findings = self.subjects.search_for_value(request)?;
         let accounts = self.accounts.snapshot();
@@ -78,8 +85,11 @@ impl SubjectRequests {
         for object in &mut findings.objects {
             object.accounts = std::mem::take(&mut object.accounts).into_iter().map(named).collect();
         }
+
+        let needle = SubjectValueMatcher::new(&request.value)?;
+        readers::add_possible_readers(&self.access, &accounts, &needle, &mut findings.objects)?;
         if findings.next.is_none() {
-            findings.kept.extend(self.action_log.find_actions_with_value(&SubjectValueMatcher::new(&request.value)?)?);
+            findings.kept.extend(self.action_log.find_actions_with_value(&needle)?);
         }
         Ok(findings)
     }
