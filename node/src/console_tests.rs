@@ -8,6 +8,7 @@ mod lists;
 mod objects;
 mod provider;
 mod roles;
+mod subjects;
 mod warnings;
 mod writing;
 
@@ -222,8 +223,8 @@ async fn the_health_page_names_the_setting_if_pap_empties_the_block_lists() {
 async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
     let bench = Bench::start().await;
     bench.require_second_person().await;
-    let first = bench.person(&[Publishes]).await;
-    let second = bench.person(&[Publishes]).await;
+    let first = bench.sign_in_by_link_of(1_001, AccountKind::Person, &[Publishes]).await;
+    let second = bench.sign_in_by_link_of(1_002, AccountKind::Person, &[Publishes]).await;
     let contribution = bench.contribute(2, "green");
     let file = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
     for (number, plan) in [(1, file), (2, first.submit(&contribution, &[("action", "plan")]).await)] {
@@ -247,7 +248,7 @@ async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
         let record = bench.record(number).unwrap();
         assert_eq!(record.check_approval(), Ok(()));
         let approval = record.approval.unwrap();
-        assert_eq!((approval.publisher, approval.approvers[0].user), (first.user, second.user));
+        assert_eq!((approval.publisher, approval.approvers[0].user), (1_001, 1_002));
         assert_eq!(first.post(&plan, &release).await.status, StatusCode::NOT_FOUND);
     }
     assert_eq!(first.get(&contribution).await.status, StatusCode::NOT_FOUND);

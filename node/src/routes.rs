@@ -57,7 +57,7 @@ async fn issue_console_sign_in_link(
         ServiceError::usage_error("the console is off")
             .with_hint("set `listen = \"127.0.0.1:8444\"` in [console], and reload or restart the hub")
     })?;
-    let link = cresset_tasks::block_in_place(|| console.issue_sign_in_link(&request))?;
+    let link = cresset_tasks::block_in_place(|| console.issue_sign_in_link(user, &request))?;
     tracing::info!(user, account = link.account, "made a sign-in link for the console");
     action_log.record_action(user, format!("console link {}", link.account), String::new());
     Ok(Json(link))

@@ -33,6 +33,10 @@ export async function newPage(browser, origin, options = {}) {
 /** Signs in with a link from the command line. */
 export async function signIn(browser, hub, account, options) {
   const { url } = await hub.cresset("console", "link", account);
+  return followSignInLink(browser, url, account, options);
+}
+
+export async function followSignInLink(browser, url, account, options) {
   const page = await newPage(browser, new URL(url).origin, options);
   await page.goto(url);
   await press(page, `Continue as ${account}`);

@@ -38,6 +38,13 @@ class Hub {
     return JSON.parse(stdout);
   }
 
+  /** Runs a command as another Unix user, which needs root. */
+  async cressetAsColleague(...parameters) {
+    const colleague = ["--reuid", "65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"];
+    const { stdout } = await run("setpriv", [...colleague, program("cresset"), "--config", this.config, "--json", ...parameters]);
+    return JSON.parse(stdout);
+  }
+
   /** Writes a file into the hub's folder and returns its path. */
   async write(name, content) {
     const path = join(this.directory, name);

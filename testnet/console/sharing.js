@@ -1,7 +1,7 @@
 // Searching, releasing and withdrawing, by keyboard, without scripts and at 320 pixels.
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { BARE, close, press, shows, signIn, text } from "./browser.js";
+import { BARE, close, followSignInLink, press, shows, signIn, text } from "./browser.js";
 import { inspect } from "./pages.js";
 import { HOSTILE, event } from "./traffic.js";
 
@@ -24,7 +24,9 @@ export async function searchFindsADefangedValue({ browser, at }) {
 
 export async function aSecondPersonReleasesAndTheFirstWithdraws({ browser, at, ee }) {
   await at.cresset("policy", "adopt", FOUR_EYES, "--reason", "two people for strict labels");
-  const [first, second] = [await signIn(browser, at, "duty-officer", BARE), await signIn(browser, at, "team-lead", BARE)];
+  const first = await signIn(browser, at, "duty-officer", BARE);
+  const { url } = await at.cressetAsColleague("account", "link", "team-lead");
+  const second = await followSignInLink(browser, url, "team-lead", BARE);
   const onlooker = await signIn(browser, at, "team-lead");
   const look = async (name, url) => (await onlooker.goto(url)) && assert.deepEqual(await inspect(onlooker, name), []);
   const confirm = async (page, action) => {

@@ -95,8 +95,13 @@ impl Bench {
 
     /// Creates an account and signs in with a link.
     pub(super) async fn sign_in(&self, kind: AccountKind, rights: &[TestPermission]) -> Browser {
+        self.sign_in_by_link_of(1_001, kind, rights).await
+    }
+
+    /// Creates an account and signs in with a link that the Unix user `maker` has made.
+    pub(super) async fn sign_in_by_link_of(&self, maker: u32, kind: AccountKind, rights: &[TestPermission]) -> Browser {
         let id = self.account(kind, rights).id;
-        let link = self.console.issue_sign_in_link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
+        let link = self.console.issue_sign_in_link(maker, &LinkRequest { account: Some(id.to_string()) }).unwrap().url;
         let form = [("code", link.split_once("code=").unwrap().1)];
         Browser::sign_in(id, self.console.build_router(), "/signin/link", &form).await
     }

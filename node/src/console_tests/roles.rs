@@ -128,3 +128,21 @@ async fn a_claim_that_the_id_token_lacks_comes_from_user_info() {
     let browser = bench.by_oidc("analyst-1").await;
     assert!(browser.get("/release").await.status.is_success());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_links_of_one_operator_are_one_person() {
+    let bench = Bench::start().await;
+    bench.require_second_person().await;
+    let first = bench.person(&[Publishes]).await;
+    let second = bench.person(&[Publishes]).await;
+    let plan = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
+    let digest = first.digest(&plan).await;
+    let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
+
+    second.submit(&plan, &approve).await;
+    assert!(first.get(&plan).await.text().contains("count as one person"));
+    assert!(first.post(&plan, &release).await.text().contains("only the publisher"));
+    assert!(bench.record(1).is_none());
+
+    assert!(bench.certified().await.follow(&plan, &release).await.contains("<b>Released</b>"));
+}

@@ -84,9 +84,9 @@ impl Console {
         Self { listener: Mutex::new(Some(listener)), ..self }
     }
 
-    /// Issues a one-time sign-in link. This call blocks.
-    pub fn issue_sign_in_link(&self, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
-        signin::issue_link(&self.site, &self.sign_in.url, request)
+    /// Issues a one-time sign-in link for the Unix user `maker`. This call blocks.
+    pub fn issue_sign_in_link(&self, maker: u32, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
+        signin::issue_link(&self.site, &self.sign_in.url, maker, request)
     }
 
     /// Returns the router with all console routes.

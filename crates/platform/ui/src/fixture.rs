@@ -9,7 +9,6 @@ use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::access::AccountId;
-use cresset_hub::log::two_person::SignInMethod;
 use tower::ServiceExt;
 use url::form_urlencoded::Serializer;
 
@@ -40,7 +39,8 @@ impl Browser {
     /// Signed in with an account.
     pub fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
         let site = ConsoleSite::new(context, None, Layout::default());
-        let session = site.sessions.issue_secret(SecretPurpose::Session, account, SignInMethod::Link).unwrap();
+        let session =
+            site.sessions.issue_secret(SecretPurpose::Session, account, crate::frame::SignIn::default()).unwrap();
         let (_, cookie) = site.build_set_cookie_header("session", &session.reveal());
         Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive_for_label("form") }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_api::caller::Caller;
 use cresset_api::plans::{PlanApprovalService, PlanQuery};
 use cresset_control::review::types::ReviewAnswerRequest;
 use cresset_hub::access::{Reader, Visibility};
@@ -17,6 +18,7 @@ use cresset_policy::Engine;
 use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_ui::SignIn;
 
 use super::blocking::describe_unblocked_values;
 use super::documents::{
@@ -173,7 +175,7 @@ impl ConsoleReleasePlanner {
     pub(crate) fn approve_plan(
         &self,
         reader: &Reader<'_>,
-        method: SignInMethod,
+        sign_in: SignIn,
         id: u64,
         digest: &str,
     ) -> Result<(), ServiceError> {
@@ -185,7 +187,8 @@ impl ConsoleReleasePlanner {
                 .with_hint("a second person signs in and approves it"));
         }
         let (query, body) = encode_plan_request(&plan);
-        self.approvals.record_approval_by_user(derive_reader_user_number(reader), method, query, &body).map(drop)
+        let person = sign_in.identify_person(&reader.principal().account);
+        self.approvals.record_approval_by_user(person, sign_in.method, query, &body).map(drop)
     }
 
     /// Publishes the release plan `id`, or fails without releasing anything. `digest` identifies the plan that the
@@ -193,7 +196,7 @@ impl ConsoleReleasePlanner {
     pub(crate) fn publish_confirmed_plan(
         &self,
         reader: &Reader<'_>,
-        method: SignInMethod,
+        sign_in: SignIn,
         id: u64,
         digest: &str,
         is_text_read: bool,
@@ -209,13 +212,13 @@ impl ConsoleReleasePlanner {
 
         // The operator must be able to see all that the plan replaces, and the two-person rule must be met.
         self.check_replaced_objects_fully_visible(reader, &plan)?;
-        self.enforce_two_person_rule(method, &plan.plan)?;
+        self.enforce_two_person_rule(sign_in.method, &plan.plan)?;
 
         // Remove the plan first, so that a double click releases it only once.
         if !self.plans.pending.remove(id) {
             return Err(not_found_error());
         }
-        let result = self.execute_plan(reader, &plan);
+        let result = self.execute_plan(reader, sign_in, &plan);
         if result.is_err() {
             // Put the plan back, so that the operator can try again.
             self.plans.pending.add(plan)?;
@@ -398,10 +401,20 @@ impl ConsoleReleasePlanner {
         Ok(plan)
     }
 
-    fn execute_plan(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishResponse, ServiceError> {
+    fn execute_plan(
+        &self,
+        reader: &Reader<'_>,
+        sign_in: SignIn,
+        plan: &PendingPlan,
+    ) -> Result<PublishResponse, ServiceError> {
+        // An auditor compares the publisher of such a release with its approvers.
+        let needs_two_people = plan.plan.objects.iter().any(|object| object.table.needs_second_person());
+        let account = &reader.principal().account;
+        let publisher = if needs_two_people { sign_in.identify_person(account) } else { derive_user_number(account) };
+
         if let PlanOrigin::Contribution(id) = plan.input.origin {
             return block_on(self.queues.submissions.publish_contribution_with_plan(
-                identify_caller(reader),
+                Caller { uid: Some(publisher) },
                 id,
                 plan.file.clone(),
             ));
@@ -414,7 +427,7 @@ impl ConsoleReleasePlanner {
             && describe_visible_changes(reader, &affected)?.len() == affected.len();
         let query =
             PublishQuery { plan_bytes, hold_s: plan.options.hold_s, confirm_withdrawals, ..PublishQuery::default() };
-        block_on(self.documents.publisher.publish(Some(derive_reader_user_number(reader)), body, query))
+        block_on(self.documents.publisher.publish(Some(publisher), body, query))
     }
 
     fn explain_decisions_per_hub(&self, engine: &Engine, table: &ReleaseAudit) -> Vec<HubPlan> {

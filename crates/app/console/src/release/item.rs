@@ -5,9 +5,10 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::log::two_person::SignInMethod;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, Viewer, render_with_status};
+use cresset_ui::{
+    DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, SignIn, Viewer, render_with_status,
+};
 
 use super::{case, options_form, outcome, plan};
 use crate::navigation;
@@ -83,11 +84,11 @@ pub(super) async fn handle_item_action(
     let action = PendingItemAction::from_form(&mut form, kind, id)?;
     if form.is_valid() {
         let operations = operations.clone();
-        let method = viewer.method;
+        let sign_in = viewer.sign_in;
 
         // Run the action with the viewer's access rights. The extra `Ok` keeps a refusal from becoming an error
         // page, so that it can be shown in the form.
-        let result = viewer.read(move |reader| Ok(action.execute(&operations, reader, method, kind, id))).await?;
+        let result = viewer.read(move |reader| Ok(action.execute(&operations, reader, sign_in, kind, id))).await?;
         match result {
             Ok(result) => return render_action_result(&viewer, result),
             Err(error) => form.add_service_error("", error)?,
@@ -212,12 +213,12 @@ impl PendingItemAction {
 
     /// Carries out an operator's action on item `id` of the queue `kind`, and says what the browser shows next.
     /// Publishing takes up to three actions: make a plan of which hub gets what, have it approved, and release it.
-    /// `method` is how the operator signed in, which is checked where two people must agree.
+    /// `sign_in` is how the operator signed in, which is checked where two people must agree.
     fn execute(
         self,
         operations: &OperatorServices,
         reader: &Reader<'_>,
-        method: SignInMethod,
+        sign_in: SignIn,
         kind: PendingKind,
         id: u64,
     ) -> Result<ActionResult, ServiceError> {
@@ -239,12 +240,12 @@ impl PendingItemAction {
 
             // In both remaining actions, `digest` identifies the exact plan that the operator saw.
             Self::Approve(digest) => {
-                releases.approve_plan(reader, method, id, &digest)?;
+                releases.approve_plan(reader, sign_in, id, &digest)?;
                 ActionResult::Redirect(kind.path(id))
             }
             Self::Release { digest, is_text_read } => {
                 let form = releases.find_source_form(id);
-                let response = releases.publish_confirmed_plan(reader, method, id, &digest, is_text_read)?;
+                let response = releases.publish_confirmed_plan(reader, sign_in, id, &digest, is_text_read)?;
 
                 // A delayed release can still be cancelled on its own page.
                 if let Some(hold) = response.hold {

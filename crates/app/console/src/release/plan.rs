@@ -72,9 +72,11 @@ impl PlanPermissions {
 
         // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
         let user = derive_user_number(&viewer.account.id);
+        let person = viewer.sign_in.identify_person(&viewer.account.id);
         let needs_two_people = !plan.second_person.is_empty();
-        let needs_sign_in = needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.method);
-        let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == user);
+        let needs_sign_in =
+            needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.sign_in.method);
+        let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == person);
         let may_decide = viewer.may_make_changes() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
 
         Self {

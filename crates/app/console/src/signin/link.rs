@@ -5,20 +5,20 @@ use std::sync::Arc;
 use cresset_control::console::types::{LinkRequest, SignInLink};
 use cresset_gateway::accounts::{Account, AccountIndex};
 use cresset_hub::error::ServiceError;
-use cresset_hub::log::two_person::SignInMethod;
-use cresset_ui::{ConsoleSite, Role, SecretPurpose};
+use cresset_ui::{ConsoleSite, Role, SecretPurpose, SignIn};
 
 const LISTED_MAX: usize = 20;
 
-/// Issues a one-time sign-in link. This call blocks.
+/// Issues a one-time sign-in link for the Unix user `maker`. This call blocks.
 pub(crate) fn issue_sign_in_link(
     site: &ConsoleSite,
     url: &str,
+    maker: u32,
     request: &LinkRequest,
 ) -> Result<SignInLink, ServiceError> {
     let account = find_sign_in_account(&site.context.accounts.snapshot(), request.account.as_deref())?;
     let expires = site.context.hub.now().0.saturating_add(SecretPurpose::Link.lifetime_s());
-    let code = site.sessions.issue_secret(SecretPurpose::Link, &account.id, SignInMethod::Link)?;
+    let code = site.sessions.issue_secret(SecretPurpose::Link, &account.id, SignIn::from_link(maker))?;
     let url = format!("{url}/signin/link?code={}", code.reveal());
     Ok(SignInLink { url, account: account.id.to_string(), name: account.name.clone(), expires })
 }

@@ -11,9 +11,9 @@ use axum::response::{AppendHeaders, IntoResponse, Redirect};
 use axum::routing::{get, post};
 use axum_server::tls::TlsInfo;
 use cresset_gateway::accounts::Account;
-use cresset_hub::log::two_person::SignInMethod;
 use cresset_ui::{
-    ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, render, render_with_status,
+    ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, SignIn, render,
+    render_with_status,
 };
 use data_encoding::BASE64URL_NOPAD;
 
@@ -84,7 +84,7 @@ async fn sign_in_by_link(State(state): State<Arc<SignInState>>, headers: HeaderM
     let Some(link) = SessionSecret::parse(form.text("code")) else { return state.render_refusal(USED_LINK) };
     let site = state.site.clone();
     match cresset_tasks::spawn_blocking(move || site.sessions.redeem_link(&link)).await?? {
-        Some(account) => state.start_session(account, SignInMethod::Link, "/").await,
+        Some((account, sign_in)) => state.start_session(account, sign_in, "/").await,
         None => state.render_refusal(USED_LINK),
     }
 }
@@ -97,7 +97,7 @@ async fn sign_in_by_certificate(
 ) -> PageResult {
     let form = state.parse_same_origin_form(&headers, &body)?;
     match state.find_certificate_holder(&extensions) {
-        Some(account) => state.start_session(account, SignInMethod::Certificate, form.text("next")).await,
+        Some(account) => state.start_session(account, SignIn::CERTIFICATE, form.text("next")).await,
         None => state.render_refusal("Your browser did not present a certificate that belongs to an account here."),
     }
 }
@@ -150,7 +150,7 @@ async fn handle_provider_callback(
 
     // Send the user on to the page that they first asked for.
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
-    state.start_session(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
+    state.start_session(account, SignIn::OIDC, str::from_utf8(&next).unwrap_or_default()).await
 }
 
 impl SignInState {
@@ -179,7 +179,7 @@ impl SignInState {
         self.site.context.accounts.snapshot().find_by_client_certificate(certificate).cloned()
     }
 
-    async fn start_session(&self, account: Arc<Account>, method: SignInMethod, next: &str) -> PageResult {
+    async fn start_session(&self, account: Arc<Account>, sign_in: SignIn, next: &str) -> PageResult {
         if Role::from_account(&account).is_none() {
             return self.render_refusal("The console is for people of the hub's own organisation and for auditors.");
         }
@@ -187,9 +187,9 @@ impl SignInState {
         let site = self.site.clone();
         let id = account.id;
         let session =
-            cresset_tasks::spawn_blocking(move || site.sessions.issue_secret(SecretPurpose::Session, &id, method))
+            cresset_tasks::spawn_blocking(move || site.sessions.issue_secret(SecretPurpose::Session, &id, sign_in))
                 .await??;
-        tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
+        tracing::info!(target: "cresset::access", account = %id, method = sign_in.method.name(), "signed in to the console");
         let cookies = [
             self.site.build_set_cookie_header("session", &session.reveal()),
             self.site.build_set_cookie_header("signin", ""),

@@ -30,9 +30,11 @@ async fn a_link_signs_in_once_and_survives_a_preview() {
     let hub = TestGateway::start().await;
     let (console, router) = console(&hub);
     hub.account(AccountKind::Organisation, &[]);
-    assert!(console.issue_sign_in_link(&LinkRequest::default()).unwrap_err().hint.unwrap().contains("--kind person"));
+    assert!(
+        console.issue_sign_in_link(1_001, &LinkRequest::default()).unwrap_err().hint.unwrap().contains("--kind person")
+    );
     account(&hub, AccountKind::Person, &[]);
-    let url = console.issue_sign_in_link(&LinkRequest::default()).unwrap().url;
+    let url = console.issue_sign_in_link(1_001, &LinkRequest::default()).unwrap().url;
     let path = url.strip_prefix("http://127.0.0.1:1").unwrap();
     let code = url.split_once('=').unwrap().1;
     assert!(hub.files_containing(code).is_empty());

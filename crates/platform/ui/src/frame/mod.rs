@@ -25,6 +25,6 @@ pub use notice::Notice;
 pub use page::{NavLink, Page, render, render_with_status};
 pub use pivot::{Pivot, PivotLinkCodec};
 pub use role::Role;
-pub use sessions::{SecretPurpose, SessionSecret, Sessions};
+pub use sessions::{SecretPurpose, SessionSecret, Sessions, SignIn};
 pub use site::ConsoleSite;
 pub use viewer::Viewer;

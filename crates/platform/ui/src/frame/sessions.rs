@@ -8,7 +8,7 @@ use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::log::two_person::SignInMethod;
+use cresset_hub::log::two_person::{SignInMethod, derive_user_number};
 use data_encoding::BASE64URL_NOPAD;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -76,13 +76,40 @@ impl SessionSecret {
     }
 }
 
+/// How somebody has signed in, which decides whom a two-person rule sees.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SignIn {
+    /// The kind of proof.
+    pub method: SignInMethod,
+    /// For a link, the Unix user who made it.
+    link_maker: u32,
+}
+
+impl SignIn {
+    /// With a client certificate.
+    pub const CERTIFICATE: Self = Self { method: SignInMethod::Certificate, link_maker: 0 };
+    /// By OpenID Connect.
+    pub const OIDC: Self = Self { method: SignInMethod::Oidc, link_maker: 0 };
+
+    /// By a link that the Unix user `link_maker` has made.
+    pub fn from_link(link_maker: u32) -> Self {
+        Self { method: SignInMethod::Link, link_maker }
+    }
+
+    /// The user number under which a two-person rule counts and records the session. An operator can make a link for
+    /// any account, so a link proves only that operator.
+    pub fn identify_person(self, account: &AccountId) -> u32 {
+        if self.method == SignInMethod::Link { self.link_maker } else { derive_user_number(account) }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct StoredSession {
     account: String,
     expires: u64,
-    /// Defaults to `Link` for sessions stored by earlier releases.
-    #[serde(default)]
-    method: SignInMethod,
+    #[serde(flatten)]
+    sign_in: SignIn,
 }
 
 /// All sessions and links of a hub. Every call blocks.
@@ -111,7 +138,7 @@ impl Sessions {
         &self,
         purpose: SecretPurpose,
         account: &AccountId,
-        method: SignInMethod,
+        sign_in: SignIn,
     ) -> Result<SessionSecret, ServiceError> {
         let secret = SessionSecret::generate()?;
         let account = account.to_string();
@@ -120,7 +147,7 @@ impl Sessions {
         let existing = self.list_account_secrets_by_expiry(purpose, &account)?;
         let deletions = existing.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
 
-        let entry = StoredSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
+        let entry = StoredSession { account, sign_in, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
         let insertion = (derive_storage_key(purpose, &secret), serde_json::to_vec(&entry).ok());
         self.entries.commit_changes(deletions.chain([insertion]))?;
         Ok(secret)
@@ -150,7 +177,7 @@ impl Sessions {
         &self,
         purpose: SecretPurpose,
         secret: &SessionSecret,
-    ) -> Result<Option<(Arc<Account>, SignInMethod)>, ServiceError> {
+    ) -> Result<Option<(Arc<Account>, SignIn)>, ServiceError> {
         let Some(stored) = self.entries.get(&derive_storage_key(purpose, secret))? else { return Ok(None) };
         let account = self.resolve_valid_session(&stored);
         if account.is_none() {
@@ -159,12 +186,12 @@ impl Sessions {
         Ok(account)
     }
 
-    /// Consumes a one-time link, and returns its account.
-    pub fn redeem_link(&self, link: &SessionSecret) -> Result<Option<Arc<Account>>, ServiceError> {
+    /// Consumes a one-time link, and returns its account and its maker.
+    pub fn redeem_link(&self, link: &SessionSecret) -> Result<Option<(Arc<Account>, SignIn)>, ServiceError> {
         let _guard = self.redeeming.lock();
-        let Some((account, _)) = self.resolve_or_expire_secret(SecretPurpose::Link, link)? else { return Ok(None) };
+        let Some(found) = self.resolve_or_expire_secret(SecretPurpose::Link, link)? else { return Ok(None) };
         self.revoke_secret(SecretPurpose::Link, link)?;
-        Ok(Some(account))
+        Ok(Some(found))
     }
 
     pub(super) fn revoke_secret(&self, purpose: SecretPurpose, secret: &SessionSecret) -> Result<(), ServiceError> {
@@ -184,11 +211,11 @@ impl Sessions {
         Ok(())
     }
 
-    fn resolve_valid_session(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
+    fn resolve_valid_session(&self, stored: &[u8]) -> Option<(Arc<Account>, SignIn)> {
         let entry =
             serde_json::from_slice::<StoredSession>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
         let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();
-        account.is_enabled().then_some((account, entry.method))
+        account.is_enabled().then_some((account, entry.sign_in))
     }
 }
 

@@ -7,14 +7,13 @@ use axum::http::request::Parts;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::{Caller, GatewayContext, NavEntry, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
-use cresset_hub::log::two_person::SignInMethod;
 
 use super::error::PageError;
 use super::notice::Notice;
 use super::page::{FORM_TOKEN, Page};
 use super::pivot::PivotLinkCodec;
 use super::role::Role;
-use super::sessions::{SecretPurpose, SessionSecret};
+use super::sessions::{SecretPurpose, SessionSecret, SignIn};
 use super::site::ConsoleSite;
 
 /// The signed-in user, as an extractor for handlers. Auditors can reach only `/log` and the paths below it.
@@ -25,7 +24,7 @@ pub struct Viewer {
     /// Its role.
     pub role: Role,
     /// How it signed in.
-    pub method: SignInMethod,
+    pub sign_in: SignIn,
     pub(crate) site: Arc<ConsoleSite>,
     pub(crate) session: SessionSecret,
     /// The notice that the request's address names.
@@ -120,8 +119,8 @@ impl Viewer {
     ) -> Result<Option<Self>, PageError> {
         let look_up = move || {
             let found = site.sessions.resolve_or_expire_secret(SecretPurpose::Session, &session)?;
-            let Some((account, method)) = found else { return Ok(None) };
-            Ok(Role::from_account(&account).map(|role| Self { account, role, method, site, session, notice: None }))
+            let Some((account, sign_in)) = found else { return Ok(None) };
+            Ok(Role::from_account(&account).map(|role| Self { account, role, sign_in, site, session, notice: None }))
         };
         cresset_tasks::spawn_blocking(look_up).await?
     }
