@@ -58,7 +58,7 @@ jobs:
       # Debian 12's Node.js is too old for the browser tests.
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/cache@v5
         with:
           # The build refers to the prebuilt libraries, so both are restored together.

@@ -22,7 +22,7 @@ pub(crate) fn format_date(at: UnixSeconds) -> String {
 /// Parses a date as midnight UTC.
 pub(crate) fn parse_date(text: &str) -> Result<UnixSeconds, String> {
     let date: jiff::civil::Date = text.parse().map_err(|_| "expected a date such as 2027-12-31".to_owned())?;
-    let start = date.to_zoned(jiff::tz::TimeZone::UTC).map_err(|error| error.to_string())?;
+    let start = date.to_zoned_datetime(jiff::tz::TimeZone::UTC).map_err(|error| error.to_string())?;
     let seconds = u64::try_from(start.timestamp().as_second());
     seconds.map(UnixSeconds).map_err(|_| "expected a date after 1970".to_owned())
 }

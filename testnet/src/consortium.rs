@@ -88,7 +88,7 @@ impl<'a> Consortium<'a> {
     ) -> Result<Vec<String>> {
         let agreement = self.topology.root.join(format!("agreement-{name}.txt"));
         std::fs::write(&agreement, format!("The agreement of {} with {name}.\n", self.name))?;
-        let until = jiff::Zoned::now().date().checked_add(jiff::Span::new().years(1))?;
+        let until = jiff::ZonedDateTime::now().date().checked_add(jiff::Span::new().years(1))?;
         let settings = [
             ("partner", id.to_owned()),
             ("partner-hub", self.hub(hub).site.country.clone()),

@@ -79,7 +79,7 @@ fn parse_period_relative_to_now(text: &str) -> Result<Period, String> {
 
 /// Unix time, or ISO 8601, which is in UTC unless it has an offset.
 fn parse_time(text: &str) -> Option<UnixSeconds> {
-    let utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let utc = || Some(text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp());
     parse_unit_count_as_seconds(text, 1)
         .map(UnixSeconds)
         .or_else(|| text.parse().ok().or_else(utc).map(to_unix_seconds))

@@ -124,7 +124,7 @@ impl Locale {
 
     /// The day of a time in the reader's zone, as `2027-03-01`.
     pub fn to_local_day(&self, seconds: u64) -> String {
-        to_timestamp(seconds).to_zoned(self.zone_or_utc()).date().to_string()
+        to_timestamp(seconds).to_zoned_datetime(self.zone_or_utc()).date().to_string()
     }
 
     /// Writes POSIX seconds in the reader's zone, as in `2027-03-01 14:05 CET`.
@@ -141,7 +141,7 @@ impl Locale {
     }
 
     fn format_timestamp(&self, time: Timestamp) -> String {
-        let local = time.to_zoned(self.zone_or_utc());
+        let local = time.to_zoned_datetime(self.zone_or_utc());
         let message = self.message("date-time").with("date", self.format_date(local.date()));
         message.with("time", local.strftime("%H:%M")).with("zone", local.strftime("%Z")).to_string()
     }

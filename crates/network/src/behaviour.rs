@@ -1,5 +1,7 @@
 //! The libp2p protocols of a connection. A limited session, such as a suspended hub's, has only roster sync and ping.
 
+#![allow(unreachable_code, reason = "the derive macro forwards the events of behaviours that have none")]
+
 use std::time::Duration;
 
 use cresset_protocol::ids::ConsortiumId;

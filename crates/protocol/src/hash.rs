@@ -69,7 +69,7 @@ fn to_array(output: impl AsRef<[u8]>) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
-    use ::hmac::{Hmac, Mac};
+    use ::hmac::{Hmac, KeyInit, Mac};
     use sha2::{Digest, Sha256};
 
     use super::{HmacKey, JOINED_BYTES_MAX, sha256};

@@ -226,6 +226,6 @@ fn normalise_country_code(text: &str) -> String {
 }
 
 fn parse_time(text: &str) -> Option<u64> {
-    let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp());
     u64::try_from(text.parse::<Timestamp>().ok().or_else(in_utc)?.as_second()).ok()
 }

@@ -70,7 +70,7 @@ pub fn in_seconds(mut time: u64) -> u64 {
 
 /// Parses ISO 8601 into POSIX seconds, in UTC unless it has an offset. Times before 1970 give 0.
 fn parse_iso_time(text: &str) -> Option<u64> {
-    let local = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let local = || Some(text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp());
     let moment = text.parse::<Timestamp>().ok().or_else(local)?;
     Some(u64::try_from(moment.as_second()).unwrap_or(0))
 }
@@ -102,13 +102,14 @@ fn to_timestamp(seconds: u64) -> Timestamp {
 
 /// Parses a UTC date and time of day into POSIX seconds.
 pub(crate) fn parse_day_and_time(day: &str, time: &str) -> Option<u64> {
-    let moment = day.parse::<Date>().ok()?.to_datetime(time.parse::<Time>().ok()?).to_zoned(TimeZone::UTC).ok()?;
+    let moment =
+        day.parse::<Date>().ok()?.to_datetime(time.parse::<Time>().ok()?).to_zoned_datetime(TimeZone::UTC).ok()?;
     u64::try_from(moment.timestamp().as_second()).ok()
 }
 
 /// Formats the UTC date, as in MISP events.
 pub(crate) fn format_utc_date(seconds: u64) -> String {
-    to_timestamp(seconds).to_zoned(TimeZone::UTC).date().to_string()
+    to_timestamp(seconds).to_zoned_datetime(TimeZone::UTC).date().to_string()
 }
 
 fn to_whole_seconds(seconds: f64) -> Option<u64> {

@@ -4,7 +4,7 @@
 
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 

@@ -274,7 +274,7 @@ fn parse_uuid_field(element: &Value, key: &str) -> Option<ObjectUuid> {
 }
 
 fn parse_misp_time(time: &str) -> Option<u64> {
-    time.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second().try_into().ok()
+    time.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp().as_second().try_into().ok()
 }
 
 #[cfg(test)]

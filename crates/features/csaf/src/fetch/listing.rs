@@ -88,7 +88,7 @@ fn check_list_count(lists: &[AdvisoryList]) -> Result<()> {
 
 /// Returns the time at which `day` begins in UTC.
 fn compute_utc_day_start(day: Date) -> Option<Timestamp> {
-    day.to_zoned(TimeZone::UTC).ok().map(|start| start.timestamp())
+    day.to_zoned_datetime(TimeZone::UTC).ok().map(|start| start.timestamp())
 }
 
 /// Returns whether reading a list may have missed advisories that take their label from it.

@@ -37,7 +37,8 @@ pub(in crate::publish) fn resolve_retention_class(
 
 /// Reads `--destroy-by`: an RFC 3339 time, or a date, which means its start in UTC.
 pub(in crate::publish) fn parse_future_time(text: &str, now: UnixSeconds) -> Result<UnixSeconds, ServiceError> {
-    let start_of_day = || Some(Date::strptime("%Y-%m-%d", text).ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let start_of_day =
+        || Some(Date::strptime("%Y-%m-%d", text).ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp());
     let time = text.parse::<Timestamp>().ok().or_else(start_of_day).ok_or_else(|| {
         ServiceError::usage_error("invalid destroy-by time")
             .with_hint("use a form like 2027-06-30 or 2027-06-30T12:00:00Z")

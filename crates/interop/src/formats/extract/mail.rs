@@ -1,12 +1,11 @@
 //! The headers and decoded parts of a MIME message (RFC 2045, 2046).
 //!
-//! `mail-parser` decodes headers, transfer encodings and character sets. Its walk through the parts is not used: it limits neither
+//! `mail-parser` decodes headers and character sets. Its walk through the parts is not used: it limits neither
 //! their number nor their depth, drops the text around them, and replaces the bytes of an undeclared code page.
 
-use mail_parser::decoders::base64::base64_decode;
-use mail_parser::decoders::charsets::map::charset_decoder;
-use mail_parser::parsers::MessageStream;
-use mail_parser::{ContentType, Message, MessageParser, MimeHeaders};
+use encodify::{base64, qp};
+use mail_parser::decoders::charsets::charset_decoder;
+use mail_parser::{ContentType, HeaderForm, Message, MessageParser};
 
 use super::{CodePage, ExtractionError, Result, TextFragment, TextLocation, find_bytes};
 
@@ -82,8 +81,7 @@ pub(crate) fn parse_message(file: &[u8]) -> Result<Mail> {
 }
 
 pub(super) fn decode_quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
-    let (end, decoded) = MessageStream::new(bytes).decode_quoted_printable_mime(b"");
-    (end != usize::MAX).then(|| decoded.into_owned())
+    qp::BODY.decode(bytes).ok().map(Into::into)
 }
 
 impl Mail {
@@ -101,8 +99,7 @@ impl Mail {
 
         // Add a header, so that a part without headers still parses.
         let terminated = [b"MIME-Version: 1.0\n", head, b"\n\n"].concat();
-        let parser = MessageParser::new().with_mime_headers().default_header_text();
-        let headers = parser.parse_headers(&terminated).ok_or(ExtractionError::Damaged)?;
+        let headers = MessageParser::new().parse_headers(&terminated).ok_or(ExtractionError::Damaged)?;
         self.add_headers(&headers);
 
         // The parser replaces bytes that are not UTF-8. Keep the raw headers too, as they may restrict sharing.
@@ -171,8 +168,11 @@ impl Mail {
     /// Records the subject, and the other headers that could hold a label or personal data.
     fn add_headers(&mut self, message: &Message<'_>) {
         for header in message.headers() {
-            if let Some(value) = header.value().as_text() {
-                self.add_header(header.name(), value);
+            if header.value().as_content_type().is_some() {
+                continue;
+            }
+            if let Some(value) = header.parse_as(HeaderForm::Text).value().as_text().filter(|value| !value.is_empty()) {
+                self.add_header(header.raw_name(), value);
             }
         }
     }
@@ -217,14 +217,14 @@ fn hide_plain_text_alternatives(parts: &mut [MimePart]) {
 struct MediaType<'h> {
     kind: &'h str,
     subtype: &'h str,
-    header: Option<&'h ContentType<'h>>,
+    header: Option<ContentType<'h>>,
 }
 
 impl<'h> MediaType<'h> {
     fn from_headers(headers: &'h Message<'h>) -> Self {
         let header = headers.content_type();
-        let kind = header.map_or("text", ContentType::ctype);
-        let subtype = header.and_then(ContentType::subtype).unwrap_or("plain");
+        let kind = header.map_or("text", |header| header.ctype());
+        let subtype = header.and_then(|header| header.subtype()).unwrap_or("plain");
         Self { kind, subtype, header }
     }
 
@@ -241,7 +241,7 @@ impl<'h> MediaType<'h> {
 /// Decodes a MIME part that has no nested parts. Inline text gets the role `inline_role`.
 fn decode_part(headers: &Message<'_>, media_type: &MediaType<'_>, body: &[u8], inline_role: MimePartRole) -> MimePart {
     let file_name = headers.attachment_name().map(str::to_owned);
-    let is_attached = headers.content_disposition().is_some_and(ContentType::is_attachment);
+    let is_attached = headers.content_disposition().is_some_and(|header| header.is_attachment());
     let role = match (media_type.kind, media_type.subtype) {
         ("text", "vcard" | "x-vcard" | "calendar" | "rfc822-headers") => MimePartRole::Hidden,
         ("text", "plain" | "html") if !is_attached && file_name.is_none() => inline_role,
@@ -263,7 +263,7 @@ fn decode_content(headers: &Message<'_>, media_type: &MediaType<'_>, body: &[u8]
         return Err(ExtractionError::Damaged);
     }
 
-    let content = decode_body(body, headers.content_transfer_encoding().unwrap_or_default(), charset)?;
+    let content = decode_body(body, headers.root_part().content_transfer_encoding().unwrap_or_default(), charset)?;
     if media_type.parameter("format").eq_ignore_ascii_case("flowed") {
         let deletes_space = media_type.parameter("delsp").eq_ignore_ascii_case("yes");
         return Ok(join_flowed_lines(&content, deletes_space));
@@ -285,7 +285,7 @@ fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Ve
     let bytes = match transfer_encoding.trim().to_ascii_lowercase().as_str() {
         // The library drops an incomplete last group without an error.
         "base64" if body.iter().filter(|byte| !byte.is_ascii_whitespace()).count() % 4 != 0 => None,
-        "base64" => base64_decode(body),
+        "base64" => base64::MIME.decode(body).ok(),
         "quoted-printable" => decode_quoted_printable(body),
         "" | "7bit" | "7-bit" | "8bit" | "8-bit" | "binary" => Some(body.to_vec()),
         _ => return Err(ExtractionError::Binary),

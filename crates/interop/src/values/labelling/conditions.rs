@@ -106,7 +106,7 @@ fn parse_time(value: &str) -> Option<UnixSeconds> {
         Ok(time) => time,
         Err(_) if value.len() == "2027-01-15".len() => {
             let date = Date::strptime("%Y-%m-%d", value).ok()?;
-            date.to_zoned(TimeZone::UTC).ok()?.timestamp()
+            date.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp()
         }
         Err(_) => return None,
     };

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use data_encoding::HEXLOWER;
 use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
 
@@ -84,5 +85,5 @@ fn shorten_long_key_with_digest(key: String) -> String {
         return key;
     }
     let head = key.get(..key.floor_char_boundary(KEY_BYTES_MAX - 2 * Sha256::output_size())).unwrap_or_default();
-    format!("{head}{:x}", Sha256::digest(key.to_lowercase()))
+    format!("{head}{}", HEXLOWER.encode(&Sha256::digest(key.to_lowercase())))
 }

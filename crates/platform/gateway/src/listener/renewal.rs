@@ -49,7 +49,7 @@ impl ServerCertificate {
 
     /// Follows the files. While they are unreadable or do not fit together, the certificate in use stays.
     pub(super) async fn watch_for_renewal(self: Arc<Self>) -> Infallible {
-        let Some(files) = &self.files else { return std::future::pending().await };
+        let Some(files) = &self.files else { match std::future::pending::<Infallible>().await {} };
         let mut reported = None;
         loop {
             tokio::time::sleep(CHECK_PERIOD).await;
