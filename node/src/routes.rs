@@ -22,8 +22,7 @@ use crate::startup::Node;
 
 pub(crate) fn build_control_router(node: &Node, features: &Features, console: Option<Arc<Console>>) -> Router {
     let Node { control, services, .. } = node;
-    let block_lists = features.block_lists.clone();
-    let own = control.build_router(services, &features.context, &features.misp, block_lists, features.data.clone());
+    let own = control.build_router(services, &features.context, &features.misp, features.data.clone());
     features
         .all
         .iter()

@@ -25,7 +25,7 @@
 //! | [`access`] | Reads for one principal |
 //! | [`sightings`] | Recording and forwarding sightings |
 //! | [`sites`] | Declaring this country's sites |
-//! | [`detection`] | Whether an indicator is fit for detection, and its score |
+//! | [`detection`] | Whether a value is blocked or detected, and its score |
 //! | [`subject`] | Requests of data subjects |
 //! | [`imports`] | Publishing and withdrawing what came by transfer |
 //! | [`ingest`] | Open, admit, store |

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Router;
-use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::AccountAdmin;
 use cresset_hub::startup::HubServices;
@@ -32,11 +31,10 @@ impl ControlServices {
         services: &HubServices,
         context: &GatewayContext,
         misp: &Arc<MispGateway>,
-        block_lists: Arc<BlockLists>,
         data: Vec<Arc<dyn GatewayData>>,
     ) -> Router {
         // These three services need the gateway context, so they are built here.
-        let listing = BlockListExplainer { search: self.search.clone(), context: context.clone(), block_lists };
+        let listing = BlockListExplainer { search: self.search.clone(), context: context.clone() };
         let subjects = SubjectRequests::new(context, data, self.action_log.clone());
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
 

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::rc::Rc;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery};
@@ -67,7 +68,7 @@ pub struct LookupRow {
     pub value: String,
     /// The detected type, such as `IPv4 address`.
     pub kind: String,
-    /// The number of objects that contain the value, or else `matched`.
+    /// The number of objects that contain the value, or an indicator above it.
     pub objects: usize,
     /// Whether more objects contain the value than `objects` and `countries` cover.
     pub more: bool,
@@ -94,7 +95,7 @@ pub struct LookupRow {
     /// Whether the block lists have it. Only for a known value of a kind that they can have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocking: Option<Blocking>,
-    /// Up to five reports that the verdict rests on: first those that mark it for detection, the latest first.
+    /// Up to five of those objects: first those that mark it for detection, the latest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reports: Vec<ValueReport>,
 }
@@ -140,22 +141,25 @@ pub fn look_up_values(
 }
 
 /// Counts the objects of a value, and says who reported them and when.
-fn count_reports(reader: &Reader<'_>, finding: &Finding) -> Result<LookupRow, StoreError> {
-    let objects = Vec::from_iter(finding.counted.results.iter().map(|holder| &holder.object.row));
+fn count_reports(reader: &Reader<'_>, findings: &[Rc<Finding>]) -> Result<LookupRow, StoreError> {
+    let holders = findings.iter().flat_map(|finding| &finding.counted.results);
+    let mut objects = Vec::from_iter(holders.map(|holder| &holder.object.row));
+    objects.sort_unstable_by_key(|object| &object.uuid);
+    objects.dedup_by_key(|object| &object.uuid);
     let countries = BTreeSet::from_iter(objects.iter().filter_map(|object| object.country.clone()));
     let origins = BTreeSet::from_iter(objects.iter().filter_map(|object| object.imported_from.clone()));
 
     // If the limit cut the list short, the earliest or latest report may be missing. Fetch the first object from
     // each end of the order of arrival.
     let mut times = Vec::from_iter(objects.iter().map(|object| object.reported_at));
-    if finding.counted.more {
+    for finding in findings.iter().filter(|finding| finding.counted.more) {
         times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::OldestFirst)?);
         times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::NewestFirst)?);
     }
 
     Ok(LookupRow {
         objects: objects.len(),
-        more: finding.counted.more,
+        more: findings.iter().any(|finding| finding.counted.more),
         countries: countries.into_iter().collect(),
         imported_from: origins.into_iter().collect(),
         first_report: times.iter().copied().min(),
@@ -206,8 +210,8 @@ impl LookupRow {
 impl LookupTable {
     /// Builds a row without its value, and adds the objects that it names.
     fn build_row(&mut self, reader: &Reader<'_>, resolution: Resolution) -> Result<LookupRow, StoreError> {
-        let counts = resolution.counted.as_ref().map(|finding| count_reports(reader, finding)).transpose()?;
-        let mut holders: Vec<&Holder> = resolution.finding.iter().flat_map(|finding| &finding.holders).collect();
+        let counts = count_reports(reader, &resolution.known)?;
+        let mut holders: Vec<&Holder> = resolution.list_holders().collect();
         holders.sort_by_key(|holder| Reverse((holder.is_for_detection(), holder.object.row.reported_at)));
 
         let mut reports = Vec::new();
@@ -228,7 +232,7 @@ impl LookupTable {
             matched: resolution.matched,
             blocking: resolution.blocking,
             reports,
-            ..counts.unwrap_or_default()
+            ..counts
         })
     }
 

@@ -27,6 +27,7 @@ mod table;
 mod tests;
 mod verdict;
 mod view;
+mod zone;
 
 use std::sync::Arc;
 
@@ -49,7 +50,6 @@ use utoipa::IntoParams;
 
 pub(crate) use self::extract::BlockListExtract;
 use self::filter::BlockListFilter;
-pub use self::object::ListingStatus;
 use self::response::BlockListResponse;
 pub use self::service::BlockLists;
 pub use self::status::{BlockListStatus, GrowthAction, SourceStatus, WaitingObject};
@@ -64,7 +64,7 @@ pub(crate) struct BlockListParams {
     last: Option<String>,
     /// Nothing stricter than this label, for example `green`.
     tlp: Option<String>,
-    /// Minimum score, from 0 to 100. With 30, an address that only one hub reports drops out after 47 days.
+    /// Minimum score, from 0 to 100. Without it, the text list and the zone leave out stale values; 0 keeps them.
     min_score: Option<String>,
     /// Whether comments say why the list is empty or incomplete. The default is `false` for the text list, otherwise `true`.
     comments: Option<bool>,
@@ -110,12 +110,10 @@ fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> 
         return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
     }
 
-    // Omitting `tlp`, `min_score` or `last` adds no filter. The caller's access rights still apply.
+    // Omitting `tlp` or `last` adds no filter. The caller's access rights still apply.
     let tlp = parse_intake_options(params.tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
-    let min_score = match &params.min_score {
-        Some(text) => detection::parse_min_score(text).map_err(HttpError::bad_request)?,
-        None => 0,
-    };
+    let min_score = params.min_score.as_deref().map(detection::parse_min_score);
+    let min_score = min_score.transpose().map_err(HttpError::bad_request)?;
     let span_s = match &params.last {
         Some(text) => Some(duration::parse_seconds(text).map_err(HttpError::bad_request)?),
         None => None,
@@ -149,8 +147,8 @@ fn parse_kinds(list: Option<&str>) -> Result<Vec<String>, HttpError> {
 
 /// A block list with one value per line.
 ///
-/// Contains the currently valid detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without benign values and reported
-/// false positives. `X-TLP` has the strictest label. `X-Waiting-Count` counts new values that await an operator's approval. If the
+/// Contains the currently valid detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without benign values, stale values and
+/// reported false positives. `X-TLP` has the strictest label. `X-Waiting-Count` counts new values that await an operator's approval. If the
 /// list is empty, `X-Cresset-Notice` says why, and `X-Withheld-By` is `PAP` if that is the cause.
 #[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", operation_id = "text", params(BlockListParams), responses(
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),

@@ -30,7 +30,7 @@ pub enum BlocklistCommand {
         #[arg(long)]
         rejected: bool,
     },
-    /// Keep the waiting values of a source out of the block lists.
+    /// Keep the waiting values of a source out of block lists and detection.
     Reject(GrowthSourceArguments),
     /// Set how many new values a source may add within a day.
     Limit {

@@ -24,7 +24,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, ListingStatus, SourceStatus, WaitingObject};
+pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus, WaitingObject};
 pub use self::editions::config::ListSourceConfig;
 use self::editions::connector::ListConnector;
 
@@ -47,7 +47,7 @@ impl FeedsGateway {
 
     fn new_with_scan_batch_size(context: &GatewayContext, pass_step: usize) -> Self {
         let block_lists = Arc::new(BlockLists::new(context, pass_step));
-        context.growth_limit.register(Arc::<BlockLists>::downgrade(&block_lists));
+        context.access.register_growth_limit(Arc::<BlockLists>::downgrade(&block_lists));
         Self { context: context.clone(), block_lists, connectors: Vec::new() }
     }
 

@@ -12,7 +12,7 @@ use cresset_gateway::body::{CHUNK_BYTES, StreamingBodyMarker};
 use cresset_gateway::limits::pad_search_latency;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as_caller};
 use cresset_hub::access::Reader;
-use cresset_hub::detection::{self, IndicatorAssessor};
+use cresset_hub::detection::{self, IndicatorAssessor, Use};
 use cresset_hub::duration;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -40,7 +40,7 @@ pub(crate) struct CollectEventsParams {
     overlap: bool,
     /// Leave out what the hub stored longer ago than this, and indicators that were last seen longer ago, for example `24h` or `7d`.
     last: Option<String>,
-    /// Leave out indicators with a lower score, from 0 to 100. 30 is recommended for blocking.
+    /// Leave out indicators with a lower score, from 0 to 100. Without it, stale ones are left out; 0 keeps them.
     #[param(value_type = Option<u8>, maximum = 100)]
     min_score: Option<String>,
     /// New events in a response: 10,000 by default, 100,000 at most.
@@ -49,8 +49,8 @@ pub(crate) struct CollectEventsParams {
 
 /// IntelMQ events, one per line, oldest first.
 ///
-/// Detection indicators of other formats become events of type `blacklist` or `malware`. An updated object is sent in full. Benign,
-/// currently invalid and false-positive indicators are omitted. A `consumer` receives an indicator once it becomes valid.
+/// Detection indicators of other formats become events of type `blacklist` or `malware`. An updated object is sent in full. Indicators
+/// that must not be blocked are omitted. A `consumer` receives an indicator once it becomes valid, or an operator approves it.
 #[utoipa::path(
     get,
     path = "/intelmq/events",
@@ -183,12 +183,10 @@ fn build_pager<'a>(
         Some(span) => now.saturating_sub(duration::parse_seconds(span).map_err(HttpError::bad_request)?),
         None => 0,
     };
-    let min_score = match &options.min_score {
-        Some(score) => detection::parse_min_score(score).map_err(HttpError::bad_request)?,
-        None => 0,
-    };
+    let min_score = options.min_score.as_deref().map(detection::parse_min_score);
+    let min_score = min_score.transpose().map_err(HttpError::bad_request)?;
 
-    let detector = IndicatorAssessor::new(reader, &context.sightings)?.with_min_score(min_score);
+    let detector = IndicatorAssessor::for_use(reader, &context.sightings, Use::Block, min_score)?;
     Ok(IntelMqPager { context, reader, detector, since, now })
 }
 

@@ -8,9 +8,10 @@ use cresset_gateway::{GatewayContext, HttpError};
 use cresset_hub::access::{AuthorisedView, CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor};
 use cresset_interop::indicator::Indicator;
-use cresset_interop::intelmq::export_identified;
+use cresset_interop::intelmq::{INTELMQ_MEDIA_TYPE, export_identified};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::ObjectKind;
 
 /// The channel for which policy filters IntelMQ events.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_machine(ExportSurface::Intelmq, CarriedMarkings::Exercise);
@@ -49,15 +50,15 @@ impl FromStr for EventStreamPosition {
     }
 }
 
-/// An object's first indicator that was skipped as not yet valid: (valid from, indicator UUID, object UUID).
+/// An object's first indicator that is not yet valid, or waits for an operator: (valid from, indicator UUID, object UUID).
 pub(crate) type DeferredIndicator = (u64, [u8; 16], [u8; 16]);
 
 fn to_deferred_indicator(indicator: &Indicator, object: [u8; 16]) -> DeferredIndicator {
     (indicator.first_seen.unwrap_or(0), indicator.uuid.0, object)
 }
 
-fn is_not_yet_valid(decision: &DetectionDecision) -> bool {
-    matches!(decision.exclusion, Some(ExclusionReason::NotYetValid(_)))
+fn is_deferred(decision: &DetectionDecision) -> bool {
+    matches!(decision.exclusion, Some(ExclusionReason::NotYetValid(_) | ExclusionReason::Waiting))
 }
 
 #[derive(Debug, Default)]
@@ -133,16 +134,22 @@ impl IntelMqPager<'_> {
         Ok(resume_at.is_none())
     }
 
-    /// Returns the indicators of an object to omit. Defers the first that is not valid yet to a later page.
+    /// Returns the indicators of an object to omit. Defers the first that may be sent later.
     fn omit_or_defer_indicators(
         &self,
         authorised: &AuthorisedView,
         handle: &ObjectHandle,
         page: &mut IntelMqPage,
     ) -> Result<HashSet<ObjectUuid>, HttpError> {
+        // A notification is PAP:RED, and looks like a list of attackers. It is for its victims, and blocks nothing.
+        let is_batch = authorised.view().share().media_type == INTELMQ_MEDIA_TYPE;
+        if is_batch && authorised.grant().kind() == ObjectKind::VictimNotification {
+            return Ok(HashSet::new());
+        }
+
         let decisions = self.detector.assess_view(authorised)?;
-        let not_yet_valid = decisions.iter().filter(|(_, decision)| is_not_yet_valid(decision));
-        let first = not_yet_valid.map(|(indicator, _)| to_deferred_indicator(indicator, handle.object.uuid.0)).min();
+        let deferred = decisions.iter().filter(|(_, decision)| is_deferred(decision));
+        let first = deferred.map(|(indicator, _)| to_deferred_indicator(indicator, handle.object.uuid.0)).min();
         page.deferred.extend(first);
 
         let omitted = decisions.into_iter().filter(|(_, decision)| self.should_omit(decision));
@@ -195,16 +202,19 @@ impl IntelMqPager<'_> {
     ) -> Result<IntelMqPage, HttpError> {
         let mut page = IntelMqPage::default();
         for &first in deferred {
-            let (valid_from, ..) = first;
-            if valid_from > self.now || page.is_full(limit) {
+            if !self.is_due(first) || page.is_full(limit) {
                 page.deferred.insert(first);
             } else {
                 self.add_due_events(first, limit, &mut page)?;
             }
         }
 
-        page.has_more = page.deferred.first().is_some_and(|(valid_from, ..)| *valid_from <= self.now);
+        page.has_more = page.deferred.iter().any(|first| self.is_due(*first));
         Ok(page)
+    }
+
+    fn is_due(&self, (valid_from, _, object): DeferredIndicator) -> bool {
+        valid_from <= self.now && !self.detector.growth().is_waiting(&ObjectUuid(object))
     }
 
     /// Adds the events of one object's indicators that have become valid, beginning with the indicator `first`.
@@ -247,7 +257,7 @@ impl IntelMqPager<'_> {
         let (_, _, object) = first;
         let mut unsent = BTreeSet::new();
         for (indicator, decision) in self.detector.assess_view(authorised)? {
-            let is_wanted = indicator.to_detect && (is_not_yet_valid(&decision) || !self.should_omit(&decision));
+            let is_wanted = indicator.to_detect && (is_deferred(&decision) || !self.should_omit(&decision));
             let position = to_deferred_indicator(&indicator, object);
             if is_wanted && position >= first {
                 unsent.insert(position);

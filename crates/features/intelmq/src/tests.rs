@@ -348,15 +348,29 @@ async fn only_indicators_that_are_fit_for_detection_are_served() {
     ]);
     assert_eq!(hub.post("", events).await.json()["accepted"], 6);
     assert_eq!(hub.release().await, 1);
-    let all = hub.get("").await;
+    let all = hub.get("?min_score=0").await;
     assert_eq!((ports(&all), all.header("x-skipped-elements-count")), (vec![2, 4, 5], "3"));
-    for query in ["?last=1d", "?min_score=30"] {
+    for query in ["", "?last=1d&min_score=0", "?min_score=30"] {
         assert_eq!(ports(&hub.get(query).await), [4], "{query}");
     }
     for port in [2, 4, 5] {
-        assert_eq!(ports(&hub.get("?consumer=slow&limit=1").await), [port]);
+        assert_eq!(ports(&hub.get("?consumer=slow&limit=1&min_score=0").await), [port]);
     }
     assert_eq!(hub.get("?min_score=101").await.status, StatusCode::BAD_REQUEST);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stated_pap_keeps_out_its_own_event_and_no_other_of_the_batch() {
+    let hub = Hub::start().await;
+    let mut events = [1, 2, 3, 4].map(scanner);
+    for (event, pap) in events.iter_mut().zip(["PAP:AMBER", "PAP:RED", "PAP:GREEN"]) {
+        event["extra.cresset_tags"] = json!([pap]);
+    }
+    hub.post("", json!(events)).await;
+    assert_eq!(hub.release().await, 1);
+    let mut served = ports(&hub.get("").await);
+    served.sort_unstable();
+    assert_eq!(served, [3, 4]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

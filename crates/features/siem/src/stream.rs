@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cresset_gateway::connector::{self, AccountPin, Connector, ConnectorFailure, StepTrigger};
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{CarriedMarkings, OutputTarget, Principal, ReadLane};
-use cresset_hub::detection::IndicatorAssessor;
+use cresset_hub::detection::{GrowthCheck, IndicatorAssessor, Use};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -257,6 +257,9 @@ impl SiemStream {
         // Even without new objects, a change such as a new policy can affect what was delivered. `sweep` schedules
         // such objects to be checked again.
         let change = self.sweep.detect_and_schedule_changes(reader.as_ref())?;
+        if let Some(reader) = &reader {
+            self.sweep.schedule_rejected_objects(GrowthCheck::load(reader, Use::Detect)?.list_rejected());
+        }
         if change == ChangeExtent::Nothing && objects.is_empty() {
             return Ok(SiemBatch::default());
         }
@@ -267,7 +270,7 @@ impl SiemStream {
         };
 
         // Score the indicators, taking reports of false positives into account, and select those to send.
-        let detector = &IndicatorAssessor::new(reader, sightings)?.with_min_score(self.config.min_score);
+        let detector = &IndicatorAssessor::for_use(reader, sightings, Use::Detect, Some(self.config.min_score))?;
         if change != ChangeExtent::Nothing {
             // Recheck the objects with a value that is reported as a false positive or as expired.
             self.sweep.schedule_disputed_objects(detector.disputed_objects()?, change);

@@ -37,6 +37,8 @@ pub(crate) struct SweepScheduler {
     in_delivery: BTreeMap<ObjectUuid, bool>,
     /// The objects that, at the last check, contained a value reported as a false positive or as expired.
     disputed: BTreeSet<ObjectUuid>,
+    /// The objects that had rejected growth at the last check.
+    rejected: BTreeSet<ObjectUuid>,
 }
 
 /// What has changed for the account since the last check.
@@ -105,6 +107,12 @@ impl SweepScheduler {
         if change == ChangeExtent::Objects {
             self.schedule_object_rechecks(before.union(disputed).copied());
         }
+    }
+
+    /// Schedules a comparison of every object whose growth an operator has rejected, or accepted after all.
+    pub(crate) fn schedule_rejected_objects(&mut self, rejected: BTreeSet<ObjectUuid>) {
+        self.schedule_object_rechecks(&rejected ^ &self.rejected);
+        self.rejected = rejected;
     }
 
     /// Schedules a pass over all objects, for when changes that were already observed may have been lost.

@@ -146,6 +146,12 @@ impl ReadGrant {
         self.profile.summary.is_feed_edition()
     }
 
+    /// Whether the object states PAP:AMBER anywhere, as opposed to having it for lack of a PAP.
+    pub(crate) fn states_pap_amber(&self) -> bool {
+        let summary = &self.profile.summary;
+        summary.states_pap_amber || summary.may_state_pap_amber == Some(true)
+    }
+
     /// Whether every visible unit is shown with its observation times.
     pub(crate) fn keeps_all_times(&self) -> bool {
         let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);

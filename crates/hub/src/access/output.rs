@@ -81,6 +81,10 @@ impl OutputTarget {
         Self { marks: CarriedMarkings::None, ..self }
     }
 
+    pub(super) const fn for_blocking(self) -> Self {
+        Self { surface: ExportSurface::BlockList, marks: CarriedMarkings::None, ..self }
+    }
+
     pub(super) const fn for_forwarding(self) -> Self {
         if self.is_assistant() { self } else { Self { destination: OutputDestination::Outside, ..self } }
     }

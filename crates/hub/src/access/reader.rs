@@ -115,6 +115,13 @@ impl Reader<'_> {
         reader
     }
 
+    /// Returns a copy for internal use that sees only what policy lets the principal block.
+    pub fn for_blocking(&self) -> Self {
+        let mut reader = self.without_red_or_authorship().for_internal_use();
+        reader.decider.output = self.output().for_blocking();
+        reader
+    }
+
     /// Returns a copy for output that carries [no marks](super::CarriedMarkings::None), such as a count or a verdict.
     pub fn for_unmarked_output(&self) -> Self {
         let mut reader = self.clone();

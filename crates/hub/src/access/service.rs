@@ -1,6 +1,6 @@
 //! The state that all readers share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use cresset_interop::Formats;
@@ -14,6 +14,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit};
 
 use super::cache::{ObjectProfile, ProfileCache};
 use super::default_pap::DefaultPap;
+use super::growth_limit::GrowthLimit;
 use super::handle::ObjectHandle;
 use super::lanes::{ReadLane, ReadPermits};
 use crate::activity::AccessRecord;
@@ -34,6 +35,7 @@ pub struct AccessService {
     default_pap: DefaultPap,
     pub(super) cache: ProfileCache,
     permits: ReadPermits,
+    pub(super) growth_limit: OnceLock<Weak<dyn GrowthLimit>>,
 }
 
 /// How widely other hubs have witnessed an object's log entry. It lists no countries: the one missing would reveal the origin.
@@ -55,7 +57,8 @@ impl AccessService {
         default_pap: DefaultPap,
     ) -> Self {
         let permits = ReadPermits::new();
-        Self { log, policy, catalog, sources, default_pap, cache: ProfileCache::default(), permits }
+        let cache = ProfileCache::default();
+        Self { log, policy, catalog, sources, default_pap, cache, permits, growth_limit: OnceLock::new() }
     }
 
     /// Waits for a permit for a [look-up](ReadLane::Lookup); hold it while reading.

@@ -2,15 +2,31 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::model::DecayModel;
+use cresset_interop::indicator::Indicator;
+use cresset_protocol::object::marking::{Pap, Tlp};
+
+use super::model::{DecayModel, RECOMMENDED_MIN_SCORE};
 use super::report::{IndicatorReport, NEVER, SightingVerdict, prevailing_verdict};
 use crate::access::{Reporter, SourceGroups};
 use crate::sightings::to_u32_seconds;
 use crate::text;
 
-/// Why a value is not used for detection. Times are POSIX seconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Values become stale only at multiples of this, so that a large block list is not built again every second.
+const STALE_STEP_S: u64 = 3_600;
+
+/// Why a value is not blocked or detected. Times are POSIX seconds. Of several reports' obstacles, the first one here is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExclusionReason {
+    /// It exceeded its source's growth limit, and waits for an operator.
+    Waiting,
+    /// It exceeded its source's growth limit, and an operator has rejected it.
+    Rejected,
+    /// Its PAP forbids it.
+    Pap(Pap),
+    /// Policy withholds it. It has this label.
+    Withheld(Tlp),
+    /// No block list can express it.
+    Unlistable,
     /// The value is only context, or belongs to a victim.
     NotForDetection,
     /// The value is on the allowlist of benign values.
@@ -23,6 +39,8 @@ pub enum ExclusionReason {
     ReportedFalsePositive(u64),
     /// A sighting says that it expired at this time, and nobody has reported it since.
     ReportedExpired(u64),
+    /// Nobody has reported or seen it since this time, and no stated validity runs.
+    Stale(u64),
     /// Its score is below the minimum.
     LowScore {
         /// Its score.
@@ -30,6 +48,13 @@ pub enum ExclusionReason {
         /// The minimum.
         min_score: u8,
     },
+}
+
+impl ExclusionReason {
+    /// Why block lists do not get an indicator. `is_only_pap` means that policy would allow it with another PAP.
+    pub fn from_withheld(indicator: &Indicator, is_only_pap: bool) -> Self {
+        if is_only_pap { Self::Pap(indicator.marking.pap) } else { Self::Withheld(indicator.marking.tlp) }
+    }
 }
 
 /// The combined validity and age of a value at one time.
@@ -46,6 +71,8 @@ pub struct ValueAssessment {
     pub hubs: u8,
     /// Whether its score falls with age.
     pub ages: bool,
+    /// Whether a valid report states when it ends.
+    has_stated_end: bool,
     invalid: Option<ExclusionReason>,
     now: u64,
     /// When the next report starts or ends.
@@ -170,7 +197,17 @@ fn count_distinct<T: Copy + Eq>(mut items: impl Iterator<Item = T>) -> u8 {
 
 impl ValueAssessment {
     fn without_reports(now: u64) -> Self {
-        Self { seen: 0, recent: 0, sources: 0, hubs: 0, ages: false, invalid: None, now, next_change: NEVER }
+        Self {
+            seen: 0,
+            recent: 0,
+            sources: 0,
+            hubs: 0,
+            ages: false,
+            has_stated_end: false,
+            invalid: None,
+            now,
+            next_change: NEVER,
+        }
     }
 
     /// Takes in the times of a report that is valid until `end`.
@@ -178,6 +215,7 @@ impl ValueAssessment {
         self.seen = self.seen.max(report.seen.into());
         self.recent = self.recent.max(report.last_reported_time().into());
         self.ages |= report.ages;
+        self.has_stated_end |= report.until != NEVER;
         self.next_change = self.next_change.min(end);
     }
 
@@ -240,14 +278,27 @@ impl ValueAssessment {
             return validity_change;
         }
 
-        // Scores are rounded.
-        let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base_score_for_sources(self.sources);
-        let falls_at = self
-            .seen
-            .saturating_add(DecayModel::DEFAULT.age_at_score_fraction(remaining))
-            .max(self.now)
-            .saturating_add(1);
+        let falls_at = self.find_time_below(min_score).max(self.now.saturating_add(1));
         Some(falls_at.min(validity_change.unwrap_or(u64::MAX)))
+    }
+
+    /// Whether it is too old to be blocked.
+    pub fn is_stale(&self) -> bool {
+        self.find_stale_time().is_some_and(|time| time <= self.now)
+    }
+
+    /// When it is too old to be blocked. `None` if it is invalid, does not age, or an author vouches for it until a stated end.
+    pub(super) fn find_stale_time(&self) -> Option<u64> {
+        if self.invalid.is_some() || !self.ages || self.has_stated_end {
+            return None;
+        }
+        Some(self.find_time_below(RECOMMENDED_MIN_SCORE).next_multiple_of(STALE_STEP_S))
+    }
+
+    /// When the rounded score of a value that ages is first below `min_score`.
+    fn find_time_below(&self, min_score: u8) -> u64 {
+        let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base_score_for_sources(self.sources);
+        self.seen + DecayModel::DEFAULT.age_at_score_fraction(remaining) + 1
     }
 }
 
@@ -267,6 +318,15 @@ impl Display for ValueAssessment {
 impl Display for ExclusionReason {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match *self {
+            Self::Waiting => out.write_str("it waits for an operator, because its source grew suddenly"),
+            Self::Rejected => out.write_str("an operator rejected it as part of a sudden growth of its source"),
+            Self::Pap(Pap::Amber) => {
+                out.write_str("its PAP is AMBER, as stated or by default; [national.default_pap] sets another default")
+            }
+            Self::Pap(pap) => write!(out, "{pap} does not allow blocking"),
+            Self::Withheld(tlp) => write!(out, "policy withholds it ({tlp}) from this account's lists"),
+            Self::Unlistable => out.write_str("block lists do not have values of its type"),
+            Self::Stale(time) => write!(out, "stale, last reported or seen {}", format_timestamp(time)),
             Self::NotForDetection => out.write_str("not marked for detection"),
             Self::Benign => out.write_str("known as benign"),
             Self::NotYetValid(time) => write!(out, "not valid before {}", format_timestamp(time)),

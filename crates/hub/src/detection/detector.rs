@@ -1,4 +1,4 @@
-//! Decides which indicators a reader may use for detection, considering all visible objects with the same values.
+//! Gives each indicator its verdict for one reader, considering all visible objects with the same values.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,11 +9,15 @@ use cresset_interop::benign::Guard;
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Pap;
 use cresset_provenance::StoreError;
 
-use super::assessment::{ExclusionReason, ValueAssessment, assess_reports};
+use super::assessment::ExclusionReason;
 use super::decision::DetectionDecision;
+use super::growth::GrowthCheck;
 use super::report::IndicatorReport;
+use super::stated_pap::StatedAmber;
+use super::verdict::{CheckedReport, Use, Verdict, verdict};
 use crate::access::{AuthorisedView, Memo, ObjectHandle, ObjectSource, Query, Reader, SearchTerm, SourceGrouper};
 use crate::sightings::{FalsePositives, LatestSightingTimes, SightingService, canonical_values};
 
@@ -28,15 +32,17 @@ pub struct IndicatorAssessor<'a> {
     reader: Reader<'a>,
     sightings: &'a SightingService,
     guard: Arc<Guard>,
+    growth: GrowthCheck,
     now: u64,
-    min_score: u8,
+    usage: Use,
+    min_score: Option<u8>,
     has_scores: bool,
     false_positives: FalsePositives,
     /// The values of current attributes with a false-positive or expiry sighting that applies to the reader.
     disputed: BTreeSet<Box<str>>,
     disputes: OnceCell<DisputedObjects>,
     /// `None` for a value that no visible object has for detection.
-    assessed: RefCell<HashMap<Box<str>, Option<ValueAssessment>>>,
+    assessed: RefCell<HashMap<Box<str>, Option<Verdict>>>,
     sources: RefCell<SourceCache>,
     grouper: RefCell<SourceGrouper>,
 }
@@ -59,14 +65,22 @@ impl DisputedObjects {
 
 /// The detection indicators of an object, and its source.
 struct ObjectReports {
-    /// Each value with the UUID and the report of its indicator, sorted by value.
-    by_value: Box<[(Box<str>, ObjectUuid, IndicatorReport)]>,
+    /// Sorted by value.
+    by_value: Box<[ValueReport]>,
     source: ObjectSource,
+}
+
+/// One value of one detection indicator.
+struct ValueReport {
+    value: Box<str>,
+    indicator: ObjectUuid,
+    report: IndicatorReport,
+    forbidding_pap: Option<Pap>,
 }
 
 impl Memo for ObjectReports {
     fn heap_bytes(&self) -> usize {
-        let texts: usize = self.by_value.iter().map(|(value, ..)| value.len()).sum();
+        let texts: usize = self.by_value.iter().map(|entry| entry.value.len()).sum();
         size_of_val(&*self.by_value) + texts + self.source.heap_bytes()
     }
 }
@@ -83,15 +97,27 @@ struct SourceCache {
 }
 
 impl<'a> IndicatorAssessor<'a> {
-    /// Creates an assessor without a minimum score.
+    /// Creates an assessor for [`Use::Detect`].
     pub fn new(reader: &Reader<'a>, sightings: &'a SightingService) -> Result<Self, StoreError> {
+        Self::for_use(reader, sightings, Use::Detect, None)
+    }
+
+    /// Creates an assessor that gives [`verdict()`] these arguments.
+    pub fn for_use(
+        reader: &Reader<'a>,
+        sightings: &'a SightingService,
+        usage: Use,
+        min_score: Option<u8>,
+    ) -> Result<Self, StoreError> {
         let mut assessor = Self {
             reader: reader.with_all_formats(),
             sightings,
             guard: sightings.publisher.benign().get_or_rebuild_guard(),
+            growth: GrowthCheck::load(reader, usage)?,
             now: sightings.log.now().0,
-            min_score: 0,
-            has_scores: false,
+            usage,
+            min_score,
+            has_scores: min_score.is_some_and(|score| score > 0),
             false_positives: sightings.load_false_positives()?,
             disputed: BTreeSet::new(),
             disputes: OnceCell::new(),
@@ -110,9 +136,9 @@ impl<'a> IndicatorAssessor<'a> {
     /// Notes the values of an object that have a false-positive or expiry sighting.
     fn add_disputed_values(&mut self, object: &ObjectUuid) -> Result<(), StoreError> {
         let Some(source) = self.load_source_cached(object)? else { return Ok(()) };
-        for (value, attribute, _) in &source.reports.by_value {
-            if source.sighted.get(attribute).is_some_and(|times| times.is_dispute()) {
-                self.disputed.insert(value.clone());
+        for entry in &source.reports.by_value {
+            if source.sighted.get(&entry.indicator).is_some_and(|times| times.is_dispute()) {
+                self.disputed.insert(entry.value.clone());
             }
         }
         Ok(())
@@ -123,9 +149,9 @@ impl<'a> IndicatorAssessor<'a> {
         Self { has_scores: true, ..self }
     }
 
-    /// Also excludes indicators that score below `min_score`.
-    pub fn with_min_score(self, min_score: u8) -> Self {
-        Self { min_score, has_scores: self.has_scores || min_score > 0, ..self }
+    /// What the growth limit held back when the assessor was made.
+    pub fn growth(&self) -> &GrowthCheck {
+        &self.growth
     }
 
     /// Each indicator of a view with its decision, in the order of [`indicators`].
@@ -133,7 +159,8 @@ impl<'a> IndicatorAssessor<'a> {
         let view = authorised.view();
         let schema = self.sightings.catalog.formats.schema(&view.share().media_type);
         let indicators: Vec<Indicator> = indicators(schema, view).collect();
-        let decisions = self.assess_indicators(Some(authorised.handle()), &indicators)?;
+        let stated = StatedAmber::from_view(authorised);
+        let decisions = self.assess_in_batches(Some(authorised.handle()), &indicators, &stated)?;
         Ok(indicators.into_iter().zip(decisions).collect())
     }
 
@@ -143,21 +170,32 @@ impl<'a> IndicatorAssessor<'a> {
         handle: Option<&ObjectHandle>,
         indicators: &[Indicator],
     ) -> Result<Vec<DetectionDecision>, StoreError> {
+        self.assess_in_batches(handle, indicators, &StatedAmber::Nowhere)
+    }
+
+    fn assess_in_batches(
+        &self,
+        handle: Option<&ObjectHandle>,
+        indicators: &[Indicator],
+        stated: &StatedAmber,
+    ) -> Result<Vec<DetectionDecision>, StoreError> {
         let (sightings, stored) = match handle {
             Some(handle) => (self.load_sighting_times(handle)?, self.reader.load_report_time(handle)?),
             None => (HashMap::new(), UnixSeconds(self.now)),
         };
 
+        let to_report = |indicator: &Indicator| {
+            let sighted = sightings.get(&indicator.uuid).copied().unwrap_or_default();
+            IndicatorReport::from_indicator(indicator, stored).with_sightings(sighted)
+        };
+
         let mut decisions = Vec::with_capacity(indicators.len());
         for batch in indicators.chunks(LOOKUP_BATCH) {
             let values: Vec<Vec<Box<str>>> =
-                batch.iter().map(|indicator| self.select_values_to_look_up(indicator)).collect();
+                batch.iter().map(|indicator| self.select_values_to_look_up(indicator, to_report(indicator))).collect();
             self.assess_and_cache_values(values.iter().flatten().map(|value| &**value))?;
             for (indicator, values) in batch.iter().zip(&values) {
-                let sighted = sightings.get(&indicator.uuid).copied();
-                let report =
-                    IndicatorReport::from_indicator(indicator, stored).with_sightings(sighted.unwrap_or_default());
-                decisions.push(self.decide_detection_fitness(handle, indicator, report, values));
+                decisions.push(self.decide_indicator(handle, indicator, stated, to_report(indicator), values));
             }
         }
         Ok(decisions)
@@ -183,11 +221,12 @@ impl<'a> IndicatorAssessor<'a> {
         Ok(objects)
     }
 
-    /// A number that changes when sightings, the guard or the minimum score may change a decision on an object. It is the same after a restart.
+    /// A number that changes when sightings, a rejection, the guard or the minimum score may change a decision on an object. It is the same after a restart.
     pub fn decision_inputs_digest(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
         let disputes = self.load_disputes()?.digests.get(&handle.object.uuid).copied().unwrap_or(0);
         let mut bytes: Vec<u8> =
-            [disputes, self.guard.generation(), self.min_score.into()].map(u64::to_be_bytes).concat();
+            [disputes, self.guard.generation(), self.min_score.unwrap_or(0).into()].map(u64::to_be_bytes).concat();
+        bytes.extend(self.growth.is_rejected(&handle.object.uuid).then_some(1));
         for (uuid, times) in BTreeMap::from_iter(self.sightings.summarise_for_reader(&self.reader, handle)?) {
             bytes.extend(uuid.0);
             bytes.extend([times.seen, times.false_positive, times.expired].into_iter().flat_map(u32::to_be_bytes));
@@ -214,64 +253,80 @@ impl<'a> IndicatorAssessor<'a> {
             .collect())
     }
 
-    /// Decides whether an indicator should be used for detection or blocking, with what score, and until when that
-    /// answer holds. `report` is what its own object says about it. What all visible objects say about its `values`
-    /// is taken from the cache, which the caller has filled.
-    fn decide_detection_fitness(
+    /// Decides on an indicator. `report` is what its own object says about it. The verdicts on its `values`, from all
+    /// visible objects, are taken from the cache, which the caller has filled.
+    fn decide_indicator(
         &self,
         handle: Option<&ObjectHandle>,
         indicator: &Indicator,
+        stated: &StatedAmber,
         report: IndicatorReport,
         values: &[Box<str>],
     ) -> DetectionDecision {
-        let alone = assess_reports([(None, report)].into_iter(), self.now);
-        let assessed = self.assessed.borrow();
-        let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
+        let object = handle.map(|handle| &handle.object.uuid);
+        let is_trusted = object.is_some_and(|object| self.guard.is_trusted_network(object, &indicator.value));
+        let benign = if indicator.to_detect && !is_trusted { self.guard.check_indicator(indicator) } else { None };
+        let obstacle = if !indicator.to_detect {
+            Some(ExclusionReason::NotForDetection)
+        } else if benign.is_some() {
+            Some(ExclusionReason::Benign)
+        } else {
+            let growth = object.and_then(|object| self.growth.check_indicator(object, indicator));
+            self.find_pap_obstacle(stated.find_forbidding_pap(indicator)).or(growth)
+        };
+        let own = CheckedReport { reporter: None, report, obstacle };
+        let alone = verdict([own].into_iter(), self.usage, self.min_score, self.now);
 
         // Prefer what all objects say to this report alone. An indicator of several values, such as a domain with
         // an address, is only as good as its weakest one.
-        let assessment = self.find_weakest_applicable_assessment(&report, of_values.clone()).unwrap_or(alone);
-        let score = assessment.score();
+        let assessed = self.assessed.borrow();
+        let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
+        let chosen = self.find_weakest_applicable_verdict(&report, of_values.clone()).unwrap_or(alone);
+        let exclusion = if own.counts_for(self.usage) { chosen.exclusion } else { alone.exclusion };
 
-        // Its author did not mean it for detection, and time does not change that.
-        if !indicator.to_detect {
-            let exclusion = Some(ExclusionReason::NotForDetection);
-            return DetectionDecision { exclusion, score, changes_at: None, assessment, benign: None };
+        // The decision holds until any verdict changes, or the report itself starts or ends.
+        let changes = of_values.chain([chosen]).filter_map(|part| part.changes_at);
+        let changes_at = changes.chain(alone.assessment.next_change_time(0)).min();
+        DetectionDecision {
+            exclusion,
+            score: chosen.assessment.score(),
+            changes_at,
+            assessment: chosen.assessment,
+            benign,
         }
-
-        // Exclude it if it is on the allowlist of harmless values, or else if it is invalid or scores too low.
-        let is_trusted =
-            handle.is_some_and(|handle| self.guard.is_trusted_network(&handle.object.uuid, &indicator.value));
-        let benign = if is_trusted { None } else { self.guard.check_indicator(indicator) };
-        let exclusion =
-            if benign.is_some() { Some(ExclusionReason::Benign) } else { assessment.exclusion_reason(self.min_score) };
-
-        // The decision holds until any assessment changes, or the report itself starts or ends. The minimum score
-        // of 0 ignores the fading of the report's own score.
-        let changes = of_values.chain([assessment]).filter_map(|part| part.next_change_time(self.min_score));
-        let changes_at = changes.chain(alone.next_change_time(0)).min();
-        DetectionDecision { exclusion, score, changes_at, assessment, benign }
     }
 
-    /// The assessment of the weakest part of a composite value, if it applies to `report`.
-    fn find_weakest_applicable_assessment(
+    /// Policy keeps these labels out of block lists and sensors, but IntelMQ must also get events without a PAP.
+    fn find_pap_obstacle(&self, forbidding_pap: Option<Pap>) -> Option<ExclusionReason> {
+        if self.usage == Use::Block { forbidding_pap.map(ExclusionReason::Pap) } else { None }
+    }
+
+    /// The verdict on the weakest part of a composite value, if it applies to `report`.
+    fn find_weakest_applicable_verdict(
         &self,
         report: &IndicatorReport,
-        parts: impl Iterator<Item = ValueAssessment>,
-    ) -> Option<ValueAssessment> {
-        let weakest = parts.min_by_key(|part| (part.exclusion_reason(0).is_none(), part.score()))?;
+        parts: impl Iterator<Item = Verdict>,
+    ) -> Option<Verdict> {
+        let weakest = parts.min_by_key(|part| {
+            (part.assessment.exclusion_reason(0).is_none(), part.exclusion.is_none(), part.assessment.score())
+        })?;
 
         // Another report of the value does not extend this report's validity, but a false positive always counts.
-        let is_false_positive = matches!(weakest.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)));
+        let is_false_positive = matches!(weakest.exclusion, Some(ExclusionReason::ReportedFalsePositive(_)));
         (report.is_valid_at(self.now) || is_false_positive).then_some(weakest)
     }
 
-    fn select_values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
-        match self.has_scores {
-            true => canonical_values(indicator),
-            false if self.disputed.is_empty() && self.false_positives.is_empty() => Vec::new(),
-            false => canonical_values(indicator).into_iter().filter(|value| self.is_disputed(value)).collect(),
+    /// The values whose other reports may change the decision. Those can dispute a value, or renew a stale one.
+    fn select_values_to_look_up(&self, indicator: &Indicator, report: IndicatorReport) -> Vec<Box<str>> {
+        let own = CheckedReport { reporter: None, report, obstacle: None };
+        let alone = verdict([own].into_iter(), self.usage, self.min_score, self.now);
+        if self.has_scores || matches!(alone.exclusion, Some(ExclusionReason::Stale(_))) {
+            return canonical_values(indicator);
         }
+        if self.disputed.is_empty() && self.false_positives.is_empty() {
+            return Vec::new();
+        }
+        canonical_values(indicator).into_iter().filter(|value| self.is_disputed(value)).collect()
     }
 
     fn is_disputed(&self, value: &str) -> bool {
@@ -311,14 +366,14 @@ impl<'a> IndicatorAssessor<'a> {
         found.into_iter().zip(terms).map(|(objects, term)| objects.map_or_else(|| scan(term), Ok)).collect()
     }
 
-    /// Assesses a value from its reports in `objects`. `None` if the reader sees none.
-    fn assess_value(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<ValueAssessment>, StoreError> {
+    /// Decides on a value from its reports in `objects`. `None` if the reader sees none.
+    fn assess_value(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<Verdict>, StoreError> {
         let mut holders = Vec::new();
         let mut reports = Vec::new();
         for object in objects {
             let Some(source) = self.load_source_cached(object)? else { continue };
             let known = reports.len();
-            reports.extend(self.list_reports(&source, value).map(|report| (holders.len(), report)));
+            reports.extend(self.list_reports(object, &source, value).map(|report| (holders.len(), report)));
             if reports.len() > known {
                 holders.push(source);
             }
@@ -326,19 +381,27 @@ impl<'a> IndicatorAssessor<'a> {
 
         let sources = Vec::from_iter(holders.iter().map(|holder| &holder.reports.source));
         let groups = self.grouper.borrow_mut().group_by_source(&sources);
-        let reported = reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
-        Ok((!reports.is_empty()).then(|| assess_reports(reported, self.now)))
+        let reported =
+            reports.iter().map(|(holder, checked)| CheckedReport { reporter: groups.reporter(*holder), ..*checked });
+        Ok((!reports.is_empty()).then(|| verdict(reported, self.usage, self.min_score, self.now)))
     }
 
     /// One object's reports of a value, each with its sightings.
-    fn list_reports(&self, source: &ReportSource, value: &str) -> impl Iterator<Item = IndicatorReport> {
+    fn list_reports(
+        &self,
+        object: &ObjectUuid,
+        source: &ReportSource,
+        value: &str,
+    ) -> impl Iterator<Item = CheckedReport> {
         let by_value = &source.reports.by_value;
-        let first = by_value.partition_point(|(other, ..)| &**other < value);
-        let of_value = by_value.iter().skip(first).take_while(move |(other, ..)| &**other == value);
+        let first = by_value.partition_point(|entry| &*entry.value < value);
+        let of_value = by_value.iter().skip(first).take_while(move |entry| &*entry.value == value);
 
-        of_value.map(move |(_, uuid, report)| {
-            let sighted = source.sighted.get(uuid).copied().unwrap_or_default();
-            report.with_sightings(self.false_positives.merge_into_sighting_times(sighted, &self.reader, value))
+        of_value.map(move |entry| {
+            let sighted = source.sighted.get(&entry.indicator).copied().unwrap_or_default();
+            let sighted = self.false_positives.merge_into_sighting_times(sighted, &self.reader, value);
+            let obstacle = self.find_pap_obstacle(entry.forbidding_pap).or(self.growth.find_obstacle(object, value));
+            CheckedReport { reporter: None, report: entry.report.with_sightings(sighted), obstacle }
         })
     }
 
@@ -375,16 +438,20 @@ impl<'a> IndicatorAssessor<'a> {
         let schema = self.sightings.catalog.formats.schema(&view.share().media_type);
 
         // One pass over the indicators yields both the reports and the source.
+        let stated = StatedAmber::from_view(authorised);
         let mut reports = Vec::new();
         let all = indicators(schema, view).inspect(|indicator| {
             if indicator.to_detect {
                 let report = IndicatorReport::from_indicator(indicator, reported);
-                reports.extend(canonical_values(indicator).into_iter().map(|value| (value, indicator.uuid, report)));
+                let forbidding_pap = stated.find_forbidding_pap(indicator);
+                for value in canonical_values(indicator) {
+                    reports.push(ValueReport { value, indicator: indicator.uuid, report, forbidding_pap });
+                }
             }
         });
         let source = ObjectSource::from_indicators(authorised.handle(), authorised.grant(), all);
 
-        reports.sort_unstable_by(|(one, ..), (other, ..)| one.cmp(other));
+        reports.sort_unstable_by(|one, other| one.value.cmp(&other.value));
         ObjectReports { by_value: reports.into(), source }
     }
 
@@ -414,7 +481,7 @@ impl<'a> IndicatorAssessor<'a> {
     /// Records the state of each disputed value for every object that may hold it.
     fn add_value_disputes(&self, values: &[&str], disputes: &mut DisputedObjects) -> Result<(), StoreError> {
         for (value, objects) in values.iter().zip(self.find_candidate_objects_per_value(values)?) {
-            let assessment = self.assess_value(value, &objects)?;
+            let assessment = self.assess_value(value, &objects)?.map(|verdict| verdict.assessment);
             let state = assessment.map(|assessment| (assessment.exclusion_reason(0), assessment.next_change_time(0)));
 
             // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.

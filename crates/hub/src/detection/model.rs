@@ -2,7 +2,7 @@
 
 /// The highest score.
 pub const SCORE_MAX: u8 = 100;
-/// A minimum that keeps a network indicator of one source for 47 days after it was last reported or seen.
+/// A value is stale below this score: for one source, 47 days after it was last reported or seen.
 pub const RECOMMENDED_MIN_SCORE: u8 = 30;
 
 const DAY_S: f64 = cresset_protocol::ids::SECONDS_PER_DAY as f64;
@@ -47,7 +47,5 @@ impl DecayModel {
 /// Reads the value of a `min_score` parameter.
 pub fn parse_min_score(text: &str) -> Result<u8, String> {
     let score = text.trim().parse::<u8>().ok().filter(|score| *score <= SCORE_MAX);
-    score.ok_or_else(|| {
-        format!("`min_score` takes a whole number from 0 to {SCORE_MAX}; {RECOMMENDED_MIN_SCORE} is recommended.")
-    })
+    score.ok_or_else(|| format!("`min_score` takes a whole number from 0 to {SCORE_MAX}."))
 }

@@ -49,7 +49,7 @@ impl FalsePositives {
     }
 
     /// `sighted`, with the reports of a canonical value that count for the reader.
-    pub(crate) fn merge_into_sighting_times(
+    pub fn merge_into_sighting_times(
         &self,
         sighted: LatestSightingTimes,
         reader: &Reader<'_>,

@@ -207,7 +207,8 @@ impl LatestSightingTimes {
         self.expired = self.expired.max(other.expired);
     }
 
-    pub(crate) fn is_dispute(self) -> bool {
+    /// Whether it has a false positive or an expiry.
+    pub fn is_dispute(self) -> bool {
         self.false_positive > 0 || self.expired > 0
     }
 }

@@ -24,7 +24,6 @@ mod file_name;
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 pub mod fixture;
 pub mod forwarding;
-mod growth_limit;
 mod hub_info;
 pub mod limits;
 pub mod listener;
@@ -49,7 +48,6 @@ pub use caller::Caller;
 pub use error::{ErrorFormat, HttpError, to_http_status};
 pub use feature::HubFeature;
 pub use file_name::sanitise_file_name;
-pub use growth_limit::{GrowthLimit, GrowthLimitHandle};
 pub use hub_info::HubInfo;
 pub use navigation::{NavEntry, NavGroup};
 pub use normalisation::add_path_normalisation;

@@ -10,7 +10,6 @@ use cresset_hub::withdrawal::Withdrawals;
 
 use crate::accounts::Accounts;
 use crate::endings::EndingLedger;
-use crate::growth_limit::GrowthLimitHandle;
 use crate::hub_info::HubInfo;
 use crate::storage::GatewayStorage;
 use crate::submissions::SubmissionQueue;
@@ -28,8 +27,6 @@ pub struct GatewayContext {
     pub withdrawals: Arc<Withdrawals>,
     /// Answers requests of data subjects; for the operator only.
     pub subjects: Arc<DataSubjectService>,
-    /// Says whether the block lists hold a value back.
-    pub growth_limit: GrowthLimitHandle,
     /// Reads and reports sightings.
     pub sightings: Arc<SightingService>,
     /// The accounts that may call the API.
@@ -63,7 +60,6 @@ impl GatewayContext {
             publisher: hub.publisher.clone(),
             withdrawals: hub.withdrawals.clone(),
             subjects: hub.subjects.clone(),
-            growth_limit: GrowthLimitHandle::default(),
             sightings: hub.sightings.clone(),
             accounts: accounts.clone(),
             submissions: Arc::new(SubmissionQueue::new(hub)),

@@ -23,5 +23,8 @@ pub(super) fn check_block_lists(client: &ControlClient) -> Vec<Finding> {
     if findings.is_empty() && status.in_use_since.is_some() {
         findings.push(Finding::ok(CHECK, "the block lists are in use, and no values await approval"));
     }
+    if status.stale > 0 {
+        findings.push(Finding::ok(CHECK, format!("stale values that only `min_score=0` lists: {}", status.stale)));
+    }
     findings
 }

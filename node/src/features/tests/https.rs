@@ -26,6 +26,7 @@ mod search;
 mod servers;
 mod sightings;
 mod unreadable;
+mod verdict;
 mod writing;
 
 use std::collections::BTreeSet;

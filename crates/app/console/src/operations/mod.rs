@@ -92,6 +92,7 @@ impl OperatorServices {
                 plans,
                 queues: queues.clone(),
                 approvals: control.plans.clone(),
+                context: context.clone(),
             }),
             queue: queues,
             sites: control.sites.clone(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cresset_api::caller::Caller;
 use cresset_api::plans::{PlanApprovalService, PlanQuery};
 use cresset_control::review::types::ReviewAnswerRequest;
+use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, Visibility};
 use cresset_hub::config::{SecondPersonRule, UnreadTextAction};
 use cresset_hub::error::ServiceError;
@@ -44,6 +45,7 @@ pub(crate) struct ConsoleReleasePlanner {
     pub(super) plans: PendingPlanReader,
     pub(super) queues: Arc<DecisionQueues>,
     pub(super) approvals: PlanApprovalService,
+    pub(super) context: GatewayContext,
 }
 
 impl ConsoleReleasePlanner {
@@ -82,7 +84,7 @@ impl ConsoleReleasePlanner {
         let mut warnings = Vec::new();
         for object in &plan.objects {
             let unpublished = self.plans.build_unpublished_object(plan, &object.view);
-            warnings.push(describe_unblocked_values(&self.documents.access, unpublished.handle(), &object.view)?);
+            warnings.push(describe_unblocked_values(&self.context, unpublished.handle(), &object.view)?);
         }
         for (object, warnings) in plan.objects.iter_mut().zip(warnings) {
             object.warnings = [warnings, std::mem::take(&mut object.warnings)].concat();

@@ -7,18 +7,17 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_analysis::resolve::explain_withholding;
+use cresset_analysis::resolve::decide_blocking;
 use cresset_api::http::{ApiResult, read_json};
 use cresset_api::reading::{find_account_principal, internal_principal};
-use cresset_feeds::BlockLists;
-use cresset_gateway::{GatewayContext, GrowthLimit};
+use cresset_gateway::GatewayContext;
 use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::benign::parse_value;
-use cresset_hub::detection::{IndicatorAssessor, SCORE_MAX};
+use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, SCORE_MAX, Use};
 use cresset_hub::error::ServiceError;
-use cresset_interop::benign::{Guard, is_checked};
+use cresset_interop::benign::is_checked;
 use cresset_interop::indicator::{Indicator, indicators};
-use cresset_interop::observable::{DomainName, Observable, SearchValue};
+use cresset_interop::observable::{Observable, SearchValue};
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 
@@ -35,7 +34,6 @@ const REPORTS_PER_OBJECT_MAX: usize = 20;
 pub struct BlockListExplainer {
     pub search: ValueSearchService,
     pub context: GatewayContext,
-    pub block_lists: Arc<BlockLists>,
 }
 
 pub(crate) fn build_router(listing: BlockListExplainer) -> Router {
@@ -55,14 +53,6 @@ struct ExaminedObject {
     served_without_pap: HashSet<ObjectUuid>,
 }
 
-/// Whether one indicator puts a value into the block lists, and why.
-struct ListingVerdict {
-    listed: bool,
-    /// `None` if policy withholds the indicator.
-    score: Option<u8>,
-    reason: String,
-}
-
 impl BlockListExplainer {
     /// Answers "why is this address blocked, or why not?". For each value in the request, finds the reports that
     /// mention it, and says for each whether it puts the value in an account's block lists (the lists that
@@ -71,7 +61,7 @@ impl BlockListExplainer {
         &self,
         request: BlockListExplainRequest,
     ) -> Result<BlockListExplainResponse, ServiceError> {
-        if request.min_score > SCORE_MAX {
+        if request.min_score.is_some_and(|score| score > SCORE_MAX) {
             return Err(ServiceError::usage_error(format!("a score is a number from 0 to {SCORE_MAX}")));
         }
 
@@ -91,82 +81,29 @@ impl BlockListExplainer {
         let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
         let reader = self.context.access.reader(principal, output, Arc::downgrade(&request_lifetime));
         let assessor =
-            IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(request.min_score);
+            IndicatorAssessor::for_use(&reader, &self.context.sightings, Use::Block, request.min_score)?.with_scores();
 
-        // Start with what is known about each value itself: whether it is protected as benign.
-        let mut explanations: Vec<_> =
-            found.iter().map(|sought| Self::create_explanation_without_reports(sought, &guard)).collect();
-        self.add_verdicts_for_all_objects(&reader, &assessor, &found, &mut explanations)?;
-
-        // A trusted feed lists networks that are guarded otherwise.
-        for explanation in explanations.iter_mut().filter(|explanation| explanation.listed) {
-            explanation.guard = None;
+        // The answer about the value itself is that of a look-up.
+        let values = Vec::from_iter(found.iter().map(|sought| sought.value.clone()));
+        let answers = decide_blocking(&self.context, &reader.for_internal_use(), &values, request.min_score)?;
+        let mut explanations = Vec::new();
+        for (value, blocking) in values.into_iter().zip(answers) {
+            let listed = blocking.as_ref().is_some_and(|blocking| blocking.blocked);
+            // A trusted feed lists networks that are guarded otherwise.
+            let benign = if listed { None } else { parse_value(&value).ok().and_then(|value| guard.check(&value)) };
+            let guard = benign.map(|reason| reason.to_string());
+            let entry = blocking.and_then(|blocking| blocking.entry);
+            explanations.push(BlockListExplanation { value, listed, entry, guard, reports: Vec::new() });
         }
-        Ok(BlockListExplainResponse { explanations })
-    }
 
-    /// Creates a value's explanation, without any reports yet.
-    fn create_explanation_without_reports(sought: &ValueSearchResult, guard: &Guard) -> BlockListExplanation {
-        let benign_reason = parse_value(&sought.value).ok().and_then(|value| guard.check(&value));
-        BlockListExplanation {
-            value: sought.value.clone(),
-            listed: false,
-            guard: benign_reason.map(|reason| reason.to_string()),
-            reports: Vec::new(),
-        }
-    }
-
-    /// Adds a verdict on each report of each value. `found` and `explanations` list the values in the same order.
-    fn add_verdicts_for_all_objects(
-        &self,
-        reader: &Reader<'_>,
-        assessor: &IndicatorAssessor<'_>,
-        found: &[ValueSearchResult],
-        explanations: &mut [BlockListExplanation],
-    ) -> Result<(), ServiceError> {
-        for ((country, uuid), indices) in group_values_by_object(found) {
-            let Some(object) = self.load_indicators_with_visibility(reader, uuid)? else { continue };
+        for ((country, uuid), indices) in group_values_by_object(&found) {
+            let Some(object) = self.load_indicators_with_visibility(&reader, uuid)? else { continue };
             for index in indices {
                 let Some(explanation) = explanations.get_mut(index) else { continue };
-                self.add_block_list_verdicts(explanation, assessor, &object, country, uuid)?;
+                explanation.reports.extend(object.explain_reports(&assessor, &explanation.value, country)?);
             }
         }
-        Ok(())
-    }
-
-    /// Adds one object's part to the explanation of why a value is, or is not, in the block lists. Each matching
-    /// indicator (reported sign of an attack) gets a verdict, up to a limit, attributed to `country` and `uuid`.
-    /// Also sets `explanation.listed` if one of them blocks the whole value.
-    fn add_block_list_verdicts(
-        &self,
-        explanation: &mut BlockListExplanation,
-        assessor: &IndicatorAssessor<'_>,
-        object: &ExaminedObject,
-        country: &str,
-        uuid: &str,
-    ) -> Result<(), ServiceError> {
-        // Parse the value twice: as a search term to find matches, and exactly, to see whether a match covers all
-        // of it.
-        let sought = SearchValue::read(&explanation.value);
-        let exact_value = match DomainName::from_wildcard(&explanation.value) {
-            Some(_) => Some(Observable::read(&explanation.value)),
-            None => parse_value(&explanation.value).ok(),
-        };
-
-        let matching = object.indicators.iter().flat_map(|indicator| split_by_matching_value(indicator, &sought));
-        for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
-            let ListingVerdict { listed, score, reason } =
-                self.decide_block_list_verdict(assessor, object, &value, indicator)?;
-
-            // A listed part of the value, such as one address of a network, does not list all of it.
-            explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| entry_covers_value(&value, exact));
-
-            let object = uuid.to_owned();
-            let country = country.to_owned();
-            let value = value.to_string();
-            explanation.reports.push(ReportVerdict { object, country, value, listed, score, reason });
-        }
-        Ok(())
+        Ok(BlockListExplainResponse { explanations })
     }
 
     fn load_indicators_with_visibility(
@@ -189,52 +126,38 @@ impl BlockListExplainer {
             handle,
         }))
     }
+}
 
-    /// Decides whether `value`, as reported by `indicator`, is in the block lists, and says why. It must be fit for
-    /// detection, be served to the account, and not be held back for an operator.
-    fn decide_block_list_verdict(
+impl ExaminedObject {
+    /// Says for each of its indicators that match `value`, up to a limit, whether it is listed and why.
+    fn explain_reports(
         &self,
         assessor: &IndicatorAssessor<'_>,
-        object: &ExaminedObject,
-        value: &Observable,
-        indicator: Indicator,
-    ) -> Result<ListingVerdict, ServiceError> {
-        let uuid = indicator.uuid;
-        let tlp = indicator.marking.tlp;
-        let pap = indicator.marking.pap;
+        value: &str,
+        country: &str,
+    ) -> Result<Vec<ReportVerdict>, ServiceError> {
+        let sought = SearchValue::read(value);
+        let matching = self.indicators.iter().flat_map(|indicator| split_by_matching_value(indicator, &sought));
+        let (values, indicators): (Vec<_>, Vec<_>) = matching.take(REPORTS_PER_OBJECT_MAX).unzip();
+        let decisions = assessor.assess_indicators(Some(&self.handle), &indicators)?;
 
-        // Ask whether the indicator itself is good enough to block on. A batch of one yields one decision.
-        let decision = assessor.assess_indicators(Some(&object.handle), &[indicator])?.pop();
-        let decision = decision.ok_or_else(|| ServiceError::internal("an indicator has no decision"))?;
-
-        // The score is shown only if the account gets this indicator.
-        let is_served = object.served.contains(&uuid);
-        let score = if is_served { Some(decision.score) } else { None };
-        if !decision.is_fit_for_detection() {
-            return Ok(ListingVerdict { listed: false, score, reason: decision.to_string() });
+        let mut reports = Vec::new();
+        for ((value, indicator), mut decision) in values.iter().zip(&indicators).zip(decisions) {
+            let is_served = self.served.contains(&indicator.uuid);
+            if !is_served && indicator.to_detect {
+                let is_only_pap = self.served_without_pap.contains(&indicator.uuid);
+                decision.exclusion = Some(ExclusionReason::from_withheld(indicator, is_only_pap));
+            }
+            reports.push(ReportVerdict {
+                object: self.handle.object.uuid.hyphenated(),
+                country: country.to_owned(),
+                value: value.to_string(),
+                listed: decision.is_fit_for_detection(),
+                score: is_served.then_some(decision.score),
+                reason: decision.to_string(),
+            });
         }
-
-        // The indicator is fit for blocking, but policy or its PAP (permissible actions) may withhold it.
-        if !is_served {
-            let reason = explain_withholding(object.served_without_pap.contains(&uuid), tlp, pap);
-            return Ok(ListingVerdict { listed: false, score, reason });
-        }
-
-        Ok(match self.describe_approval_obstacle(object, value)? {
-            Some(reason) => ListingVerdict { listed: false, score, reason },
-            None => ListingVerdict { listed: true, score, reason: decision.to_string() },
-        })
-    }
-
-    /// Says why a value lacks the operator's approval that it needs if its source grew suddenly. `None` if it is
-    /// listed.
-    fn describe_approval_obstacle(
-        &self,
-        object: &ExaminedObject,
-        value: &Observable,
-    ) -> Result<Option<String>, ServiceError> {
-        let obstacle = self.block_lists.explain_exclusion(&object.handle.object.uuid, &value.to_string())?;
-        Ok(obstacle.map(|obstacle| format!("{obstacle}; see `cresset blocklist status`")))
+        Ok(reports)
     }
 }
 
@@ -247,18 +170,6 @@ fn group_values_by_object(found: &[ValueSearchResult]) -> BTreeMap<(&str, &str),
         }
     }
     by_object
-}
-
-/// Whether a block list entry for `listed` also blocks `value`, as 192.0.2.0/24 blocks 192.0.2.7.
-fn entry_covers_value(listed: &Observable, value: &Observable) -> bool {
-    match (listed, value) {
-        (Observable::Network(network), Observable::Address(address)) => network.contains(address),
-        (Observable::Network(network), Observable::Network(inner)) => network.contains(inner),
-        (Observable::Text(wildcard), Observable::Domain(name)) => {
-            DomainName::from_wildcard(wildcard).is_some_and(|domain| name.is_below(&domain))
-        }
-        _ => listed == value,
-    }
 }
 
 /// Splits an indicator into one indicator per matching value, because block lists judge each half of `domain|ip` separately and

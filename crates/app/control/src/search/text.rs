@@ -25,7 +25,10 @@ pub fn render_results(answer: &ValueSearchResults) -> String {
 pub(crate) fn render_explanation(explanation: &BlockListExplanation) -> String {
     let verdict = match (&explanation.guard, explanation.listed, explanation.reports.is_empty()) {
         (Some(reason), ..) => format!("is kept out of the block lists: it is {}", escape_untrusted(reason)),
-        (None, true, _) => "is in the block lists".to_owned(),
+        (None, true, _) => match &explanation.entry {
+            Some(entry) => format!("is in the block lists as {}", escape_untrusted(entry)),
+            None => "is in the block lists".to_owned(),
+        },
         (None, false, true) => "is not in the block lists: no object has it as an indicator to block".to_owned(),
         (None, false, false) => "is not in the block lists".to_owned(),
     };

@@ -123,8 +123,7 @@ pub struct BlockListExplainRequest {
     /// Name or id of the account whose lists are meant; by default a system of the hub's own organisation.
     pub account: Option<String>,
     /// The `min_score` that the lists are requested with.
-    #[serde(default)]
-    pub min_score: u8,
+    pub min_score: Option<u8>,
 }
 
 /// The response to a [`BlockListExplainRequest`].
@@ -139,8 +138,11 @@ pub struct BlockListExplainResponse {
 pub struct BlockListExplanation {
     /// The value as given in the request.
     pub value: String,
-    /// Whether any report puts the value, or a network with it, into the lists.
+    /// Whether the lists block the value, as a look-up says.
     pub listed: bool,
+    /// The entry that blocks it, if that is not the value itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<String>,
     /// Why the allowlist of benign values excludes it, regardless of reports.
     pub guard: Option<String>,
     /// Each indicator that has the value, or a part of it such as an address in a network.

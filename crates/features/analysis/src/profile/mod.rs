@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
-use cresset_hub::detection::{ExclusionReason, RECOMMENDED_MIN_SCORE, ValueAssessment};
+use cresset_hub::detection::ValueAssessment;
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_provenance::StoreError;
@@ -34,7 +34,7 @@ use crate::exploited::ExploitedListStore;
 use crate::mention::Mention;
 use crate::reference::{NAMED_KINDS, ReferenceCatalogue, ReferenceStore};
 pub use crate::resolve::ProfileVerdict;
-use crate::resolve::{MatchKind, Resolution, explain_benign, find_named_topics, resolve_values};
+use crate::resolve::{Holder, MatchKind, Resolution, explain_benign, find_named_topics, resolve_values};
 use crate::row::ObjectRow;
 
 /// Maximum number of objects that a profile covers.
@@ -103,6 +103,22 @@ impl<'c> ProfileScan<'c> {
         Ok(())
     }
 
+    /// Adds an object with an indicator above the subject, such as its domain, unless the scan has it.
+    fn add_covering_report(&mut self, holder: &Holder) {
+        let row = &holder.object.row;
+        if !holder.is_for_detection() || self.rows.iter().any(|known| known.uuid == row.uuid) {
+            return;
+        }
+        if self.rows.len() >= OBJECTS_MAX {
+            self.more = true;
+            return;
+        }
+
+        self.evidence.comments.extend(holder.comment.clone().map(|comment| (row.uuid.clone(), comment)));
+        self.covered.push(holder.object.visible.clone());
+        self.rows.push(row.clone());
+    }
+
     /// Reports how much the scan has covered.
     fn compute_coverage(&self, context: &GatewayContext) -> ProfileCoverage {
         ProfileCoverage {
@@ -138,6 +154,9 @@ pub fn build_profile(
     let catalogue = ReferenceStore::new(context).load_catalogue()?;
     let (subject, resolution) = resolve_subject(context, reader, &asked)?;
     let mut scan = scan_objects(context, reader, &catalogue, &subject)?;
+    if resolution.known.len() > 1 {
+        resolution.list_holders().for_each(|holder| scan.add_covering_report(holder));
+    }
 
     // Gather the grounds for a verdict: lists of harmless values, the score, and known exploitation.
     let guard = context.publisher.benign().get_or_rebuild_guard();
@@ -402,11 +421,11 @@ fn describe_exploitation(
 }
 
 fn derive_verdict_and_explanation(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
-    let explanation = match assessment.exclusion_reason(RECOMMENDED_MIN_SCORE) {
-        None => format!("{reported} It is marked for detection."),
-        Some(ExclusionReason::LowScore { .. }) => {
+    let explanation = match assessment.exclusion_reason(0) {
+        None if assessment.is_stale() => {
             format!("{reported} Nobody has reported or seen it lately, so it may have changed hands.")
         }
+        None => format!("{reported} It is marked for detection."),
         Some(exclusion) => format!("{reported} It is not used for detection: {exclusion}."),
     };
     (ProfileVerdict::from_assessment(assessment), explanation)

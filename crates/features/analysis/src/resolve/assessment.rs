@@ -6,7 +6,7 @@ use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, ValueAssessment
 use cresset_interop::indicator::Indicator;
 use cresset_provenance::StoreError;
 
-use super::holders::Holder;
+use super::holders::{HeldReport, Holder};
 
 /// Scores how current and well confirmed a value is. Returns `None` if no object marks it for detection. `is_partial` means
 /// that objects were left unread; reports that call the value a false positive still count then.
@@ -17,14 +17,15 @@ pub(super) fn assess_holders(
     is_partial: bool,
 ) -> Result<Option<ValueAssessment>, StoreError> {
     let holders = Vec::from_iter(holders.iter().filter(|holder| holder.is_for_detection()));
-    let Some(Holder { object, indicator: Some(indicator), .. }) = holders.first() else { return Ok(None) };
+    let Some(Holder { object, reports, .. }) = holders.first() else { return Ok(None) };
+    let Some(HeldReport { indicator, .. }) = reports.first() else { return Ok(None) };
 
     // The holders may miss a false-positive report. If one is known, or objects were left unread, ask the hub's general
     // assessor, and use its answer only if it finds the value disputed.
     let is_reported =
         !context.sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, indicator).is_empty();
     if (is_partial || is_reported)
-        && let Some(disputed) = find_false_positive_assessment(context, reader, &object.visible.handle, indicator)?
+        && let Some(disputed) = find_disputed_assessment(context, reader, &object.visible.handle, indicator)?
     {
         return Ok(Some(disputed));
     }
@@ -34,13 +35,13 @@ pub(super) fn assess_holders(
     let groups = if objects.len() > 1 { Some(reader.group_by_source(&objects)?) } else { None };
     let reports = holders.iter().enumerate().flat_map(|(position, holder)| {
         let reporter = groups.as_ref().and_then(|groups| groups.reporter(position));
-        holder.reports.iter().map(move |report| (reporter, *report))
+        holder.reports.iter().map(move |held| (reporter, held.report.with_sightings(held.sighted)))
     });
     Ok(Some(assess_reports(reports, context.hub.now().0)))
 }
 
-/// Assesses `indicator` against all reports at this hub. Returns the result only if it is a reported false positive.
-fn find_false_positive_assessment(
+/// Assesses `indicator` against all reports at this hub. Returns the result only if a sighting disputes the value.
+fn find_disputed_assessment(
     context: &GatewayContext,
     reader: &Reader<'_>,
     handle: &ObjectHandle,
@@ -52,7 +53,9 @@ fn find_false_positive_assessment(
     };
 
     // With a minimum score of 0, a low score is never the reason for exclusion.
-    let is_disputed =
-        matches!(decision.assessment.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)));
+    let is_disputed = matches!(
+        decision.assessment.exclusion_reason(0),
+        Some(ExclusionReason::ReportedFalsePositive(_) | ExclusionReason::ReportedExpired(_))
+    );
     Ok(is_disputed.then_some(decision.assessment))
 }

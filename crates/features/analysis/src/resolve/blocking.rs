@@ -1,22 +1,30 @@
-//! Says whether the block lists have a value, with the checks that build them: policy, PAP, validity and the growth limit.
+//! Says whether the block lists have a value: gives the hub's verdict the reports that the lists are built from.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
-use cresset_gateway::GatewayContext;
-use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Principal, Reader, SearchTerm};
-use cresset_hub::detection::{ExclusionReason, ValueAssessment};
-use cresset_hub::error::ServiceError;
-use cresset_interop::blocklist;
+use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader, SearchTerm, VisibleObject};
+use cresset_hub::detection::{CheckedReport, ExclusionReason, GrowthCheck, Use, verdict};
+use cresset_hub::sightings::FalsePositives;
+use cresset_interop::blocklist::{self, BlockListSyntax, BlockListValue};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_provenance::StoreError;
 
-use super::holders::Holder;
+use super::candidates::Candidate;
+use super::holders::{Finding, HeldReport, Holder, HolderSearch};
 use super::response::Blocking;
+
+const ONLY_ITSELF: &str = "its parent is listed as a host name, which does not block the names below it";
+
+/// What a block list entry for a candidate must block.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Reach {
+    Itself,
+    NamesBelow,
+}
 
 /// The indicators of an object that a list may have.
 enum ServedIndicators {
@@ -24,10 +32,25 @@ enum ServedIndicators {
     Only(HashSet<ObjectUuid>),
 }
 
+/// The reports of one entry of the lists.
+#[derive(Default)]
+struct EntryReports {
+    objects: Vec<VisibleObject>,
+    /// One for each of `objects`.
+    reports: Vec<CheckedReport>,
+    /// Whether one of them is valid, has no obstacle and blocks as much as is asked.
+    has_reach: bool,
+}
+
 /// Decides only on indicators that the person who asks can see, so its answers reveal no others.
 pub(super) struct BlockingCheck<'a> {
-    context: &'a GatewayContext,
+    search: &'a HolderSearch<'a>,
     lists: Reader<'a>,
+    min_score: Option<u8>,
+    now: u64,
+    false_positives: FalsePositives,
+    /// Loaded when a report first gets that far.
+    growth: Option<GrowthCheck>,
     /// The terms of all values that will be asked about, so that each object is opened once.
     terms: Vec<SearchTerm>,
     /// By object, and whether PAP is ignored.
@@ -36,51 +59,149 @@ pub(super) struct BlockingCheck<'a> {
 }
 
 impl<'a> BlockingCheck<'a> {
-    pub(super) fn new(context: &'a GatewayContext, asker: &Principal, terms: Vec<SearchTerm>) -> Self {
-        let principal = if asker.client.kind.is_own() {
-            internal_principal("block lists", Client::ORGANISATION)
-        } else {
-            asker.clone()
-        };
+    pub(super) fn new(
+        search: &'a HolderSearch<'a>,
+        terms: Vec<SearchTerm>,
+        min_score: Option<u8>,
+    ) -> Result<Self, StoreError> {
+        // Staff do not fetch lists themselves, so they mean those of their organisation's systems.
+        let HolderSearch { context, reader, .. } = search;
+        let is_staff = reader.principal().client.kind.is_own() && reader.surface() != ExportSurface::BlockList;
+        let principal =
+            if is_staff { internal_principal("block lists", Client::ORGANISATION) } else { reader.principal().clone() };
+
         let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
         let request = Arc::new(());
-        let lists = context.access.reader(principal, output, Arc::downgrade(&request)).for_internal_use();
-        Self { context, lists, terms, served: HashMap::new(), _request: request }
+        Ok(Self {
+            search,
+            lists: context.access.reader(principal, output, Arc::downgrade(&request)).for_internal_use(),
+            min_score,
+            now: context.hub.now().0,
+            false_positives: context.sightings.load_false_positives()?,
+            growth: None,
+            terms,
+            served: HashMap::new(),
+            _request: request,
+        })
     }
 
-    /// Decides on a value that is not benign. `holders` are the newest first, and the first reason counts.
+    /// Decides from all reports of a candidate, and of the networks and wildcards that cover it.
     pub(super) fn decide(
         &mut self,
-        holders: &[Holder],
-        assessment: Option<&ValueAssessment>,
-    ) -> Result<Blocking, ServiceError> {
-        let exclusion = assessment.map_or(Some(ExclusionReason::NotForDetection), |found| found.exclusion_reason(0));
-        if let Some(exclusion) = exclusion {
-            return Ok(Blocking { blocked: false, reason: Some(exclusion.to_string()) });
-        }
+        candidate: &Candidate,
+        finding: &Finding,
+        reach: Reach,
+    ) -> Result<Blocking, StoreError> {
+        let is_valid = finding.assessment.is_some_and(|assessment| assessment.exclusion_reason(0).is_none());
+        let blocking = self.decide_from_holders(&finding.holders, reach, is_valid)?;
 
-        let now = self.context.hub.now().0;
-        let mut first_reason = None;
-        for holder in holders.iter().filter(|holder| holder.reports.iter().any(|report| report.is_valid_at(now))) {
-            let Some(indicator) = &holder.indicator else { continue };
-            match self.find_obstacle(&holder.object.visible.handle, indicator)? {
-                Some(reason) => first_reason = first_reason.or(Some(reason)),
-                None => return Ok(Blocking { blocked: true, reason: None }),
-            }
+        // The reports beyond the finding's limit are read only if they can change the answer.
+        let is_settled = (blocking.blocked && is_valid) || self.search.guard.check(&candidate.value).is_some();
+        if is_settled || !finding.counted.more {
+            return Ok(blocking);
         }
-        Ok(Blocking { blocked: false, reason: first_reason.or_else(|| Some("no report of it is valid".to_owned())) })
+        let blockable = self.search.find_blockable(candidate, &finding.terms)?;
+        if blockable.iter().any(Holder::is_for_detection) {
+            self.decide_from_holders(&blockable, reach, false)
+        } else {
+            Ok(blocking)
+        }
     }
 
-    fn find_obstacle(&mut self, handle: &ObjectHandle, indicator: &Indicator) -> Result<Option<String>, ServiceError> {
-        let Some(entry) = blocklist::values(indicator).pop() else {
-            return Ok(Some("block lists do not have values of its type".to_owned()));
-        };
+    /// `is_valid` says that the unread reports do not dispute the value.
+    fn decide_from_holders(
+        &mut self,
+        holders: &[Holder],
+        reach: Reach,
+        is_valid: bool,
+    ) -> Result<Blocking, StoreError> {
+        let reports = holders.iter().flat_map(|holder| holder.reports.iter().map(move |held| (holder, held)));
+        let is_undisputed = is_valid && !reports.clone().any(|(_, held)| held.sighted.is_dispute());
 
+        let mut entries = BTreeMap::<String, EntryReports>::new();
+        for (holder, held) in reports {
+            let Some(value) = blocklist::values(&held.indicator).into_iter().next() else { continue };
+            let object = &holder.object.visible;
+            let checked = self.check_report(&object.handle, held, &value)?;
+            let has_reach =
+                checked.counts_for(Use::Block) && checked.report.is_valid_at(self.now) && reach.is_met_by(&value);
+
+            // Without a dispute, further reports can only raise the score.
+            if has_reach && is_undisputed && self.find_exclusion(&[checked]).is_none() {
+                return Ok(Blocking::by_entry(value.text));
+            }
+
+            let entry = entries.entry(value.text).or_default();
+            entry.objects.push(object.clone());
+            entry.reports.push(checked);
+            entry.has_reach |= has_reach;
+        }
+
+        let mut first_reason = None;
+        for (text, mut entry) in entries {
+            self.count_sources(&mut entry)?;
+            let reason = match self.find_exclusion(&entry.reports) {
+                None if entry.has_reach => return Ok(Blocking::by_entry(text)),
+                None => ONLY_ITSELF.to_owned(),
+                Some(exclusion) => exclusion.to_string(),
+            };
+            first_reason.get_or_insert(reason);
+        }
+
+        let is_marked = holders.iter().any(Holder::is_for_detection);
+        let without_entry = if is_marked { ExclusionReason::Unlistable } else { ExclusionReason::NotForDetection };
+        Ok(Blocking::excluded(first_reason.unwrap_or_else(|| without_entry.to_string())))
+    }
+
+    fn find_exclusion(&self, reports: &[CheckedReport]) -> Option<ExclusionReason> {
+        verdict(reports.iter().copied(), Use::Block, self.min_score, self.now).exclusion
+    }
+
+    /// Sets who made each report. That may open objects, and matters only if several reports count.
+    fn count_sources(&self, entry: &mut EntryReports) -> Result<(), StoreError> {
+        if entry.reports.iter().filter(|checked| checked.counts_for(Use::Block)).count() > 1 {
+            let groups = self.search.reader.group_by_source(&entry.objects)?;
+            for (position, checked) in entry.reports.iter_mut().enumerate() {
+                checked.reporter = groups.reporter(position);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_report(
+        &mut self,
+        handle: &ObjectHandle,
+        held: &HeldReport,
+        value: &BlockListValue,
+    ) -> Result<CheckedReport, StoreError> {
+        let sighted = self.false_positives.merge_into_sighting_times(held.sighted, &self.lists, &value.text);
+        let obstacle = self.find_obstacle(handle, &held.indicator, value)?;
+        Ok(CheckedReport { reporter: None, report: held.report.with_sightings(sighted), obstacle })
+    }
+
+    fn find_obstacle(
+        &mut self,
+        handle: &ObjectHandle,
+        indicator: &Indicator,
+        value: &BlockListValue,
+    ) -> Result<Option<ExclusionReason>, StoreError> {
+        let BlockListValue { text, form, .. } = value;
+        let guard = self.search.guard;
+        if form.variant(BlockListSyntax::Text).or(form.variant(BlockListSyntax::Rpz)).is_none() {
+            return Ok(Some(ExclusionReason::Unlistable));
+        }
+        if form.is_benign(text, guard) && !guard.is_trusted_network(&handle.object.uuid, text) {
+            return Ok(Some(ExclusionReason::Benign));
+        }
         if !self.is_served(handle, indicator, false)? {
             let is_only_pap = self.is_served(handle, indicator, true)?;
-            return Ok(Some(explain_withholding(is_only_pap, indicator.marking.tlp, indicator.marking.pap)));
+            return Ok(Some(ExclusionReason::from_withheld(indicator, is_only_pap)));
         }
-        self.context.growth_limit.explain_exclusion(&handle.object.uuid, &entry.text)
+
+        if self.growth.is_none() {
+            self.growth = Some(GrowthCheck::load(&self.lists, Use::Block)?);
+        }
+        Ok(self.growth.as_ref().and_then(|growth| growth.find_obstacle(&handle.object.uuid, text)))
     }
 
     fn is_served(
@@ -111,18 +232,14 @@ impl<'a> BlockingCheck<'a> {
         let Some(object) = reader.open_matching(handle, &self.terms)? else {
             return Ok(ServedIndicators::Only(HashSet::new()));
         };
-        let schema = self.context.access.formats().schema(&object.view().share().media_type);
+        let schema = self.search.context.access.formats().schema(&object.view().share().media_type);
         Ok(ServedIndicators::Only(indicators(schema, object.view()).map(|indicator| indicator.uuid).collect()))
     }
 }
 
-/// Says why block lists do not get an indicator with these labels. `is_only_pap` means that policy alone would allow it.
-pub fn explain_withholding(is_only_pap: bool, tlp: Tlp, pap: Pap) -> String {
-    if !is_only_pap {
-        format!("policy withholds it ({tlp}) from this account's lists")
-    } else if pap == Pap::Amber {
-        "its PAP is AMBER, as stated or by default; [national.default_pap] sets another default".to_owned()
-    } else {
-        format!("{pap} does not allow blocking")
+impl Reach {
+    /// A wildcard that covers a name also covers those below it.
+    fn is_met_by(self, value: &BlockListValue) -> bool {
+        self == Self::Itself || value.form.variant(BlockListSyntax::Rpz) == Some(1) || value.text.starts_with("*.")
     }
 }

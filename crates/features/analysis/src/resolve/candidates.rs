@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use cresset_hub::access::SearchTerm;
-use cresset_interop::benign::Guard;
+use cresset_interop::benign::{Guard, is_checked};
 use cresset_interop::indicator::Indicator;
-use cresset_interop::observable::{Observable, SearchValue};
+use cresset_interop::observable::{DomainName, Observable, SearchValue};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::response::MatchKind;
@@ -86,6 +86,11 @@ impl Candidates {
 }
 
 impl Candidate {
+    /// Whether block lists can have values of its kind.
+    pub(super) fn can_be_blocked(&self) -> bool {
+        is_checked(&self.value) || DomainName::from_wildcard(&self.text).is_some()
+    }
+
     /// The value of `indicator` that covers this one as it would in a block list: ports are ignored, a network covers its
     /// addresses, and a wildcard its names.
     pub(super) fn find_covering_value(&self, indicator: &Indicator) -> Option<Observable> {
@@ -97,6 +102,7 @@ impl Candidate {
 
         let covers = |value: &&Observable| match (value, &self.value) {
             (Observable::Network(network), Observable::Address(address)) => network.contains(address),
+            (Observable::Network(network), Observable::Network(inner)) => network.contains(inner),
             (Observable::Service(host, _), own) if Observable::from(host.clone()) == *own => true,
             (Observable::FileName(file), _) => {
                 self.requirement == Requirement::Mention && file.eq_ignore_ascii_case(&self.text)

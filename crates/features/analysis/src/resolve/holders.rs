@@ -8,7 +8,8 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::{
     AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, ValueMatches, VisibleObject,
 };
-use cresset_hub::detection::IndicatorReport;
+use cresset_hub::detection::{IndicatorReport, ValueAssessment};
+use cresset_hub::sightings::LatestSightingTimes;
 use cresset_interop::benign::Guard;
 use cresset_interop::indicator::{Indicator, located_indicators};
 use cresset_interop::observable::Observable;
@@ -24,6 +25,8 @@ use crate::row::ObjectRow;
 const PROBE_GROUP: usize = 16;
 /// The newest objects that are added for a value with more objects than the limit, since they decide its score.
 const NEWEST_ADDED: usize = 10;
+/// The objects that are read to learn whether one value is blocked, if the newest do not settle it.
+const BLOCKABLE_MAX: usize = 10_000;
 const COMMENT_CHARS_MAX: usize = 300;
 
 /// An object, and its row in a list.
@@ -38,11 +41,29 @@ pub(crate) struct Holder {
     pub(crate) object: Rc<HoldingObject>,
     pub(crate) comment: Option<String>,
     /// One for each indicator that marks it for detection.
-    pub(super) reports: Vec<IndicatorReport>,
-    /// The one among those that is most likely to be blocked, reduced to its covering value.
-    pub(super) indicator: Option<Rc<Indicator>>,
+    pub(super) reports: Vec<HeldReport>,
     /// The attribute that takes a sighting of it.
     pub(super) attribute: Option<ObjectUuid>,
+}
+
+/// One indicator that marks a candidate for detection.
+#[derive(Clone)]
+pub(super) struct HeldReport {
+    /// Reduced to its value that covers the candidate.
+    pub(super) indicator: Rc<Indicator>,
+    /// Without sightings.
+    pub(super) report: IndicatorReport,
+    pub(super) sighted: LatestSightingTimes,
+}
+
+/// What is known about one candidate.
+pub(crate) struct Finding {
+    /// Up to the limit, in the order of their UUIDs.
+    pub(crate) counted: ValueMatches<Holder>,
+    /// Those and the newest ones, the last to arrive first.
+    pub(crate) holders: Vec<Holder>,
+    pub(crate) terms: Vec<SearchTerm>,
+    pub(crate) assessment: Option<ValueAssessment>,
 }
 
 pub(super) struct HolderSearch<'a> {
@@ -78,6 +99,19 @@ impl HolderSearch<'_> {
         let found =
             self.reader.find_with_matcher(&terms, limit, |object, matcher| self.examine(&object, matcher, &sought))?;
         Ok(positions.into_iter().zip(found).filter(|(_, holders)| !holders.results.is_empty()).collect())
+    }
+
+    /// The holders of one candidate in the objects that policy lets the reader block. The others are not opened.
+    pub(super) fn find_blockable(
+        &self,
+        candidate: &Candidate,
+        terms: &[SearchTerm],
+    ) -> Result<Vec<Holder>, StoreError> {
+        let found =
+            self.reader.for_blocking().find_with_matcher(&[terms.to_vec()], BLOCKABLE_MAX, |object, matcher| {
+                self.examine(&object, matcher, &[candidate])
+            })?;
+        Ok(found.into_iter().flat_map(|holders| holders.results).collect())
     }
 
     /// The holders of one candidate that arrived last.
@@ -164,7 +198,7 @@ impl HolderSearch<'_> {
         let row = ObjectRow::from_view(self.context, object).load_import_origin(self.reader, handle, object.grant())?;
         let visible = VisibleObject { handle: handle.clone(), grant: object.grant().clone() };
         let shared = Rc::new(HoldingObject { visible, row });
-        let empty = Holder { object: shared, comment: None, reports: Vec::new(), indicator: None, attribute: None };
+        let empty = Holder { object: shared, comment: None, reports: Vec::new(), attribute: None };
         let positions = units.values().flat_map(|(_, positions)| positions);
         let mut holders = BTreeMap::from_iter(positions.map(|position| (*position, empty.clone())));
 
@@ -174,11 +208,11 @@ impl HolderSearch<'_> {
         for (number, _, indicator) in located_indicators(schema, object.view()) {
             let Some((attribute, positions)) = units.get(&number) else { continue };
             let sighted = sightings.get(&indicator.uuid).copied().unwrap_or_default();
-            let report = IndicatorReport::from_indicator(&indicator, reported).with_sightings(sighted);
+            let report = IndicatorReport::from_indicator(&indicator, reported);
 
             for position in positions {
                 let Some((holder, candidate)) = holders.get_mut(position).zip(sought.get(*position)) else { continue };
-                self.add_indicator(holder, candidate, &indicator, *attribute, report);
+                self.add_indicator(holder, candidate, &indicator, *attribute, report, sighted);
             }
         }
         Ok(holders)
@@ -191,6 +225,7 @@ impl HolderSearch<'_> {
         indicator: &Indicator,
         attribute: Option<ObjectUuid>,
         report: IndicatorReport,
+        sighted: LatestSightingTimes,
     ) {
         let covering = candidate.find_covering_value(indicator);
         if holder.comment.is_none() && (covering.is_some() || candidate.requirement == Requirement::Mention) {
@@ -209,21 +244,9 @@ impl HolderSearch<'_> {
         let is_guarded = is_wider
             && self.guard.check_indicator(&reduced).is_some()
             && !self.guard.is_trusted_network(&holder.object.visible.handle.object.uuid, &indicator.value);
-        if !indicator.to_detect || is_guarded {
-            return;
+        if indicator.to_detect && !is_guarded {
+            holder.reports.push(HeldReport { indicator: Rc::new(reduced), report, sighted });
         }
-
-        let is_wider_marking = |best: &Rc<Indicator>| {
-            (indicator.marking.pap, indicator.marking.tlp) < (best.marking.pap, best.marking.tlp)
-        };
-        let now = self.context.hub.now().0;
-        let is_first_valid = !holder.reports.iter().any(|report| report.is_valid_at(now));
-        let is_better =
-            report.is_valid_at(now) && (is_first_valid || holder.indicator.as_ref().is_some_and(is_wider_marking));
-        if holder.indicator.is_none() || is_better {
-            holder.indicator = Some(Rc::new(reduced));
-        }
-        holder.reports.push(report);
     }
 }
 

@@ -11,9 +11,9 @@ mod names;
 mod resolver;
 mod response;
 
-pub use self::blocking::explain_withholding;
 pub use self::candidates::{detect_type_and_search_terms, is_plain_text_value};
-pub(crate) use self::holders::{Holder, shorten_comment};
+pub(crate) use self::holders::{Finding, Holder, shorten_comment};
 pub(crate) use self::names::find_named_topics;
-pub(crate) use self::resolver::{Finding, Resolution, explain_benign, resolve_values};
+pub use self::resolver::decide_blocking;
+pub(crate) use self::resolver::{Resolution, explain_benign, resolve_values};
 pub use self::response::{Blocking, IndirectMatch, MatchKind, ProfileVerdict};

@@ -1,22 +1,23 @@
-//! Chooses the closest candidate under which a value is known, and decides its verdict.
+//! Combines what is known about a value and about everything above it.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Reader, SearchTerm, ValueMatches};
+use cresset_hub::access::Reader;
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{ExclusionReason, ValueAssessment};
-use cresset_interop::benign::{BenignCategory, Guard, is_checked};
+use cresset_interop::benign::{BenignCategory, Guard};
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::assessment::assess_holders;
-use super::blocking::BlockingCheck;
+use super::blocking::{BlockingCheck, Reach};
 use super::candidates::{Candidate, Candidates, SoughtValue};
-use super::holders::{Holder, HolderSearch};
+use super::holders::{Finding, Holder, HolderSearch};
 use super::response::{Blocking, IndirectMatch, MatchKind, ProfileVerdict};
 use crate::error::AnalysisError;
 use crate::exploited::ExploitedListStore;
@@ -31,29 +32,33 @@ pub(crate) struct Resolution {
     pub(crate) matched: Option<IndirectMatch>,
     /// Whether any object has the value itself.
     pub(crate) has_own_objects: bool,
-    /// The objects of the value itself, or else those of `matched`.
-    pub(crate) counted: Option<Rc<Finding>>,
+    /// The objects of the value itself and of everything above it, the closest first.
+    pub(crate) known: Vec<Rc<Finding>>,
     /// The objects that the verdict rests on.
     pub(crate) finding: Option<Rc<Finding>>,
     pub(crate) blocking: Option<Blocking>,
 }
 
-/// What is known about one candidate.
-pub(crate) struct Finding {
-    /// Up to the limit, in the order of their UUIDs.
-    pub(crate) counted: ValueMatches<Holder>,
-    /// Those and the newest ones, the last to arrive first.
-    pub(crate) holders: Vec<Holder>,
-    pub(crate) terms: Vec<SearchTerm>,
-    pub(crate) assessment: Option<ValueAssessment>,
-    /// `None` for a kind of value that block lists do not have.
-    blocking: Option<Blocking>,
+/// A candidate of a value that some object has.
+#[derive(Clone, Copy)]
+struct KnownStep<'a> {
+    by: MatchKind,
+    position: usize,
+    candidate: &'a Candidate,
+    finding: &'a Rc<Finding>,
 }
 
 impl Resolution {
     /// The assessment, unless the value is benign or nobody marks it for detection.
     pub(crate) fn assessment(&self) -> Option<ValueAssessment> {
         if self.verdict == ProfileVerdict::Benign { None } else { self.finding.as_ref()?.assessment }
+    }
+
+    /// Each object that has the value or covers it, beginning with those that the verdict rests on.
+    pub(crate) fn list_holders(&self) -> impl Iterator<Item = &Holder> {
+        let mut seen = HashSet::new();
+        let holders = self.finding.iter().chain(&self.known).flat_map(|finding| &finding.holders);
+        holders.filter(move |holder| seen.insert(holder.object.visible.handle.object.uuid))
     }
 
     /// The object and the attribute on which to record a sighting: its newest report that can take one.
@@ -70,17 +75,46 @@ pub(crate) fn resolve_values(
     values: &[String],
     limit: usize,
 ) -> Result<Vec<Resolution>, AnalysisError> {
+    resolve_with_min_score(context, reader, values, limit, None)
+}
+
+/// Says for each value whether the lists that `reader` fetches with this `min_score` block it. Blocks.
+pub fn decide_blocking(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    values: &[String],
+    min_score: Option<u8>,
+) -> Result<Vec<Option<Blocking>>, AnalysisError> {
+    let resolutions = resolve_with_min_score(context, reader, values, 1, min_score)?;
+    Ok(resolutions.into_iter().map(|resolution| resolution.blocking).collect())
+}
+
+fn resolve_with_min_score(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    values: &[String],
+    limit: usize,
+    min_score: Option<u8>,
+) -> Result<Vec<Resolution>, AnalysisError> {
     let reader = reader.for_unmarked_output();
     let guard = context.publisher.benign().get_or_rebuild_guard();
     let catalogue = ReferenceStore::new(context).load_catalogue()?;
 
     let mut candidates = Candidates::default();
     let sought = Vec::from_iter(values.iter().map(|value| candidates.add_value(value, &guard, &catalogue)));
-    let findings = collect_findings(&HolderSearch { context, reader: &reader, guard: &guard }, &candidates, limit)?;
+    let search = HolderSearch { context, reader: &reader, guard: &guard };
+    let findings = collect_findings(&search, &candidates, limit)?;
+
+    let known_terms = findings.values().flat_map(|finding| finding.terms.clone()).collect();
+    let mut check = BlockingCheck::new(&search, known_terms, min_score)?;
+    let mut decided = HashMap::new();
 
     let mut resolutions = Vec::with_capacity(values.len());
     for value in &sought {
-        let mut resolution = choose_finding(value, &candidates, &findings);
+        let known = list_known_steps(value, &candidates, &findings);
+        let deciding = select_deciding_steps(&known);
+        let blocking = decide_over_steps(&deciding, &mut check, &mut decided)?;
+        let mut resolution = Resolution { kind: value.kind, blocking, ..combine_findings(&known, &deciding) };
         if let Some(itself) = value.steps.first().and_then(|(_, position)| candidates.all.get(*position)) {
             apply_lists_of_values(context, &reader, &guard, itself, &mut resolution)?;
         }
@@ -106,9 +140,6 @@ fn collect_findings(
     limit: usize,
 ) -> Result<HashMap<usize, Rc<Finding>>, AnalysisError> {
     let found = search.find(candidates, limit)?;
-    let known_terms = found.keys().filter_map(|position| candidates.terms.get(*position)).flatten().cloned();
-    let mut blocking = BlockingCheck::new(search.context, search.reader.principal(), known_terms.collect());
-
     let mut findings = HashMap::new();
     for (position, counted) in found {
         let Some((candidate, terms)) = candidates.all.get(position).zip(candidates.terms.get(position)) else {
@@ -122,38 +153,84 @@ fn collect_findings(
         holders.dedup_by_key(|holder| holder.object.visible.handle.object.uuid);
 
         let assessment = assess_holders(search.context, search.reader, &holders, counted.more)?;
-        let blocking =
-            if is_checked(&candidate.value) { Some(blocking.decide(&holders, assessment.as_ref())?) } else { None };
-        findings.insert(position, Rc::new(Finding { counted, holders, terms: terms.clone(), assessment, blocking }));
+        findings.insert(position, Rc::new(Finding { counted, holders, terms: terms.clone(), assessment }));
     }
     Ok(findings)
 }
 
-/// Takes the closest candidate that somebody marks for detection, or else the closest that is known at all.
-fn choose_finding(value: &SoughtValue, candidates: &Candidates, findings: &HashMap<usize, Rc<Finding>>) -> Resolution {
-    let known = value.steps.iter().filter_map(|(by, position)| Some((*by, *position, findings.get(position)?)));
-    let Some(closest) = known.clone().next() else { return Resolution { kind: value.kind, ..Resolution::default() } };
+/// The known candidates of a value, the closest first. A name counts only if nothing else is known.
+fn list_known_steps<'a>(
+    value: &SoughtValue,
+    candidates: &'a Candidates,
+    findings: &'a HashMap<usize, Rc<Finding>>,
+) -> Vec<KnownStep<'a>> {
+    let mut known = Vec::new();
+    for &(by, position) in &value.steps {
+        if let Some((candidate, finding)) = candidates.all.get(position).zip(findings.get(&position))
+            && (by != MatchKind::Name || known.is_empty())
+        {
+            known.push(KnownStep { by, position, candidate, finding });
+        }
+    }
+    known
+}
+
+/// The steps that can give the verdict, the best first.
+fn select_deciding_steps<'a>(known: &[KnownStep<'a>]) -> Vec<KnownStep<'a>> {
+    // Block lists and scores ignore ports, and a host's reports include those with any port.
+    let has_host = known.iter().any(|step| step.by == MatchKind::Host);
+    let mut steps = known.to_vec();
+    steps.retain(|step| !(has_host && matches!(step.candidate.value, Observable::Service(..))));
 
     // An old report of one name must not hide a current one of its domain, unless the name is a false positive.
-    let verdict = |finding: &Finding| {
-        finding.assessment.as_ref().map_or(ProfileVerdict::Reported, ProfileVerdict::from_assessment)
-    };
-    let with_verdict =
-        |wanted: &[ProfileVerdict]| known.clone().find(|(_, _, finding)| wanted.contains(&verdict(finding)));
-    let (by, position, finding) = with_verdict(&[ProfileVerdict::Active, ProfileVerdict::FalsePositive])
-        .or_else(|| with_verdict(&[ProfileVerdict::Stale, ProfileVerdict::Expired]))
-        .unwrap_or(closest);
+    steps.sort_by_key(|step| match derive_verdict(step.finding) {
+        ProfileVerdict::Active | ProfileVerdict::FalsePositive => 0,
+        ProfileVerdict::Stale | ProfileVerdict::Expired => 1,
+        _ => 2,
+    });
+    steps
+}
 
-    let has_own_objects = closest.0 == MatchKind::Value;
-    let matched = candidates.all.get(position).map(|candidate| IndirectMatch { by, value: candidate.text.clone() });
+fn derive_verdict(finding: &Finding) -> ProfileVerdict {
+    finding.assessment.as_ref().map_or(ProfileVerdict::Reported, ProfileVerdict::from_assessment)
+}
+
+/// A value is blocked if any step blocks it. Otherwise the first gives the reason. Values share candidates, and so `decided`.
+fn decide_over_steps(
+    steps: &[KnownStep<'_>],
+    check: &mut BlockingCheck<'_>,
+    decided: &mut HashMap<(usize, Reach), Blocking>,
+) -> Result<Option<Blocking>, StoreError> {
+    let mut first = None;
+    for step in steps.iter().filter(|step| step.candidate.can_be_blocked()) {
+        let reach = if step.by == MatchKind::Parent { Reach::NamesBelow } else { Reach::Itself };
+        let blocking = match decided.entry((step.position, reach)) {
+            Entry::Occupied(entry) => entry.get().clone(),
+            Entry::Vacant(entry) => entry.insert(check.decide(step.candidate, step.finding, reach)?).clone(),
+        };
+        if blocking.blocked {
+            return Ok(Some(blocking));
+        }
+        first.get_or_insert(blocking);
+    }
+    Ok(first)
+}
+
+fn combine_findings(known: &[KnownStep<'_>], deciding: &[KnownStep<'_>]) -> Resolution {
+    let Some((closest, best)) = known.first().zip(deciding.first()) else { return Resolution::default() };
+    let has_own_objects = closest.by == MatchKind::Value;
+    let is_reported_port = has_own_objects
+        && closest.finding.assessment.is_some()
+        && matches!(closest.candidate.value, Observable::Service(..));
+    let is_itself = best.by == MatchKind::Value || (is_reported_port && best.by == MatchKind::Host);
+
     Resolution {
-        kind: value.kind,
-        verdict: verdict(finding),
-        matched: if by == MatchKind::Value { None } else { matched },
+        verdict: derive_verdict(best.finding),
+        matched: (!is_itself).then(|| IndirectMatch { by: best.by, value: best.candidate.text.clone() }),
         has_own_objects,
-        counted: Some(Rc::clone(if has_own_objects { closest.2 } else { finding })),
-        finding: Some(finding.clone()),
-        blocking: finding.blocking.clone(),
+        known: known.iter().map(|step| step.finding.clone()).collect(),
+        finding: Some(best.finding.clone()),
+        ..Resolution::default()
     }
 }
 
@@ -168,8 +245,12 @@ fn apply_lists_of_values(
     let is_reported = resolution.finding.is_some();
     if explain_benign(guard, reader, &itself.text, is_reported).is_some() {
         resolution.verdict = ProfileVerdict::Benign;
-        resolution.blocking =
-            is_reported.then(|| Blocking { blocked: false, reason: Some(ExclusionReason::Benign.to_string()) });
+        if !resolution.blocking.as_ref().is_some_and(|blocking| blocking.blocked) {
+            resolution.blocking = is_reported.then(|| Blocking::excluded(ExclusionReason::Benign.to_string()));
+        }
+    }
+    if let Some(blocking) = &mut resolution.blocking {
+        blocking.entry.take_if(|entry| *entry == itself.value.to_string());
     }
 
     if let Observable::Vulnerability(cve) = &itself.value

@@ -1,6 +1,7 @@
 //! What the resolver says about a value.
 
-use cresset_hub::detection::{ExclusionReason, RECOMMENDED_MIN_SCORE, ValueAssessment};
+use cresset_hub::detection::{ExclusionReason, ValueAssessment};
+use cresset_ui::text::defang;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,7 +16,7 @@ pub enum ProfileVerdict {
     Reported,
     /// A valid indicator for detection.
     Active,
-    /// A valid indicator whose score is below the recommended minimum.
+    /// A valid indicator that is too old to be blocked.
     Stale,
     /// No report of the indicator is currently valid.
     Expired,
@@ -55,9 +56,12 @@ pub struct IndirectMatch {
 /// Whether the block lists have a value: those of the hub's own organisation for its staff, and otherwise the account's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Blocking {
-    /// Whether a list without a minimum score has it.
+    /// Whether the text list or the zone blocks it, by any of its reports or by an indicator above it.
     pub blocked: bool,
-    /// Why it does not.
+    /// The entry that blocks it, if that is not the value itself: its host, or a domain, wildcard or network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<String>,
+    /// Why it is not blocked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -94,15 +98,11 @@ impl ProfileVerdict {
     }
 
     pub(crate) fn from_assessment(assessment: &ValueAssessment) -> Self {
-        match assessment.exclusion_reason(RECOMMENDED_MIN_SCORE) {
+        match assessment.exclusion_reason(0) {
+            None if assessment.is_stale() => Self::Stale,
             None => Self::Active,
-            Some(ExclusionReason::LowScore { .. }) => Self::Stale,
             Some(ExclusionReason::ReportedFalsePositive(_)) => Self::FalsePositive,
-            Some(
-                ExclusionReason::NotYetValid(_) | ExclusionReason::Expired(_) | ExclusionReason::ReportedExpired(_),
-            ) => Self::Expired,
-            Some(ExclusionReason::NotForDetection) => Self::Reported,
-            Some(ExclusionReason::Benign) => Self::Benign,
+            Some(_) => Self::Expired,
         }
     }
 }
@@ -121,11 +121,20 @@ impl IndirectMatch {
 }
 
 impl Blocking {
+    pub(super) fn by_entry(entry: String) -> Self {
+        Self { blocked: true, entry: Some(entry), reason: None }
+    }
+
+    pub(super) fn excluded(reason: String) -> Self {
+        Self { blocked: false, entry: None, reason: Some(reason) }
+    }
+
     /// Such as `Not blocked: known as benign`.
     pub fn describe(&self) -> String {
-        match &self.reason {
-            Some(reason) => format!("Not blocked: {reason}"),
-            None => "In the block lists".to_owned(),
+        match (&self.reason, &self.entry) {
+            (Some(reason), _) => format!("Not blocked: {reason}"),
+            (None, Some(entry)) => format!("In the block lists as {}", defang(entry)),
+            (None, None) => "In the block lists".to_owned(),
         }
     }
 }

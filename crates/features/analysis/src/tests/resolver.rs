@@ -6,12 +6,14 @@ use cresset_api::reading::resolve_principal;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::access::{OutputTarget, Reader};
+use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use serde_json::{Value, json};
 
 use crate::AnalysisGateway;
 use crate::logs::check_log;
 use crate::lookup::look_up_values;
+use crate::resolve::resolve_values;
 use crate::sightings::{SightingRequest, report_sightings};
 
 const MD5: &str = "5d41402abc4b2a76b9719d911017c592";
@@ -68,7 +70,7 @@ async fn a_list_and_a_profile_agree_on_how_a_value_is_known() {
         ("a.wild-heron.org", "active", "", Some(true)),
         ("http://hacked-shop.org/gate.php?id=1", "active", "url", Some(true)),
         (&format!("MD5={MD5}"), "active", "", Some(false)),
-        ("www.old-heron.org", "stale", "parent", Some(true)),
+        ("www.old-heron.org", "stale", "parent", Some(false)),
         ("hacked-shop.org", "reported", "", Some(false)),
         ("https://hacked-shop.org/cart", "unknown", "", None),
         ("other.github.io", "unknown", "", None),
@@ -97,6 +99,58 @@ async fn an_answer_has_the_report_its_comment_and_why_a_value_is_not_blocked() {
 
     let profile = ask(&hub, &key, "/search/profile", json!({ "value": "45.66.77.88" })).await;
     assert_eq!(profile["comments"][uuid], "Heron ransomware");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_is_judged_by_the_reports_of_all_hubs_and_all_indicators_above_it() {
+    let mut hub = TestGateway::start().await;
+    let key = hub.account(AccountKind::Organisation, &[]);
+    let indicator = |kind: &str, value: &str| json!({ "type": kind, "value": value, "to_ids": true });
+    let blockable = [("ip-dst", "45.66.77.88"), ("domain", "toll.example"), ("hostname", "host.example")];
+    publish(
+        &hub,
+        1,
+        "Tolls",
+        &["tlp:green", "PAP:GREEN"],
+        blockable.map(|(kind, value)| indicator(kind, value)).into(),
+    )
+    .await;
+
+    let peer = hub.peer("LU").await;
+    let _origin = std::mem::replace(&mut hub.context, peer);
+    hub.mount(Arc::new(AnalysisGateway::new(&hub.context)));
+    let attributes = [indicator("ip-dst|port", "45.66.77.88|443"), indicator("hostname", "pay.toll.example")];
+    let uuid = "0b1c2d3e-0000-4000-8000-000000000002";
+    let event = json!({ "Event": { "uuid": uuid, "info": "Lures", "Tag": [{ "name": "tlp:green" }], "Attribute": attributes } });
+    hub.publish_with(event.to_string(), PublishQuery { hold_s: Some(0), ..PublishQuery::default() }).await.unwrap();
+
+    for (value, entry, countries) in [
+        ("45.66.77.88:443", Some("45.66.77.88"), json!(["AT", "LU"])),
+        ("pay.toll.example", Some("toll.example"), json!(["AT", "LU"])),
+        ("www.host.example", None, json!(["AT"])),
+    ] {
+        let row = ask(&hub, &key, "/search/values", json!({ "text": value })).await["values"][0].take();
+        let profile = ask(&hub, &key, "/search/profile", json!({ "value": value })).await;
+        assert_eq!((row["blocking"]["blocked"] == true, row["blocking"]["entry"].as_str()), (entry.is_some(), entry));
+        assert_eq!((&row["countries"], &row["blocking"]), (&countries, &profile["blocking"]), "{value}");
+        assert_eq!(profile["reporters"].as_array().unwrap().len(), countries.as_array().unwrap().len(), "{profile}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_beyond_the_counted_ones_blocks_a_value() {
+    let (hub, _) = start().await;
+    let report = json!([{ "type": "domain", "value": "busy-heron.org", "to_ids": true }]);
+    publish(&hub, 99, "The first", &["tlp:green", "PAP:GREEN"], report.clone()).await;
+    for number in 10..22 {
+        hub.hub.pass(2);
+        publish(&hub, number, "A repeat", &["tlp:green"], report.clone()).await;
+    }
+
+    let values = ["busy-heron.org".to_owned()];
+    let resolution =
+        as_operator(&hub, |reader| resolve_values(&hub.context, reader, &values, 1).unwrap().remove(0).blocking);
+    assert!(resolution.unwrap().blocked);
 }
 
 #[tokio::test(flavor = "multi_thread")]

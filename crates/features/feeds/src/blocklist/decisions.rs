@@ -40,6 +40,10 @@ impl GrowthDecisions {
         SourceDecisions { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }
     }
 
+    pub(super) fn has_rejections(&self) -> bool {
+        self.sources.values().any(|source| !source.rejected.is_empty())
+    }
+
     pub(super) fn get_or_insert_source(&mut self, hub: &HubId) -> &mut SourceDecisions {
         self.sources.entry(hub.to_string()).or_default()
     }

@@ -1,5 +1,6 @@
 //! The parameters that select and order the values of a list.
 
+use cresset_hub::detection::Use;
 use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
 use cresset_protocol::object::marking::Tlp;
 
@@ -16,13 +17,29 @@ pub(super) struct BlockListFilter {
     pub(super) kinds: Vec<String>,
     pub(super) span_s: Option<u64>,
     pub(super) tlp: Tlp,
-    pub(super) min_score: u8,
+    pub(super) min_score: Option<u8>,
     pub(super) keeps_scheme: bool,
     /// Whether the highest scores come first.
     pub(super) is_ranked: bool,
 }
 
 impl BlockListFilter {
+    /// The text list without parameters.
+    pub(super) const PLAIN: Self = Self {
+        syntax: BlockListSyntax::Text,
+        kinds: Vec::new(),
+        span_s: None,
+        tlp: Tlp::Red,
+        min_score: None,
+        keeps_scheme: true,
+        is_ranked: false,
+    };
+
+    /// Suricata's rules only alert.
+    pub(super) fn usage(&self) -> Use {
+        if self.syntax == BlockListSyntax::Suricata { Use::Detect } else { Use::Block }
+    }
+
     /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
     pub(super) fn matches_kind_and_syntax(&self, form: BlockListForm) -> bool {
         (self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == form.kind()))

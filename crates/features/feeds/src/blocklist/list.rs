@@ -3,11 +3,11 @@
 use std::cmp::Ordering;
 use std::hint::black_box;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cresset_hub::access::SourceGrouper;
 use cresset_interop::benign::Guard;
-use cresset_interop::blocklist::BlockListSyntax;
+use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -28,6 +28,8 @@ pub(super) struct MergedBlockList {
     pub(super) digest: [u8; 32],
     /// The period during which no entry expires or becomes valid.
     pub(super) valid: Range<u64>,
+    /// The entries that a zone of the whole list leaves out, once one was written.
+    pub(super) covered: OnceLock<Arc<[u32]>>,
     tables: Vec<Arc<BlockValueTable>>,
     entries: Vec<TableRowRef>,
     /// The rank of each entry; empty unless the list is ranked.
@@ -140,6 +142,10 @@ impl MergedBlockList {
         self.tables.iter().map(|table| &table.object.uuid)
     }
 
+    pub(super) fn list_values(&self, entries: Range<usize>) -> impl Iterator<Item = (&str, BlockListForm)> {
+        self.rows(self.entries.get(entries).unwrap_or_default()).map(|(table, row)| (table.text(row), row.form))
+    }
+
     pub(super) fn write_entries(&self, entries: Range<usize>, lines: &mut String) {
         for positions in self.entries.get(entries).unwrap_or_default().chunks(PREFETCH_ROWS) {
             self.prefetch(positions);
@@ -184,6 +190,7 @@ impl BlockListBuilder {
             counts: OutcomeCounts::default(),
             digest: [0; 32],
             valid: now..u64::MAX,
+            covered: OnceLock::new(),
             tables: parts.iter().map(|part| part.table.clone()).collect(),
             entries: Vec::new(),
             ranks: Vec::new(),

@@ -3,7 +3,8 @@
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use cresset_hub::detection::IndicatorReport;
+use cresset_hub::access::HeldBackObject;
+use cresset_hub::detection::{ExclusionReason, IndicatorReport};
 use cresset_protocol::ids::HubId;
 use cresset_provenance::objects::ObjectRef;
 
@@ -11,7 +12,7 @@ use super::table::{BenignRows, BlockValueRow, BlockValueTable};
 
 /// Whether an object version's new values are in the block lists, or kept out by the daily growth limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ListingStatus {
+pub(super) enum ListingStatus {
     /// The values are listed if they qualify for detection.
     Listed,
     /// The values await an operator's decision. Contains the number that are new for the source.
@@ -58,8 +59,24 @@ impl BlockListObject {
         self.base.as_ref().map_or((self.stored, self.table.object.index.0), |base| base.arrival)
     }
 
-    pub(super) fn row_status(&self, at: usize) -> ListingStatus {
-        if self.is_in_accepted_version(at) { ListingStatus::Listed } else { self.listing_status }
+    /// What keeps a row out of the lists, whatever other objects say.
+    pub(super) fn find_row_obstacle(&self, at: usize) -> Option<ExclusionReason> {
+        match self.listing_status {
+            _ if self.benign.contains(at) => Some(ExclusionReason::Benign),
+            ListingStatus::Listed => None,
+            _ if self.is_in_accepted_version(at) => None,
+            ListingStatus::Waiting(_) => Some(ExclusionReason::Waiting),
+            ListingStatus::Rejected => Some(ExclusionReason::Rejected),
+        }
+    }
+
+    /// What other outputs need to know of an object that is not listed.
+    pub(super) fn to_held_back(&self) -> HeldBackObject {
+        let table = self.table.clone();
+        let accepted = self.base.as_ref().map(|base| base.has_row.clone()).unwrap_or_default();
+        let has_value =
+            move |value: &str| table.find_row_index(value).is_some_and(|at| accepted.get(at) != Some(&true));
+        HeldBackObject { is_rejected: self.listing_status == ListingStatus::Rejected, has_value: Box::new(has_value) }
     }
 
     /// The number of rows that are not benign.

@@ -7,8 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use cresset_api::reading::internal_principal;
-use cresset_gateway::GrowthLimit;
-use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane, Reader, RemovedVersion};
+use cresset_hub::access::{
+    CarriedMarkings, GrowthLimit, HeldBackObjects, OutputTarget, ReadLane, Reader, RemovedVersion,
+};
 use cresset_hub::error::ServiceError;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -16,11 +17,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::decisions::GrowthDecisions;
+use super::filter::BlockListFilter;
 use super::growth::{self, GROWTH_WINDOW_S};
+use super::list::MergedBlockList;
 use super::object::{BlockListObject, ListingStatus};
 use super::pap::PapExclusionCheck;
 use super::service::BlockLists;
 use super::status::{BlockListStatus, GrowthAction, SourceStatus, WaitingObject};
+use super::verdict::Outcome;
 use super::view::BlockListView;
 
 /// Bounds of the pause between checks. Within them, checks use at most a fifth of the time.
@@ -35,13 +39,12 @@ const NAMED_OBJECTS_MAX: usize = 20;
 const PAP_SAMPLE: usize = 100;
 
 impl GrowthLimit for BlockLists {
-    fn explain_exclusion(&self, object: &ObjectUuid, value: &str) -> Result<Option<String>, ServiceError> {
-        let obstacle = match self.look_up_listing_status(object, value)? {
-            ListingStatus::Listed => return Ok(None),
-            ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
-            ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",
-        };
-        Ok(Some(obstacle.to_owned()))
+    fn list_held_back(&self, needs_waiting: bool) -> Result<HeldBackObjects, ServiceError> {
+        if !needs_waiting && !self.decisions.read()?.has_rejections() {
+            return Ok(Arc::default());
+        }
+        let request = Arc::new(());
+        Ok(self.with_refreshed_own_view(Arc::downgrade(&request), |view| view.held_back.clone())?.unwrap_or_default())
     }
 }
 
@@ -49,28 +52,24 @@ impl BlockLists {
     /// Returns the current status of all sources.
     pub fn refresh_and_report_status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
-        let sources = self
-            .with_refreshed_own_view(Arc::downgrade(&request), |view| {
-                self.summarise_sources_and_update_waiting(view, true)
-            })?
-            .unwrap_or_default();
+        let summarise = |view: &BlockListView| {
+            (self.summarise_sources_and_update_waiting(view, true), self.count_stale_values(view))
+        };
+        let (sources, stale) = self.with_refreshed_own_view(Arc::downgrade(&request), summarise)?.unwrap_or_default();
         let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.are_newest_withheld_by_pap()?;
-        Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
+        Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, stale, sources })
+    }
+
+    fn count_stale_values(&self, view: &BlockListView) -> usize {
+        let guard = self.context.publisher.benign().get_or_rebuild_guard();
+        let mut grouper = self.create_internal_reader(Weak::new()).source_grouper();
+        let list = MergedBlockList::new(view.parts.values(), &BlockListFilter::PLAIN, &guard, &mut grouper, self.now());
+        list.counts.get(Outcome::Stale)
     }
 
     /// Returns the sources that had waiting values at the last check, which runs soon after each change. Does not block.
     pub fn waiting_sources(&self) -> Vec<SourceStatus> {
         self.waiting.lock().clone()
-    }
-
-    /// Returns whether the growth limit keeps an object's `value` (in canonical form) out of the hub's own block lists.
-    pub fn look_up_listing_status(&self, object: &ObjectUuid, value: &str) -> Result<ListingStatus, ServiceError> {
-        let request = Arc::new(());
-        let find = |view: &BlockListView| {
-            let part = view.parts.get(object)?;
-            Some(part.row_status(part.table.find_row_index(value)?))
-        };
-        Ok(self.with_refreshed_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(ListingStatus::Listed))
     }
 
     /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.

@@ -83,6 +83,7 @@ impl BlockListResponse<'_> {
             (Outcome::Benign, "are known as benign"),
             (Outcome::UnsafeWithoutScheme, "would match too much without their scheme"),
             (Outcome::Invalid, "are not valid now, or were reported as false positives"),
+            (Outcome::Stale, "are stale, and listed only with min_score=0"),
             (Outcome::LowScore, "have a score below min_score"),
             (Outcome::NotRecent, "are older than `last`"),
             (Outcome::Rejected, "the hub's operator has rejected"),
@@ -111,6 +112,7 @@ fn compute_etag(list: &ServedBlockList, comments: &str) -> String {
 
 /// Responds with `text` followed by the list's entries, which are streamed if there are many.
 fn render_body(mut text: String, list: ServedBlockList) -> Response {
+    let list = list.without_covered_names();
     if list.len < STREAMED_ENTRIES_MIN {
         list.write_entries(0, list.len, &mut text);
         return text.into_response();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cresset_hub::access::SourceGrouper;
 use cresset_interop::benign::Guard;
-use cresset_interop::blocklist::BlockListSyntax;
+use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 
@@ -15,10 +15,13 @@ use super::list::MergedBlockList;
 use super::overlay::Disputes;
 use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
 use super::view::BlockListView;
+use super::zone::find_covered_names;
 
 pub(super) struct ServedBlockList {
     shared: Arc<MergedBlockList>,
     segments: Vec<Segment>,
+    /// The positions of the entries that are not written, ascending.
+    covered: Arc<[u32]>,
     pub(super) counts: OutcomeCounts,
     /// The number of entries that are served.
     pub(super) len: usize,
@@ -29,8 +32,15 @@ pub(super) struct ServedBlockList {
 enum Segment {
     /// Entries of the shared list.
     Shared(Range<usize>),
-    /// The lines of one entry from the overlay.
-    Own(String),
+    Own(OwnEntry),
+}
+
+/// One entry from the overlay.
+#[derive(PartialEq)]
+struct OwnEntry {
+    text: String,
+    form: BlockListForm,
+    lines: String,
 }
 
 /// The reports of one value, each with the index of its row.
@@ -66,7 +76,7 @@ impl ServedBlockList {
 
         // Judge each disputed value without and with the organisation's feedback, and collect the differences. The
         // map is sorted like the list: by rank, then by value.
-        let mut replacements = BTreeMap::<(Rank, ValueKey<'_>), Vec<String>>::new();
+        let mut replacements = BTreeMap::<(Rank, ValueKey<'_>), Vec<OwnEntry>>::new();
         for (key, mut reports) in collect_disputed_values(view, organisation, filter) {
             // Use the time at which the list was built, to find the value under the rank that it had then.
             let before =
@@ -87,11 +97,44 @@ impl ServedBlockList {
 
         // Alternate between ranges of the shared list and the organisation's own entries.
         let segments = splice_replacements(&shared, replacements);
-        Self { len: segments.iter().map(Segment::len).sum(), truncated: 0, shared, segments, counts }
+        Self {
+            len: segments.iter().map(Segment::len).sum(),
+            truncated: 0,
+            shared,
+            segments,
+            covered: Arc::default(),
+            counts,
+        }
     }
 
     pub(super) fn truncate(self, limit: usize) -> Self {
         Self { len: self.len.min(limit), truncated: self.len.saturating_sub(limit), ..self }
+    }
+
+    /// In a zone, leaves out the names that another entry covers. Call it last, so that a name returns when its domain
+    /// is disputed or cut off.
+    pub(super) fn without_covered_names(self) -> Self {
+        if self.syntax() != BlockListSyntax::Rpz {
+            return self;
+        }
+
+        let find = || Arc::from(find_covered_names(&self.list_values()));
+        let is_whole_shared_list = self.segments.len() == 1 && self.truncated == 0;
+        let covered = if is_whole_shared_list { self.shared.covered.get_or_init(find).clone() } else { find() };
+        Self { covered, ..self }
+    }
+
+    fn list_values(&self) -> Vec<(&str, BlockListForm)> {
+        let mut values = Vec::with_capacity(self.len);
+        for segment in &self.segments {
+            let room = self.len - values.len();
+            match segment {
+                _ if room == 0 => break,
+                Segment::Shared(range) => values.extend(self.shared.list_values(range.clone()).take(room)),
+                Segment::Own(entry) => values.push((entry.text.as_str(), entry.form)),
+            }
+        }
+        values
     }
 
     pub(super) fn syntax(&self) -> BlockListSyntax {
@@ -111,7 +154,7 @@ impl ServedBlockList {
         for segment in &self.segments {
             match segment {
                 Segment::Shared(range) => layout.push_str(&format!(" {range:?}\n")),
-                Segment::Own(lines) => layout.push_str(lines),
+                Segment::Own(entry) => layout.push_str(&entry.lines),
             }
         }
         NATIVE.digest(&[self.shared.digest.as_slice(), layout.as_bytes()])
@@ -120,6 +163,18 @@ impl ServedBlockList {
     /// Appends the lines of up to `count` entries, starting at entry `first`.
     pub(super) fn write_entries(&self, first: usize, count: usize, lines: &mut String) {
         let end = self.len.min(first + count);
+        let passed = self.covered.partition_point(|at| (*at as usize) < first);
+        let covered = self.covered.iter().skip(passed).map(|at| *at as usize).take_while(|at| *at < end);
+
+        let mut next = first;
+        for at in covered {
+            self.write_range(next, at, lines);
+            next = at + 1;
+        }
+        self.write_range(next, end, lines);
+    }
+
+    fn write_range(&self, first: usize, end: usize, lines: &mut String) {
         let mut offset = 0;
         for segment in &self.segments {
             let from = first.saturating_sub(offset);
@@ -127,7 +182,7 @@ impl ServedBlockList {
             match segment {
                 _ if from >= to => {}
                 Segment::Shared(range) => self.shared.write_entries(range.start + from..range.start + to, lines),
-                Segment::Own(entry) => lines.push_str(entry),
+                Segment::Own(entry) => lines.push_str(&entry.lines),
             }
             offset += segment.len();
         }
@@ -137,7 +192,7 @@ impl ServedBlockList {
 /// Splices the replacements between the unchanged ranges of the shared list.
 fn splice_replacements(
     shared: &MergedBlockList,
-    replacements: BTreeMap<(Rank, ValueKey<'_>), Vec<String>>,
+    replacements: BTreeMap<(Rank, ValueKey<'_>), Vec<OwnEntry>>,
 ) -> Vec<Segment> {
     let mut segments = Vec::new();
     let mut next = 0;
@@ -207,11 +262,11 @@ fn value_key_if_relevant<'a>(candidate: &Candidate<'a, usize>, filter: &BlockLis
     Some(filter.sort_and_merge_key(&candidate.part.table, candidate.row))
 }
 
-fn render_entries(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) -> Vec<String> {
+fn render_entries(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) -> Vec<OwnEntry> {
     let render = |entry: &Candidate<'_, usize>| {
         let mut lines = String::new();
         filter.write_entry(&entry.part.table, entry.row, &mut lines);
-        lines
+        OwnEntry { text: entry.part.table.text(entry.row).to_owned(), form: entry.row.form, lines }
     };
     entries.iter().map(render).collect()
 }

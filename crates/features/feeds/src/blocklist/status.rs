@@ -9,6 +9,9 @@ pub struct BlockListStatus {
     pub in_use_since: Option<u64>,
     /// Whether the newest objects have indicators, and PAP keeps all of them out.
     pub withheld_by_pap: bool,
+    /// The number of values that the text list leaves out as stale.
+    #[serde(default)]
+    pub stale: usize,
     /// The hubs that have published values.
     pub sources: Vec<SourceStatus>,
 }

@@ -2,6 +2,7 @@ mod firewalls;
 mod growth;
 mod sharing;
 mod storage;
+mod zones;
 
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ const SAMPLE: &str = include_str!("../../../../../testnet/samples/intelmq.ndjson
 const TEXT: &str = "/feeds/blocklist/text";
 /// Small, so that a pass over a few objects takes several steps.
 const PASS_STEP: usize = 2;
+/// The time at which the clock of a test hub starts.
+const START: u64 = 1_800_000_000;
 const GREEN: &[&str] = &["tlp:green", "PAP:GREEN"];
 
 async fn start() -> (TestGateway, String) {
@@ -47,7 +50,10 @@ fn attribute(type_name: &str, value: &str) -> Value {
     json!({ "type": type_name, "category": "Network activity", "value": value, "to_ids": true })
 }
 
+/// Whatever the version, its attributes are dated at the start, so that they are not stale.
 fn event_of(number: u8, version: u64, attributes: &[Value], tags: &[&str]) -> String {
+    let mut attributes = attributes.to_vec();
+    attributes.iter_mut().for_each(|attribute| attribute["timestamp"] = json!(START.to_string()));
     let uuid = uuid(number).hyphenated();
     let tags = Vec::from_iter(tags.iter().map(|name| json!({ "name": name })));
     json!({ "Event": { "uuid": uuid, "timestamp": version.to_string(), "info": "x", "Tag": tags, "Attribute": attributes } }).to_string()
@@ -79,7 +85,7 @@ fn withdraw(hub: &TestGateway, number: u8) {
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_hold_what_tlp_pap_and_roles_allow_of_all_formats() {
     let (hub, key) = start().await;
-    hub.publish(INTELMQ_MEDIA_TYPE, SAMPLE).await;
+    hub.publish(INTELMQ_MEDIA_TYPE, SAMPLE.replace("2026-11-02", "2027-01-02")).await;
     hub.publish(MISP_MEDIA_TYPE, event(1, 1, "amber.example", &["tlp:amber", "PAP:GREEN"])).await;
     hub.publish(MISP_MEDIA_TYPE, event(2, 1, "passive.example", &["tlp:green"])).await;
     hub.publish(MISP_MEDIA_TYPE, event(3, 1, "Panel.badhost[.]example", &["tlp:clear", "PAP:CLEAR"])).await;
@@ -190,6 +196,19 @@ async fn last_and_min_score_follow_the_clock_and_the_last_sighting() {
         [list("last=1h").await, list("min_score=79").await, list("min_score=30").await],
         ["", "", "a.example\n"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_leaves_a_cached_list_when_it_becomes_stale() {
+    let (hub, key) = start().await;
+    let mut ageing = attribute("ip-src", "203.0.113.7");
+    ageing["last_seen"] = json!(format_utc_time(START - 95 * SECONDS_PER_DAY / 2));
+    hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[ageing], GREEN)).await;
+    assert_eq!(hub.get(&key, TEXT).await.text(), "203.0.113.7\n");
+
+    hub.hub.pass(SECONDS_PER_DAY / 2);
+    let list = hub.get(&key, TEXT).await;
+    assert!(list.text().is_empty() && list.header("x-cresset-notice").contains("stale"), "{list:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

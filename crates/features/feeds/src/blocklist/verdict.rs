@@ -1,16 +1,16 @@
-//! Decides from all reports of one value whether a list has it.
+//! Turns the hub's verdict on one value into the entries of a list with certain parameters.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use cresset_hub::access::SourceGrouper;
-use cresset_hub::detection::{ExclusionReason, IndicatorReport, ValueAssessment, assess_reports};
+use cresset_hub::detection::{self, CheckedReport, ExclusionReason, IndicatorReport};
 use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::BlockListSyntax;
 use cresset_protocol::object::marking::Tlp;
 
 use super::filter::BlockListFilter;
-use super::object::{BlockListObject, ListingStatus};
+use super::object::BlockListObject;
 use super::schemeless;
 use super::table::BlockValueRow;
 
@@ -26,6 +26,7 @@ pub(super) enum Outcome {
     Benign,
     UnsafeWithoutScheme,
     Invalid,
+    Stale,
     LowScore,
     NotRecent,
     Waiting,
@@ -66,8 +67,7 @@ pub(super) struct Candidate<'a, S> {
     pub(super) part: &'a BlockListObject,
     pub(super) row: &'a BlockValueRow,
     pub(super) report: IndicatorReport,
-    listing_status: ListingStatus,
-    is_benign: bool,
+    obstacle: Option<ExclusionReason>,
 }
 
 impl<'a, S> Candidate<'a, S> {
@@ -78,9 +78,18 @@ impl<'a, S> Candidate<'a, S> {
             part,
             row,
             report: part.row_report_including_sightings(at, row),
-            listing_status: part.row_status(at),
-            is_benign: part.benign.contains(at),
+            obstacle: part.find_row_obstacle(at),
         })
+    }
+
+    fn to_checked_report(&self) -> CheckedReport {
+        CheckedReport { reporter: None, report: self.report, obstacle: self.obstacle }
+    }
+
+    /// Some firewalls want URLs without `https://`. Such an entry may match far more than the original URL.
+    fn is_unsafe_without_scheme(&self, filter: &BlockListFilter, guard: &Guard) -> bool {
+        filter.strips_scheme(self.row)
+            && schemeless::is_unsafe_firewall_entry(filter.entry_text(&self.part.table, self.row), guard)
     }
 
     fn pattern(&self) -> &'a str {
@@ -104,102 +113,67 @@ impl Verdict {
         grouper: &mut SourceGrouper,
         now: u64,
     ) -> Self {
-        let assessment = assess_listed_reports(candidates, filter, grouper, now);
-        if let Some(outcome) = prune_candidates_and_find_exclusion(candidates, filter, guard) {
-            candidates.clear();
-            return Self { outcome, rank: Rank::default(), until: u64::MAX };
-        }
+        let verdict = decide_value(candidates, filter, grouper, now);
+        let assessment = verdict.assessment;
+        let until = verdict.changes_at.unwrap_or(u64::MAX);
+        let recent_until =
+            filter.span_s.map_or(u64::MAX, |span| assessment.recent.saturating_add(span).saturating_add(1));
 
-        candidates
-            .retain(|candidate| candidate.listing_status == ListingStatus::Listed && candidate.report.is_valid_at(now));
+        // Reports that the client did not ask for count towards the verdict, but give no entry.
+        candidates.retain(|candidate| filter.allows_tlp_and_syntax(candidate.row.form, candidate.row.tlp));
+        let is_wanted = !candidates.is_empty();
+        candidates.retain(|candidate| {
+            candidate.to_checked_report().counts_for(filter.usage()) && candidate.report.is_valid_at(now)
+        });
         let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
-        let verdict = Self::from_assessment(&assessment, strictest_label, filter, now);
-        match verdict.outcome {
-            Outcome::Listed(_) => deduplicate_entries(candidates, filter.syntax),
-            _ => candidates.clear(),
-        }
-        verdict
-    }
 
-    /// Applies the checks that depend on the time. `label` is the strictest among the valid reports, if there are any.
-    fn from_assessment(assessment: &ValueAssessment, label: Option<Tlp>, filter: &BlockListFilter, now: u64) -> Self {
-        let until = assessment.next_change_time(filter.min_score).unwrap_or(u64::MAX);
-        let recent_until = match filter.span_s {
-            Some(span) => assessment.recent.saturating_add(span).saturating_add(1),
-            None => u64::MAX,
-        };
-
-        let outcome = match (assessment.exclusion_reason(filter.min_score), label) {
+        let outcome = match (verdict.exclusion, strictest_label) {
+            _ if !is_wanted => Outcome::Unwanted,
+            (Some(ExclusionReason::Benign), _) => Outcome::Benign,
+            (Some(ExclusionReason::Waiting), _) => Outcome::Waiting,
+            (Some(ExclusionReason::Rejected), _) => Outcome::Rejected,
+            (Some(ExclusionReason::Stale(_)), _) => Outcome::Stale,
             (Some(ExclusionReason::LowScore { .. }), _) => Outcome::LowScore,
             (Some(_), _) | (None, None) => Outcome::Invalid,
-            (None, Some(_)) if recent_until <= now => Outcome::NotRecent,
-            (None, Some(tlp)) => {
-                let seen = u32::try_from(assessment.seen).unwrap_or(u32::MAX);
-                let rank = if filter.is_ranked { Reverse((assessment.score(), seen)) } else { Rank::default() };
-                return Self { outcome: Outcome::Listed(tlp), rank, until: until.min(recent_until) };
+            _ if recent_until <= now => Outcome::NotRecent,
+            _ if candidates.first().is_some_and(|first| first.is_unsafe_without_scheme(filter, guard)) => {
+                Outcome::UnsafeWithoutScheme
             }
+            (None, Some(tlp)) => Outcome::Listed(tlp),
         };
-        Self { outcome, rank: Rank::default(), until }
+        if !matches!(outcome, Outcome::Listed(_)) {
+            candidates.clear();
+            return Self { outcome, rank: Rank::default(), until };
+        }
+
+        deduplicate_entries(candidates, filter.syntax);
+        let seen = u32::try_from(assessment.seen).unwrap_or(u32::MAX);
+        let rank = if filter.is_ranked { Reverse((assessment.score(), seen)) } else { Rank::default() };
+        Self { outcome, rank, until: until.min(recent_until) }
     }
 }
 
-/// Assesses a value from the reports that the growth limit does not hold back.
-fn assess_listed_reports<S>(
+/// Asks for the verdict on a value. Counts its sources only if they matter, because that is slow.
+fn decide_value<S>(
     candidates: &[Candidate<'_, S>],
     filter: &BlockListFilter,
     grouper: &mut SourceGrouper,
     now: u64,
-) -> ValueAssessment {
-    let released = candidates.iter().filter(|candidate| candidate.listing_status == ListingStatus::Listed);
+) -> detection::Verdict {
+    let reports = candidates.iter().map(Candidate::to_checked_report);
+    let verdict = detection::verdict(reports.clone(), filter.usage(), filter.min_score, now);
 
-    // Sources affect only the score, and one report is one source.
-    let needs_score = filter.min_score > 0 || filter.is_ranked;
+    // Further sources raise a score, unless it has fallen to 0.
+    let may_be_renewed = matches!(verdict.exclusion, Some(ExclusionReason::Stale(_))) && verdict.assessment.score() > 0;
+    let needs_score = may_be_renewed || filter.is_ranked || filter.min_score.is_some_and(|score| score > 0);
     if candidates.len() <= 1 || !needs_score {
-        return assess_reports(released.map(|candidate| (None, candidate.report)), now);
+        return verdict;
     }
 
-    let sources: Vec<_> = released.clone().map(|candidate| &candidate.part.table.source).collect();
+    let sources = Vec::from_iter(candidates.iter().map(|candidate| &candidate.part.table.source));
     let groups = grouper.group_by_source(&sources);
-    assess_reports(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
-}
-
-/// Returns the reason, if any, to keep a value such as an address off the block list regardless of the time.
-/// `candidates` are all reports of that value; those that the client did not ask for and the harmless ones are
-/// removed. `None` means that the value passes these checks, though its age or score may still exclude it.
-fn prune_candidates_and_find_exclusion<S>(
-    candidates: &mut Vec<Candidate<'_, S>>,
-    filter: &BlockListFilter,
-    guard: &Guard,
-) -> Option<Outcome> {
-    // Keep the reports whose form and sharing label suit the requested list.
-    candidates.retain(|candidate| filter.allows_tlp_and_syntax(candidate.row.form, candidate.row.tlp));
-    if candidates.is_empty() {
-        return Some(Outcome::Unwanted);
-    }
-
-    // Never block a value that is known to be harmless.
-    candidates.retain(|candidate| !candidate.is_benign);
-    let Some(first) = candidates.first() else { return Some(Outcome::Benign) };
-
-    // Some firewalls want URLs without `https://`. Such an entry may match far more than the original URL.
-    if filter.strips_scheme(first.row)
-        && schemeless::is_unsafe_firewall_entry(filter.entry_text(&first.part.table, first.row), guard)
-    {
-        return Some(Outcome::UnsafeWithoutScheme);
-    }
-
-    find_growth_limit_exclusion(candidates)
-}
-
-/// Excludes a value if each of its reports exceeded its hub's daily limit, and is rejected or awaits an operator.
-fn find_growth_limit_exclusion<S>(candidates: &[Candidate<'_, S>]) -> Option<Outcome> {
-    if candidates.iter().all(|candidate| candidate.listing_status == ListingStatus::Rejected) {
-        return Some(Outcome::Rejected);
-    }
-    if candidates.iter().all(|candidate| candidate.listing_status != ListingStatus::Listed) {
-        return Some(Outcome::Waiting);
-    }
-    None
+    let reports = reports.enumerate().map(|(at, checked)| CheckedReport { reporter: groups.reporter(at), ..checked });
+    detection::verdict(reports, filter.usage(), filter.min_score, now)
 }
 
 /// Keeps one report for each distinct set of Suricata rules, or else the one whose lines cover the others.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use cresset_hub::access::{ObjectHandle, Query, ReadCheckpoint};
+use cresset_hub::access::{HeldBackObjects, ObjectHandle, Query, ReadCheckpoint};
 use cresset_hub::error::ServiceError;
 use cresset_hub::sightings::FalsePositives;
 use cresset_protocol::ids::ObjectUuid;
@@ -16,7 +16,7 @@ use cresset_provenance::StoreError;
 use super::decisions::GrowthDecisions;
 use super::index::ValueIndex;
 use super::loader::{DisputedRows, ViewRefreshInputs};
-use super::object::BlockListObject;
+use super::object::{BlockListObject, ListingStatus};
 use super::overlay::Overlays;
 use super::table::BlockValueTable;
 
@@ -34,6 +34,7 @@ static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 pub(super) struct BlockListView {
     pub(super) parts: BTreeMap<ObjectUuid, BlockListObject>,
     pub(super) overlays: Overlays,
+    pub(super) held_back: HeldBackObjects,
     /// Built when an overlay first needs it.
     index: OnceLock<ValueIndex>,
     /// The decisions from which the objects' listing statuses were computed.
@@ -147,6 +148,7 @@ impl BlockListView {
     pub(super) fn evict_object(&mut self, object: &ObjectUuid) {
         if self.remove(object).is_some() {
             self.stale.insert(*object);
+            self.held_back = Arc::default();
         }
     }
 
@@ -231,6 +233,9 @@ impl BlockListView {
     fn recompute_statuses_and_digest(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
         inputs.mark_benign_and_limit_growth(&mut self.parts)?;
         self.guard_generation = inputs.guard.generation();
+
+        let held_back = self.parts.iter().filter(|(_, part)| part.listing_status != ListingStatus::Listed);
+        self.held_back = Arc::new(held_back.map(|(uuid, part)| (*uuid, part.to_held_back())).collect());
 
         let mut hasher = HASHER.build_hasher();
         hasher.write_u64(self.guard_generation);

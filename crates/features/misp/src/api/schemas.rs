@@ -93,6 +93,9 @@ pub(super) struct RestSearchFilters {
     /// In `restSearch`: the threshold for `excludeDecayed`, from 0 to 100; 30 by default.
     #[schema(required = false)]
     score: u8,
+    /// In `restSearch`: the lowest score. Without it, `text` leaves out stale values; 0 keeps them.
+    #[schema(required = false)]
+    min_score: u8,
     /// In `restSearch`: `lifetime` in days, `decay_speed`, `threshold` and `default_base_score`.
     #[schema(required = false, rename = "modelOverrides")]
     model_overrides: Value,

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, SearchTerm};
-use cresset_hub::detection::IndicatorAssessor;
+use cresset_hub::detection::{IndicatorAssessor, Use};
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::misp::server::{
     ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, portable_uuid,
@@ -41,8 +41,12 @@ pub(crate) enum SightingReporterScope {
 
 impl EventReader<'_> {
     /// A detector that decides which indicators are fit for detection, based on everything visible to the account.
-    pub(crate) fn create_indicator_assessor(&self) -> Result<IndicatorAssessor<'_>, StoreError> {
-        IndicatorAssessor::new(&self.objects, &self.events.sightings)
+    pub(crate) fn create_indicator_assessor(
+        &self,
+        usage: Use,
+        min_score: Option<u8>,
+    ) -> Result<IndicatorAssessor<'_>, StoreError> {
+        IndicatorAssessor::for_use(&self.objects, &self.events.sightings, usage, min_score)
     }
 
     /// The published version of an event, unless it is hidden.

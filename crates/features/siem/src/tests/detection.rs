@@ -1,5 +1,10 @@
 //! Tests that the index follows changes caused by time, sightings and other objects.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use cresset_hub::access::{GrowthLimit, HeldBackObject, HeldBackObjects};
+use cresset_hub::error::ServiceError;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -143,6 +148,34 @@ async fn with_a_minimum_score_a_value_ages_out_and_a_sighting_brings_it_back() {
     report(&hub, 1, SightingKind::Seen);
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["sighted.example", "sighted.example"]);
+}
+
+/// Holds back `new.example` of event 1.
+#[derive(Default)]
+struct OneHeldValue {
+    is_rejected: AtomicBool,
+}
+
+impl GrowthLimit for OneHeldValue {
+    fn list_held_back(&self, _: bool) -> Result<HeldBackObjects, ServiceError> {
+        let is_rejected = self.is_rejected.load(Ordering::Relaxed);
+        let held = HeldBackObject { is_rejected, has_value: Box::new(|value| value == "new.example") };
+        Ok(Arc::new([(ObjectUuid::parse_hyphenated(&uuid(1)).unwrap(), held)].into()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_growth_is_sent_and_a_rejection_withdraws_it() {
+    let (hub, server, mut driven) = start().await;
+    let limit = Arc::new(OneHeldValue::default());
+    hub.context.access.register_growth_limit(Arc::<OneHeldValue>::downgrade(&limit));
+    publish_now(&hub, 1, &["known.example", "new.example"]).await;
+
+    for (is_rejected, count) in [(false, 2), (true, 1), (false, 2)] {
+        limit.is_rejected.store(is_rejected, Ordering::Relaxed);
+        driven.settle().await.unwrap();
+        assert_eq!(server.values(), ["known.example", "new.example"][..count]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,6 +18,7 @@ fn attribute(type_name: &str, value: &str) -> Value {
 fn actionable(attributes: Vec<Value>) -> Value {
     let mut event = event(EVENT, "Indicators", "tlp:green");
     event["Tag"] = json!([{ "name": "tlp:green" }, { "name": "PAP:GREEN" }]);
+    event["timestamp"] = "1800000000".into();
     event["Attribute"] = attributes.into();
     event
 }
@@ -131,24 +132,24 @@ async fn each_cause_of_a_missing_value_is_explained() {
     bench.publish(actionable(attributes)).await;
     let features = bench.features(&GatewayConfig::default());
     let context = features.context;
-    let block_lists = features.block_lists.clone();
-    let listing = BlockListExplainer { search: bench.alone.node.control.search.clone(), context, block_lists };
-    let explain = |value: &str, min_score: u8| -> BlockListExplanation {
+    let listing = BlockListExplainer { search: bench.alone.node.control.search.clone(), context };
+    let explain = |value: &str, min_score: Option<u8>| -> BlockListExplanation {
         let order =
             BlockListExplainRequest { values: vec![value.to_owned()], min_score, ..BlockListExplainRequest::default() };
         listing.explain_listing_of_values(order).unwrap().explanations.remove(0)
     };
     for (value, min_score, is_listed, reason) in [
-        ("bad.example", 0, true, "score "),
-        ("bad.example", 100, false, "below the minimum of 100"),
-        ("8.8.8.8", 0, false, "a public DNS resolver"),
-        ("context.example", 0, false, "not marked for detection"),
-        ("passive.example", 0, false, "PAP:RED does not allow blocking"),
-        ("secret.example", 0, false, "policy withholds it (TLP:RED)"),
+        ("bad.example", None, true, "score "),
+        ("bad.example", Some(100), false, "below the minimum of 100"),
+        ("8.8.8.8", None, false, "a public DNS resolver"),
+        ("context.example", None, false, "not marked for detection"),
+        ("passive.example", None, false, "PAP:RED does not allow blocking"),
+        ("secret.example", None, false, "policy withholds it (TLP:RED)"),
     ] {
         let explanation = explain(value, min_score);
         assert!(explanation.listed == is_listed && explanation.reports[0].reason.contains(reason), "{explanation:?}");
     }
-    let unreported = explain("co.uk", 0);
+    assert_eq!(explain("www.bad.example", None).entry.as_deref(), Some("bad.example"));
+    let unreported = explain("co.uk", None);
     assert_eq!((unreported.guard.as_deref(), unreported.reports.len()), (Some("a public suffix"), 0));
 }

@@ -108,7 +108,7 @@ fn fetch_explanations(
         values: request.values,
         limit: request.limit,
         account: arguments.account.clone(),
-        min_score: arguments.min_score.unwrap_or(0),
+        min_score: arguments.min_score,
     };
     let listing: BlockListExplainResponse = client.post("/v1/search/explain", &explain_request)?;
     Ok(listing.explanations)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
-use cresset_hub::detection::{DetectionDecision, IndicatorAssessor, RECOMMENDED_MIN_SCORE};
+use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
 use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
 use cresset_interop::feature::citations;
 use cresset_interop::indicator::{Indicator, located_indicators};
@@ -127,7 +127,7 @@ impl ListedIndicator {
             object.title.as_str(),
             format_utc_time(object.reported_at).as_str(),
             decision.score.to_string().as_str(),
-            yes_or_no(decision.is_fit_for_detection() && decision.score < RECOMMENDED_MIN_SCORE),
+            yes_or_no(decision.is_fit_for_detection() && decision.assessment.is_stale()),
         ])
     }
 }

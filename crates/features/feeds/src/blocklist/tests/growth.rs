@@ -3,12 +3,13 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestGateway;
+use cresset_hub::access::GrowthLimit;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 
 use super::{GREEN, TEXT, attribute, event_of, uuid, withdraw};
 use crate::blocklist::growth::GROWTH_LIMIT_MIN;
-use crate::{BlockLists, FeedsGateway, GrowthAction, ListingStatus};
+use crate::{BlockLists, FeedsGateway, GrowthAction};
 
 /// The limit that most tests set, so that their events are small.
 const LIMIT: usize = 10;
@@ -77,7 +78,8 @@ async fn a_sudden_growth_waits_until_it_is_accepted_and_is_then_streamed() {
     assert!(zone.contains(&format!("grew suddenly: {many}.\n")), "{zone}");
     bench.check();
     assert_eq!(bench.lists.waiting_sources()[0].waiting_objects[0].uuid, uuid(2).hyphenated());
-    assert_eq!(bench.lists.look_up_listing_status(&uuid(2), "host-100.example").unwrap(), ListingStatus::Waiting(many));
+    let held = &bench.lists.list_held_back(true).unwrap()[&uuid(2)];
+    assert!((held.has_value)("host-100.example") && !held.is_rejected);
 
     assert_eq!(bench.order(GrowthAction::Accept), many);
     assert!(bench.lists.waiting_sources().is_empty());

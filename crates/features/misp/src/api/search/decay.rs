@@ -6,8 +6,15 @@ use serde_json::{Value, json};
 
 use crate::api::params::as_value_list;
 
-pub(super) const PARAMETERS: [&str; 6] =
-    ["includeDecayScore", "excludeDecayed", "decayingModel", "modelOverrides", "score", "includeFullModel"];
+pub(super) const PARAMETERS: [&str; 7] = [
+    "includeDecayScore",
+    "excludeDecayed",
+    "decayingModel",
+    "modelOverrides",
+    "score",
+    "includeFullModel",
+    "min_score",
+];
 
 /// The id of this server's only decay model.
 const MODEL_ID: u64 = 1;
@@ -18,6 +25,8 @@ pub(super) struct DecayOptions {
     /// Whether attributes get a `decay_score`.
     pub(super) is_shown: bool,
     pub(super) excludes_decayed: bool,
+    /// Replaces the rule that a text export leaves out stale values.
+    pub(super) min_score: Option<u8>,
     with_full_model: bool,
     model: DecayModel,
     threshold: f64,
@@ -31,6 +40,8 @@ impl DecayOptions {
         let mut options = Self {
             is_shown: excludes_decayed || is_true(params.get("includeDecayScore")),
             excludes_decayed,
+            // Such a request brings its own model and threshold.
+            min_score: excludes_decayed.then_some(0),
             with_full_model: is_true(params.get("includeFullModel")),
             model: DecayModel::DEFAULT,
             threshold: f64::from(RECOMMENDED_MIN_SCORE),
@@ -43,6 +54,10 @@ impl DecayOptions {
         // `score` takes precedence over a threshold in the overrides.
         if let Some(value) = get_non_empty_parameter(params, "score") {
             options.threshold = parse_score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
+        }
+        if let Some(value) = get_non_empty_parameter(params, "min_score") {
+            let score = parse_score(value).ok_or(CriteriaError::Invalid("min_score", "a number from 0 to 100"))?;
+            options.min_score = Some(score.ceil() as u8);
         }
         Ok(options)
     }

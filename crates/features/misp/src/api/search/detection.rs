@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use cresset_hub::access::ObjectHandle;
-use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor};
+use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor, Use};
 use cresset_interop::indicator::Indicator;
 use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent};
 use cresset_provenance::StoreError;
@@ -29,15 +29,14 @@ impl<'a> DetectionResultFilter<'a> {
         criteria: &'a SearchCriteria,
         form: &'a SearchOutputOptions,
     ) -> Result<Option<Self>, StoreError> {
-        let feeds_detection = form.format.is_for_detection() || criteria.asks_for_indicators();
+        let has_minimum = form.decay.min_score.is_some_and(|score| score > 0);
+        let feeds_detection = form.format.is_for_detection() || criteria.asks_for_indicators() || has_minimum;
         if !(feeds_detection || form.without_listed || form.decay.is_shown) {
             return Ok(None);
         }
-        let detector = if form.decay.is_shown {
-            reader.create_indicator_assessor()?.with_scores()
-        } else {
-            reader.create_indicator_assessor()?
-        };
+        let usage = if form.format == ReturnFormat::Text { Use::Block } else { Use::Detect };
+        let detector = reader.create_indicator_assessor(usage, form.decay.min_score)?;
+        let detector = if form.decay.is_shown { detector.with_scores() } else { detector };
         Ok(Some(Self { reader, detector, criteria, options: form, feeds_detection }))
     }
 
