@@ -60,7 +60,9 @@ def network_of(value: str) -> Network | None:
 
 
 def fetch(hub: Hub, route: str) -> str:
-    request = urllib.request.Request(f"{hub.url}/feeds/blocklist/{route}", headers={"Authorization": hub.keys[ACCOUNT]})
+    # Most real reports are stale.
+    url = f"{hub.url}/feeds/blocklist/{route}?min_score=0"
+    request = urllib.request.Request(url, headers={"Authorization": hub.keys[ACCOUNT]})
     with urllib.request.urlopen(request, context=ssl.create_default_context(cafile=hub.certificate)) as response:
         check(response.headers["X-Waiting-Count"] == "0", "values wait, so the list does not show what the guard does")
         return str(response.read().decode())

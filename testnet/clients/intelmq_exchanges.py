@@ -39,7 +39,7 @@ def send(plan: dict[str, Any], events: list[Event], *, nested: bool) -> None:
 def collect(hub: dict[str, Any]) -> list[Event]:
     """Runs the collector once, always with the same URL, and parses what it got."""
     settings = {
-        "http_url": hub["url"] + "/intelmq/events?consumer=intelmq",
+        "http_url": hub["url"] + "/intelmq/events?consumer=intelmq&min_score=0",
         "http_verify_cert": hub["ca"],
         "http_header": {"Authorization": hub["key"]},
         "name": "Cresset",

@@ -43,7 +43,8 @@ def fetch(hub: Hub) -> list[str]:
     """All pages."""
     pages, cursor, more = [], "start", True
     while more:
-        request = urllib.request.Request(f"{hub.url}/intelmq/events?cursor={cursor}", headers={"Authorization": hub.keys[ACCOUNT]})
+        url = f"{hub.url}/intelmq/events?min_score=0&cursor={cursor}"
+        request = urllib.request.Request(url, headers={"Authorization": hub.keys[ACCOUNT]})
         with urllib.request.urlopen(request, context=ssl.create_default_context(cafile=hub.certificate)) as response:
             pages.append(response.read().decode())
             cursor, more = response.headers["X-Next-Cursor"], response.headers["X-More"] == "true"

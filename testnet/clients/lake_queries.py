@@ -182,7 +182,7 @@ class Check:
         self.hub.run("publish", SAMPLES / "intelmq.ndjson", "--to", "AT", codes=(0, 3))
         self.hub.run("alert", "send", "--title", "Wiper in energy grids", "--severity", "high", "--label", "green", codes=(0, 3))
         self.settle()
-        events = [json.loads(line) for line in self.api("intelmq/events").splitlines()]
+        events = [json.loads(line) for line in self.api("intelmq/events?min_score=0").splitlines()]
         served = {(one["classification.type"], one.get("source.ip")) for one in events if one.get("feed.name") == "Example CERT sensors"}
         for engine in self.engines:
             assert engine.query("SELECT sighting_uuid, attribute_uuid, kind FROM sightings") == [(sighting["uuid"], attribute, "seen")]

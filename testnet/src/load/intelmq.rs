@@ -118,7 +118,7 @@ async fn measure_event_download_rate(client: &Client, events: usize) -> Result<f
     let began = Instant::now();
     let mut collected = 0;
     while collected < events {
-        let page = client.get(&format!("{EVENTS}?consumer=bench")).await?;
+        let page = client.get(&format!("{EVENTS}?consumer=bench&min_score=0")).await?;
         ensure!(!page.is_empty(), "{collected} of {events} events were collected");
         collected += String::from_utf8(page)?.matches(FEED).count();
     }

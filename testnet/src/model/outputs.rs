@@ -115,10 +115,10 @@ impl View {
             Output::Search | Output::Lookup => {
                 self.find_known_values(hubs, client, list_markers(model, Content::Value))?
             }
-            Output::BlockList => get("feeds/blocklist/text?type=domain")?,
+            Output::BlockList => get("feeds/blocklist/text?type=domain&min_score=0")?,
 
             // The block list in its form for DNS resolvers.
-            Output::Rpz => get("feeds/blocklist/rpz")?,
+            Output::Rpz => get("feeds/blocklist/rpz?min_score=0")?,
             Output::Notes => self.read_notes(hubs, client, model, uuids)?,
             Output::Cases => self.read_cases(hubs, client, uuids)?,
             Output::ReportDraft => self.read_report_draft(hubs)?,
@@ -131,7 +131,7 @@ impl View {
             )?,
             Output::MispFeed => self.read_misp_feed(hubs, client)?,
             Output::Taxii => self.read_taxii(hubs, client)?,
-            Output::Intelmq => get("intelmq/events?limit=10000")?,
+            Output::Intelmq => get("intelmq/events?limit=10000&min_score=0")?,
         };
 
         // Markers are unique words, so no format has to be parsed.

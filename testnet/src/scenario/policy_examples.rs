@@ -170,7 +170,7 @@ impl PolicyExamplesScenario<'_> {
     }
 
     fn finds(&self, client: &Client, format: &str, event: &Event) -> Result<bool> {
-        let query: Value = json!({ "returnFormat": format, "eventid": event.uuid });
+        let query: Value = json!({ "returnFormat": format, "eventid": event.uuid, "min_score": 0 });
         let answer = self.runtime.block_on(client.post("attributes/restSearch", query.to_string()))?;
         Ok(String::from_utf8_lossy(&answer).contains(&event.value))
     }

@@ -16,7 +16,8 @@ use crate::topology::Topology;
 
 pub(super) const ORIGIN: usize = 0;
 pub(super) const RECIPIENT: usize = 1;
-pub(super) const BLOCK_LIST: &str = "feeds/blocklist/text";
+/// The generated events have a fixed date, so their values are stale.
+pub(super) const BLOCK_LIST: &str = "feeds/blocklist/text?min_score=0";
 /// For work on all events.
 pub(super) const DEADLINE: Duration = Duration::from_secs(1_800);
 /// For receiving all events, without which no stage can run.

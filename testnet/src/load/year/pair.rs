@@ -20,7 +20,8 @@ use crate::{disk, figures};
 pub(super) const RECIPIENT: usize = 1;
 pub(super) const ROLES: [&str; 2] = ["publisher", "recipient"];
 pub(super) const DEADLINE: Duration = Duration::from_secs(1_800);
-pub(super) const BLOCK_LIST: &str = "feeds/blocklist/text";
+/// The generated events have a fixed date, so their values are stale.
+pub(super) const BLOCK_LIST: &str = "feeds/blocklist/text?min_score=0";
 /// Samples of a median.
 pub(super) const ROUNDS: usize = 11;
 /// Keeps requests below an account's rate limit.

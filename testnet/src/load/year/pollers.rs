@@ -71,7 +71,7 @@ fn time_cold_polls(runtime: &Runtime, pollers: &[Client], look_up: &dyn Fn() -> 
 
 fn time_poll(runtime: &Runtime, poller: &Client) -> Result<f64> {
     // The pool has no URLs, so the time is that of selecting the list, not of downloading it.
-    let target = format!("{BLOCK_LIST}?type=url");
+    let target = format!("{BLOCK_LIST}&type=url");
     time_ms(|| runtime.block_on(poller.get(&target)))
 }
 

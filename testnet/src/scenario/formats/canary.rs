@@ -57,6 +57,10 @@ fn search_for_canary(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usi
 /// Fetches every OpenAPI route with no parameter or an object UUID, and follows the links in TAXII and CSAF listings.
 async fn crawl_api_routes(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)>> {
     let mut targets = fetch_parameterless_routes(client).await?;
+    // The samples are stale, which must not be what keeps the canary out.
+    targets.extend(
+        ["feeds/blocklist/text", "feeds/blocklist/rpz", "intelmq/events"].map(|route| format!("{route}?min_score=0")),
+    );
     targets.push(".well-known/csaf/provider-metadata.json".to_owned());
     targets.extend(uuids.iter().flat_map(|uuid| [format!("events/view/{uuid}"), format!("feeds/files/{uuid}")]));
 
@@ -91,7 +95,7 @@ async fn search_in_every_format(client: &Client) -> Result<Vec<(String, String)>
     let mut responses = Vec::new();
     for route in ["events/restSearch", "attributes/restSearch"] {
         for format in RETURN_FORMATS {
-            let response = client.post(route, json!({ "returnFormat": format }).to_string()).await?;
+            let response = client.post(route, json!({ "returnFormat": format, "min_score": 0 }).to_string()).await?;
             responses.push((format!("{route} {format}"), String::from_utf8_lossy(&response).into_owned()));
         }
     }

@@ -152,7 +152,7 @@ impl<'a> RestrictionsScenario<'a> {
 
         scenario.runtime.block_on(author.push_event(fs::read_to_string(scenario.directory.join("submitted.json"))?))?;
         scenario.run_command("publish untouched.json")?;
-        scenario.runtime.block_on(author.get("feeds/blocklist/text"))?;
+        scenario.runtime.block_on(author.get("feeds/blocklist/text?min_score=0"))?;
         // Only what arrives in a later second counts as growth.
         std::thread::sleep(Duration::from_secs(1));
         Ok(scenario)
