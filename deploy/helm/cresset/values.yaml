@@ -51,7 +51,7 @@ backup:
   # 0 turns the backups off.
   everyHours: 24
   # Older backups are deleted after a good one. 0 keeps all.
-  keepDays: 0
+  keepDays: 30
   # Below /var/backups/cresset.
   directory: hub
 

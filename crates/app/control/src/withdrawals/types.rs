@@ -64,7 +64,7 @@ pub const UNSEEN_CHANNELS: [&str; 5] = [
     "downloads, exports and block lists that accounts of any hub already have",
     "MISP servers and other tools behind a hub: they are told, and give no receipt",
     "what people have read, copied or forwarded",
-    "backups of a hub, until its next backup replaces their keys",
+    "earlier backups of a hub: its timer deletes them after 30 days by default, but not the last good one or any copy",
     "other consortia and isolated networks: a transfer passes the withdrawal on, and no receipt comes back",
 ];
 

@@ -8,6 +8,6 @@ cresset_service_settings: []
 cresset_certbot_certificates: []
 cresset_backup_dir: /var/backups/cresset
 cresset_backup_daily: true
-cresset_backup_keep: ""
+cresset_backup_keep: 30d
 cresset_enrolment: {}
 cresset_exchange_dir: "{{ inventory_dir }}/exchange"
