@@ -171,6 +171,17 @@ impl<'a> Hub<'a> {
         parse_json_output(&run_expecting_exit_codes(&mut command, &[0, PENDING]).with_context(|| self.error_context())?)
     }
 
+    /// Whether account keys and releases wait, as they do after a restore without a current journal.
+    pub(crate) fn waits_for_operator(&self) -> Result<bool> {
+        Ok(self.run_text(&["--json", "status"])?.contains("account keys and releases wait for an operator"))
+    }
+
+    /// Checks that the hub waits for an operator after a restore, and ends that.
+    pub(crate) fn confirm_restore(&self) -> Result<()> {
+        anyhow::ensure!(self.waits_for_operator()?, "the hub has no current journal, and does not wait");
+        self.run_text(&["sharing", "start", "--reason", "checked after the restore"]).map(drop)
+    }
+
     /// Asks for the next generation of its log after a fork.
     pub(crate) fn request_next_generation(&self, request: &Path) -> Result<()> {
         let mut command = self.command(&["next-generation", "--reason", "forked", "-o"]);

@@ -177,8 +177,8 @@ pub struct StorageConfig {
     pub single_server: bool,
     /// The name or address at which gateway processes reach this machine while it is the writer.
     pub advertise: Option<String>,
-    /// Whether the recovery file can replace a lost token. If unset, it can for hubs enrolled after release 0.4.0.
-    pub escrow: Option<bool>,
+    /// Whether the recovery file can replace a lost token.
+    pub escrow: bool,
 }
 
 impl Default for StorageConfig {
@@ -191,7 +191,7 @@ impl Default for StorageConfig {
             key_database: None,
             single_server: false,
             advertise: None,
-            escrow: None,
+            escrow: true,
         }
     }
 }

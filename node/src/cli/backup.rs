@@ -10,7 +10,7 @@ use cresset_api::files::to_absolute_path;
 use cresset_api::{CommandError, ExitCode, Output};
 use cresset_control::disk;
 use cresset_control::disk::backup::{
-    back_up, build_backup_response, describe_lost_journal, describe_noted_source_damage, list_restore_warnings,
+    back_up, build_backup_response, describe_noted_source_damage, list_restore_warnings,
 };
 use cresset_control::disk::backup_inventory::BackupInventory;
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
@@ -22,7 +22,8 @@ use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::folder::StateDirectory;
-use cresset_hub::state::journal;
+use cresset_hub::state::journal::{self, horizon::record_horizon};
+use cresset_hub::state::orders::UNCONFIRMED_RESTORE;
 use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_hub::state::software_keys::SoftwareKeys;
 use cresset_hub::suppression::merge_from_backups;
@@ -199,17 +200,15 @@ fn restore_keys_and_security_state(
     let fence_dir = hub.fence_dir();
 
     // The journal records what operators did, so that their actions stay in force.
-    let mut warnings = Vec::from_iter(describe_lost_journal(&fence_dir));
-    if let Err(error) = journal::merge_from_backup(backups, &fence_dir, &hub.data_dir) {
-        warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
-    }
+    let (newest_name, _) = latest(backups)?;
+    let newest = backups.join(newest_name);
+    let mut warnings = restore_journal(hub, backups, &newest)?;
 
     restore_software_keys(data_dir, staged, &mut warnings)?;
 
     // Accounts that were disabled between this backup and the newest stay disabled.
-    let (newest_name, _) = latest(backups)?;
-    let newest = backups.join(&newest_name).join("national");
-    if let Err(error) = merge_backup_revocations(&StateDirectory::from(&newest), &StateDirectory::from(&fence_dir)) {
+    let accounts = StateDirectory::from(&newest.join("national"));
+    if let Err(error) = merge_backup_revocations(&accounts, &StateDirectory::from(&fence_dir)) {
         warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
     }
 
@@ -219,10 +218,31 @@ fn restore_keys_and_security_state(
             "values that were erased after this backup may be published again; erase them again: {error}"
         ));
     }
+    Ok(warnings)
+}
 
-    // The merges have reported damaged entries, but cannot notice missing ones.
-    if let Ok(inventory) = BackupInventory::measure(backups) {
-        warnings.extend(inventory.list_losses_since(&backups.join(newest_name)));
+/// Merges the backups' journal into this machine's, and returns warnings. Unless one of the two is current, the hub
+/// will wait for an operator. `newest` is the folder of the newest backup.
+fn restore_journal(hub: &HubConfig, backups: &Path, newest: &Path) -> Result<Vec<String>, NodeError> {
+    let fence_dir = hub.fence_dir();
+
+    // The merge may hide damage, by replacing an entry with an older one.
+    if !journal::is_journal_current_and_intact(&fence_dir) {
+        journal::mark_outdated(&fence_dir)?;
+    }
+
+    // A merge reports damaged entries, but cannot notice missing ones.
+    let mut warnings = match BackupInventory::measure(backups) {
+        Ok(inventory) => inventory.list_losses_since(newest),
+        Err(error) => vec![error.to_string()],
+    };
+    if let Err(error) = journal::merge_from_backup(backups, &fence_dir, &hub.data_dir) {
+        warnings.push(format!("the backups' journal cannot be restored: {error}"));
+    }
+
+    let whole_backups = warnings.is_empty().then_some(backups);
+    if !record_horizon(&fence_dir, whole_backups)? {
+        warnings.push(UNCONFIRMED_RESTORE.to_owned());
     }
     Ok(warnings)
 }

@@ -144,7 +144,7 @@ fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> V
         ("national.default_pap", join_or_none(&config.national.default_pap.format_entries())),
         ("notify", join_or_none(config.notify.iter().map(|channel| &channel.name))),
         // Disk use.
-        ("storage.escrow", config.hub.storage.escrow.map_or_else(|| "as at enrolment".to_owned(), |on| on.to_string())),
+        ("storage.escrow", config.hub.storage.escrow.to_string()),
         ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
         ("storage.relay_bytes", format_byte_size(config.hub.storage.relay_bytes)),
         ("attachments.directory", config.attachments_dir().display().to_string()),

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use clap::Args;
 use cresset_api::{ExitCode, Output, Table, files};
-use cresset_control::disk::backup::describe_lost_journal;
 use cresset_control::socket;
 use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::EnrolError;
@@ -23,6 +22,7 @@ use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::discover_and_record_current_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::journal::horizon::record_horizon;
 use cresset_hub::state::roster_chain::ChainImport;
 use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_token::KeyStore;
@@ -100,10 +100,9 @@ pub(crate) fn recover_hub_or_request_welcome(
     let control_socket = runtime.block_on(async { socket::bind_socket(&config.api.socket) })?;
 
     // Look for the journal of operators' actions now, before the recovery starts the hub and writes files.
-    let lost_journal = describe_lost_journal(&config.hub.fence_dir());
+    record_horizon(&config.hub.fence_dir(), None)?;
     restore_files(config, &*keys, &recovery, arguments)?;
-    let mut report = runtime.block_on(recover_from_peers(config, keys, &recovery))?;
-    report.warnings.extend(lost_journal);
+    let report = runtime.block_on(recover_from_peers(config, keys, &recovery))?;
     drop(control_socket);
     runtime.shutdown_timeout(THREADS_DEADLINE);
 

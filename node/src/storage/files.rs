@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::data_dir::{self, DataDir, DataDirError, MANIFEST};
+use cresset_hub::state::file_names::is_state_file;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_provenance::postgres::FILE_BYTES_MAX;
 
@@ -18,40 +19,8 @@ const MARKER: &str = "moved-to-postgres";
 const MARKER_TEXT: &[u8] = b"This hub is in PostgreSQL. Running it on this disk as well would fork its log.\n";
 /// Clients take the self-signed certificate from the data directory, so it stays there.
 const CERTIFICATE: &str = "certificate.pem";
-/// File name patterns for each of [`state_directories`]; `*` is a number or an id. The anti-rollback fence moves with the store instead.
-const NAMES: [&[&str]; 4] = [
-    &[
-        "consortium",
-        "unconfirmed",
-        "switched",
-        "chain.cbor",
-        "version-*.cbor",
-        "rivals.cbor",
-        "after-leak.cbor",
-        "certificates.cbor",
-        "revocations.cbor",
-        "suspensions.cbor",
-        "past-suspensions.cbor",
-        "brake.cbor",
-        "leaving.cbor",
-    ],
-    &["accounts.cbor", "account-changes.cbor", "revoked-accounts.cbor", "local-tags.cbor", CERTIFICATE, "key.pem"],
-    &["erased-objects.cbor", "activity-complete"],
-    &[
-        MANIFEST,
-        "manifest-*.cbor",
-        "next-manifest-*.cbor",
-        "log-*-begun",
-        "encryption-*.wrapped",
-        "pseudonyms.wrapped",
-        "groups.wrapped",
-        "escrow.cbor",
-        "escrow-by-default",
-        "recovery-public-key.cbor",
-        "recovery-key-ids.cbor",
-        "new-token.cbor",
-    ],
-];
+/// The names of [`state_directories`].
+const FOLDERS: [&str; 4] = ["roster", "national", "fence", "keys"];
 
 /// The file which says that the hub of this data directory is in PostgreSQL.
 pub(crate) fn migration_marker_path(config: &HubConfig) -> PathBuf {
@@ -158,9 +127,9 @@ struct StateFileSet(BTreeMap<(bool, usize, String), Vec<u8>>);
 impl StateFileSet {
     fn load(config: &HubConfig, backend: &StorageBackend) -> Result<Self, DataDirError> {
         let mut files = BTreeMap::new();
-        for (number, (folder, patterns)) in state_directories(config, backend).iter().zip(NAMES).enumerate() {
+        for (number, (folder, folder_name)) in state_directories(config, backend).iter().zip(FOLDERS).enumerate() {
             let is_state = |name: &str| {
-                matches_any_pattern(patterns, name) && !is_referenced_by_config(config, &folder.directory().join(name))
+                is_state_file(folder_name, name) && !is_referenced_by_config(config, &folder.directory().join(name))
             };
             let exists = folder.is_in_postgres() || folder.directory().is_dir();
             if !exists {
@@ -218,13 +187,6 @@ fn state_directories(config: &HubConfig, backend: &StorageBackend) -> [StateDire
         backend.fence_directory(config),
         backend.keys_directory(config),
     ]
-}
-
-fn matches_any_pattern(patterns: &[&str], name: &str) -> bool {
-    patterns.iter().any(|pattern| match pattern.split_once('*') {
-        Some((start, end)) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
-        None => *pattern == name,
-    })
 }
 
 /// Whether the configuration refers to the file, in which case the operator manages it.

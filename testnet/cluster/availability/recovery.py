@@ -152,6 +152,7 @@ def lost(setup: Setup, hub: Hub, peer: Hub) -> str:
     print(hub.cli(*recover, code=3), end="")
     hub.start()
     eventually("the recovered hub to sign", hub.is_ready)
+    hub.cli("sharing", "start", "--reason", "checked after the recovery")
     return publish(hub, peer)
 
 

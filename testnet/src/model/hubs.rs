@@ -63,7 +63,7 @@ impl<'a> Hubs<'a> {
     pub(super) fn start_hub_with_accounts(&mut self, member: Member) -> Result<()> {
         let hub = self.hub(member);
         let config = std::fs::read_to_string(hub.site.config_file())?;
-        // As the recovery guide advises, the fence is on another disk.
+        // As `cresset doctor` advises, the fence is on another disk.
         let log_section = format!("[log]\nfence_dir = {:?}\n", hub.site.directory.join("fence"));
         std::fs::write(hub.site.config_file(), config.replace("[log]\n", &log_section))?;
         hub.site.add_console()?;

@@ -185,6 +185,11 @@ impl Workspace {
         if !started.with_context(|| describe_failure(&self.site, "does not start"))? {
             bail!("{}", describe_failure(&self.site, "has ended"));
         }
+
+        // An archive's backup is a copy from elsewhere, so the operator has this step after restoring it.
+        if hub.waits_for_operator()? {
+            hub.confirm_restore()?;
+        }
         self.daemon = Some(daemon);
         Ok(())
     }

@@ -157,6 +157,7 @@ impl<'a> DiskLossScenario<'a> {
         self.kill_hub_and_delete_data()?;
         self.recover_with_recovery_key()?;
         self.start_austria_and_await_peers()?;
+        self.austria().confirm_restore()?;
         // The log has only the digest of the national policy.
         holdings::adopt_policy(self.austria(), &self.topology.root)?;
         self.wait_for_event(AUSTRIA, &fixture::uuid_of("renewed at LU"))?;

@@ -42,7 +42,7 @@ datasets! {
     AlertSenders = "senders of alerts" at "alerts/sender/":
         Absent("holds only UUIDs and account ids"), Rebuilt, Shared;
     AttachmentBackups = "backup directories of attachments" at "attachments/backups/":
-        Absent("holds only paths of directories"), Rebuilt, Shared;
+        Absent("holds only paths of directories"), Replayed, Shared;
     AttachmentContent = "the content of attachments" at "":
         NotSearched("withdraw an attachment to destroy it"),
         RolledBack("if the attachment directory was lost, add the files uploaded since the backup again"),

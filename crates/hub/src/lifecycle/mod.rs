@@ -49,4 +49,5 @@ pub mod recover;
 pub mod renewal;
 pub mod repair;
 pub mod republish;
+pub(crate) mod restored_journal;
 pub mod succession;

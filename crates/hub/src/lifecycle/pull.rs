@@ -45,7 +45,7 @@ use cresset_provenance::restored::OWN_LOG_LOST as LOST;
 use cresset_provenance::{Store, StoreError};
 use thiserror::Error;
 
-use super::{LifecycleService, own_envelopes};
+use super::{LifecycleService, own_envelopes, restored_journal};
 use crate::lifecycle::common_prefix::{self, CommonPrefixError};
 use crate::log::erasures;
 use crate::log::status::LogStatus;
@@ -167,6 +167,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     clear_lost_mark(&lifecycle.store)?;
 
     // The restored database is older than these leaves, and has to catch up with what they record.
+    cresset_tasks::block_in_place(|| restored_journal::stop_if_log_is_newer(&lifecycle.log));
     cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log))?;
     let settled = cresset_tasks::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
     cresset_tasks::block_in_place(|| policy::reapply_policy_after_recovery(lifecycle.publisher.policy()))?;

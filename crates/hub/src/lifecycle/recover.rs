@@ -29,6 +29,7 @@ use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
 use crate::log::{erasures, log_keys, opening_backup, opening_journal};
 use crate::policy::PolicyError;
+use crate::state::orders::UNCONFIRMED_RESTORE;
 use crate::text::format_utc_time;
 
 const ENTRIES_PER_READ: u64 = 1_024;
@@ -112,6 +113,9 @@ fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreErr
     warnings.extend(describe_lost_statements(lifecycle)?);
     warnings.extend(describe_lost_encryption_key(lifecycle));
     warnings.extend(cresset_tasks::block_in_place(|| describe_signing_delay(lifecycle)));
+    if lifecycle.membership.snapshot().is_restore_unconfirmed {
+        warnings.push(UNCONFIRMED_RESTORE.to_owned());
+    }
     if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy().fault() {
         warnings.push(format!(
             "the national policy {digest} is lost. Until you adopt it again, the hub releases nothing, and accounts read under the \

@@ -41,6 +41,8 @@ pub struct MembershipSnapshot {
     pub(crate) quarantine_transitions: Vec<QuarantineTransition>,
     /// The emergency stop, if releases are stopped.
     pub stopped: Option<OperatorDecision>,
+    /// Whether accounts are refused until an operator has repeated what a restore may have undone.
+    pub is_restore_unconfirmed: bool,
     /// Officers' statements that other hubs may still need.
     pub suspensions: Vec<SignedSuspension>,
     /// Hubs that any roster version has named as a partner's importer. Their imports are still shown as imports.
@@ -177,6 +179,7 @@ pub(super) fn build_snapshot(
 
         // The operator's emergency stop, if there is one.
         stopped: state.restrictions.releases.clone(),
+        is_restore_unconfirmed: state.restrictions.unconfirmed_restore.is_some(),
         suspensions: suspensions.map(|suspension| suspension.signed().clone()).collect(),
 
         // While two valid rosters of one version (twins) conflict: the hubs that they take out.

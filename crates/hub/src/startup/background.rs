@@ -12,7 +12,7 @@ use crate::cleanup;
 use crate::config::HubConfig;
 use crate::history::HistoryService;
 use crate::ingest;
-use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish};
+use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish, restored_journal};
 use crate::log::LocalLog;
 use crate::log::audiences;
 use crate::missed::MissedUpdateService;
@@ -111,6 +111,7 @@ pub(super) fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices,
     tasks.spawn_job("journaled withdrawals", bind_task(withdrawals, finish_unapplied));
     tasks.spawn_job("cut-off withdrawals", bind_task(withdrawals, withdrawal::log_cut_off_withdrawals));
     tasks.spawn_job("log recovery", bind_task(lifecycle, pull::run_log_recovery));
+    tasks.spawn_job("restored journal", bind_task(&services.log, restored_journal::trust_once_log_is_complete));
     tasks.spawn_job("leaving", bind_task(lifecycle, leaving::await_request_and_leave));
 }
 

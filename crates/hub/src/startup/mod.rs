@@ -33,7 +33,7 @@ use crate::catalog::unreadable;
 use crate::config::HubConfig;
 use crate::ingest;
 use crate::lifecycle::renewal::recovery_key;
-use crate::lifecycle::{current_log, succession};
+use crate::lifecycle::{current_log, restored_journal, succession};
 use crate::policy;
 use crate::publish::hold::queue;
 use crate::state::backend::StorageBackend;
@@ -41,6 +41,7 @@ use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key_name};
 use crate::state::shared_keys::StandbyKeySync;
 use crate::supervisor::Supervisor;
+use crate::suppression::RESTORED_VALUES;
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::lanes::FetchLanes;
 use crate::sync::replicate::ReplicationTask;
@@ -99,6 +100,8 @@ impl HubServices {
         if was_restored {
             // A restored queue of delayed publishes may hold some that were cancelled since.
             queue::stop_restored_holds(&store)?;
+            // The restored database may hold values that were erased since.
+            store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
             // The journal may have restored blocks and revocations.
             credentials = HubCredentials::read(data_dir, &*keys, &dependencies.clock)?;
         }
@@ -121,6 +124,7 @@ impl HubServices {
         let log = &services.log;
         log.state.set_sole_signer_since(log.now());
         log.confirmed_clock.save(&log.store);
+        restored_journal::stop_if_journal_was_lost(log);
 
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
         let unapplied = replay::reapply_withdrawals_and_erasures(&services)?;

@@ -27,7 +27,11 @@ pub(super) fn replay_and_attach_journal(
     keys: &dyn KeyStore,
     clock: &Clock,
 ) -> Result<bool, StartError> {
-    let folders = [("national", accounts_folder.clone()), ("roster", data_dir.roster_folder().clone())];
+    let folders = [
+        ("national", accounts_folder.clone()),
+        ("roster", data_dir.roster_folder().clone()),
+        ("fence", data_dir.fence_folder().clone()),
+    ];
     let secret = data_dir.load_or_create_pseudonym_key(keys)?;
     Ok(Journal::new(&config.fence_dir(), &secret, folders.into(), clock.clone())?.reconcile_and_observe_store(store)?)
 }

@@ -112,7 +112,7 @@ pub(super) fn build_services(
 
     // The services that publish, withdraw or erase through the publisher. The ledger of erasures lives in the fence
     // directory, which a restore from backup does not touch.
-    let ledger = Arc::new(ErasureLedger::open(backend.fence_directory(config), backend.lease().is_some())?);
+    let ledger = Arc::new(ErasureLedger::open(log.data_dir.fence_folder().clone(), backend.lease().is_some())?);
     let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
     let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
     let subjects = Arc::new(DataSubjectService::new(publisher.clone(), withdrawals.clone(), sites.clone(), ledger));

@@ -63,7 +63,7 @@ pub struct DataDir {
     fence_dir: PathBuf,
     fence: StateDirectory,
     /// `[storage] escrow`.
-    pub(super) configured_escrow: Option<bool>,
+    pub wants_escrow: bool,
 }
 
 /// A hub's certificates.
@@ -89,7 +89,7 @@ impl DataDir {
             software_keys: SoftwareKeys::new(config),
             fence_dir: config.fence_dir(),
             fence: backend.fence_directory(config),
-            configured_escrow: config.storage.escrow,
+            wants_escrow: config.storage.escrow,
         }
     }
 

@@ -25,7 +25,7 @@ pub struct StateDirectory {
     path: PathBuf,
     /// The database that holds the files instead of `path`, and the folder's name there.
     shared: Option<(PostgresFiles, &'static str)>,
-    /// Encrypts secrets in PostgreSQL.
+    /// Encrypts secrets for PostgreSQL and for backups.
     store: Option<Arc<Store>>,
     observer: Arc<OnceLock<FileWriteObserver>>,
 }
@@ -40,10 +40,15 @@ impl StateDirectory {
         self.observer.get_or_init(|| Box::new(observer));
     }
 
-    /// Lets the hub's store encrypt the folder's secrets while they are in PostgreSQL.
+    /// Lets the hub's store encrypt the folder's secrets, for PostgreSQL and for backups.
     #[must_use]
     pub fn with_store(self, store: Arc<Store>) -> Self {
         Self { store: Some(store), ..self }
+    }
+
+    /// Whether the encrypted secrets can be read.
+    pub const fn has_store(&self) -> bool {
+        self.store.is_some()
     }
 
     /// The directory on this disk, whether or not the files are in it.
@@ -94,33 +99,38 @@ impl StateDirectory {
 
     /// Reads what [`StateDirectory::write_secret`] wrote. `None` if it is missing, or was encrypted under data keys that are lost.
     pub fn read_and_migrate_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
-        let row = format!("{SECRET_ROWS}{name}");
-        let (secret, is_file) = match (self.read_optional(name, bytes_max)?, &self.store) {
-            (None, Some(store)) => (store.cursors.cursor(&row).map_err(self.make_store_error_mapper(name))?, false),
-            (None, None) => (None, false),
-            (content, _) => (content, true),
+        let file = self.read_optional(name, bytes_max)?;
+        let Some(store) = &self.store else { return Ok(file) };
+        let row = match store.cursors.cursor(&format!("{SECRET_ROWS}{name}")) {
+            Err(_) if file.is_some() => None,
+            row => row.map_err(self.make_store_error_mapper(name))?,
         };
 
-        // After a migration or an upgrade, the secret may be in the wrong place for this back end.
-        let must_move =
-            is_file == self.is_in_postgres() && self.store.as_ref().is_some_and(|store| !store.is_read_only());
-        if must_move && let Some(secret) = &secret {
-            self.write_secret(name, secret)?;
+        // After a migration, an upgrade or a restore, the secret is not yet where this back end keeps it.
+        let is_in_place = if self.is_in_postgres() { file.is_none() } else { file == row };
+        let Some(secret) = file.or(row) else { return Ok(None) };
+
+        // A hub must start on a full disk.
+        if !is_in_place
+            && !store.is_read_only()
+            && let Err(error) = self.write_secret(name, &secret)
+        {
+            tracing::warn!(%error, "cannot store a secret; the next start tries again");
         }
-        Ok(secret)
+        Ok(Some(secret))
     }
 
-    /// Writes a file that a database dump must not reveal: as an encrypted row on PostgreSQL, otherwise as a plain file.
+    /// Writes a secret that no backup or database dump may reveal: as an encrypted row, and on this disk also as a plain
+    /// file, which backups leave out.
     pub fn write_secret(&self, name: &str, secret: &[u8]) -> Result<(), DataDirError> {
-        let Some(store) = &self.store else { return self.write(name, secret) };
-        let row = format!("{SECRET_ROWS}{name}");
-        if self.is_in_postgres() {
-            store.cursors.set_cursor(&row, secret).map_err(self.make_store_error_mapper(name))?;
-            return self.remove(name);
+        if let Some(store) = &self.store {
+            let row = (format!("{SECRET_ROWS}{name}"), Some(secret.to_vec()));
+            store.cursors.change_cursors([row]).map_err(self.make_store_error_mapper(name))?;
+            if self.is_in_postgres() {
+                return self.remove(name);
+            }
         }
-
-        self.write(name, secret)?;
-        store.cursors.change_cursors([(row, None)]).map_err(self.make_store_error_mapper(name))
+        self.write(name, secret)
     }
 
     fn make_store_error_mapper(&self, name: &str) -> impl FnOnce(StoreError) -> DataDirError {

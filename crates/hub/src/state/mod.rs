@@ -7,6 +7,7 @@ pub mod data_dir;
 pub mod disk_reserve;
 mod error;
 pub mod escrow;
+pub mod file_names;
 pub mod folder;
 pub mod journal;
 pub mod orders;

@@ -10,6 +10,13 @@ use crate::text::{escape_untrusted, format_utc_time};
 /// How many starts and ends of quarantines are remembered.
 const QUARANTINE_TRANSITIONS_MAX: usize = 64;
 
+/// What an operator must do after a restore without a current journal.
+pub const UNCONFIRMED_RESTORE: &str = "account keys and releases wait for an operator, because the hub was restored \
+    without a current journal. Withdrawals, rosters and suspensions come back from other hubs. Repeat every other \
+    change since the backup that was made with `account`, `blocklist`, `hub leave`, `match`, `object legal-hold`, \
+    `peer`, `policy`, `roster crl`, `sharing`, `subject` or `transfer import-roster`, and to subscriptions. Then run \
+    `cresset sharing start --reason TEXT`";
+
 /// Who took an operator action, when and why.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -111,6 +118,9 @@ pub struct OperatorRestrictions {
     /// The latest starts and ends, oldest first. An extension, which releases up to 0.4.0 ignore.
     #[n(1000)]
     pub(crate) quarantine_transitions: Option<Vec<QuarantineTransition>>,
+    /// Since when accounts are refused, because a restore may have revived some. It ends with the emergency stop.
+    #[n(1001)]
+    pub unconfirmed_restore: Option<UnixSeconds>,
 }
 
 impl OperatorRestrictions {

@@ -1,4 +1,4 @@
-//! The small files about recovery: the default for escrow, the hub's own recovery keys, and an unfinished move to a new token.
+//! The small files about recovery: the hub's own recovery keys, and an unfinished move to a new token.
 
 use cresset_protocol::codec;
 use cresset_protocol::domain;
@@ -11,7 +11,6 @@ use crate::state::data_dir::{DataDir, wrapping_key_name};
 use crate::state::error::DataDirError;
 use crate::state::wrapped_secrets::{WrappedSecret, list_encryption_key_files};
 
-const ESCROW_BY_DEFAULT: &str = "escrow-by-default";
 const OWN_RECOVERY_KEYS: &str = "recovery-key-ids.cbor";
 const NEW_TOKEN: &str = "new-token.cbor";
 /// More encryption periods than ordinary renewals use up in the life of a hub.
@@ -33,18 +32,6 @@ pub(crate) struct PendingTokenRecovery {
 }
 
 impl DataDir {
-    /// Whether escrow is wanted. `None` if the hub was enrolled without it, and its operator has not chosen yet.
-    pub fn load_escrow_choice(&self) -> Result<Option<bool>, DataDirError> {
-        match self.configured_escrow {
-            None if self.keys.has_file(ESCROW_BY_DEFAULT)? => Ok(Some(true)),
-            configured => Ok(configured),
-        }
-    }
-
-    pub(crate) fn make_escrow_the_default(&self) -> Result<(), DataDirError> {
-        if self.keys.has_file(ESCROW_BY_DEFAULT)? { Ok(()) } else { self.keys.write(ESCROW_BY_DEFAULT, b"") }
-    }
-
     /// The recovery key in force, and then those that this hub has asked for. `None` if it never asked for another.
     pub(crate) fn load_own_recovery_keys(&self) -> Result<Option<Vec<EncryptionKeyId>>, DataDirError> {
         self.keys.read_and_decode(OWN_RECOVERY_KEYS, STATEMENT_BYTES_MAX)

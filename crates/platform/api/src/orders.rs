@@ -9,7 +9,7 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
 use cresset_hub::missed::{MissedUpdateService, MissedUpdates};
 use cresset_hub::startup::HubServices;
-use cresset_hub::state::orders::{OperatorDecision, OperatorRestrictions};
+use cresset_hub::state::orders::{OperatorDecision, OperatorRestrictions, UNCONFIRMED_RESTORE};
 use cresset_hub::subject::SubjectValueMatcher;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::{HubId, UnixSeconds};
@@ -234,7 +234,10 @@ impl OperatorActionLog {
     fn resume_releases(&self, reason: String) -> Result<(String, String), ServiceError> {
         let reason = validate_operator_reason(reason)?;
 
-        let lifted_stop = self.update_restrictions(|restrictions| restrictions.releases.take())?;
+        let lifted_stop = self.update_restrictions(|restrictions| {
+            restrictions.unconfirmed_restore = None;
+            restrictions.releases.take()
+        })?;
         if lifted_stop.is_none() {
             return Err(ServiceError::usage_error("releases are not stopped"));
         }
@@ -421,6 +424,9 @@ pub fn list_restriction_warnings(snapshot: &MembershipSnapshot, me: &HubId) -> V
         ));
     }
 
+    if snapshot.is_restore_unconfirmed {
+        warnings.push(UNCONFIRMED_RESTORE.to_owned());
+    }
     if let Some(order) = &snapshot.stopped {
         warnings.push(format!("releases are stopped by {order}; `cresset sharing start` ends it"));
     }

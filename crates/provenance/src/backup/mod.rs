@@ -35,7 +35,7 @@ use manifest::{ONE_AT_A_TIME, POOL};
 
 pub use data_keys::other_key_copies;
 pub use manifest::{BackedUpFile, BackupFileLocation, BackupManifest};
-pub use prune::{PruneOutcome, prune_backups};
+pub use prune::{PruneOutcome, discard_unfinished_backups, prune_backups};
 pub use restore::{RestoreError, RestoreOutcome, StagedRestore, latest, restore};
 pub use verify::{BackupCheck, DecryptionCounts, verify_all_backups, verify_backup};
 
@@ -75,6 +75,22 @@ impl Store {
         beside: &[(&str, &Path)],
         created: UnixSeconds,
     ) -> Result<BackupOutcome> {
+        self.back_up_selected(directory, name, beside, &|_, _| true, created)
+    }
+
+    /// Like [`Self::back_up`], with only those files for which `is_selected` is true. It gets the name of a file's
+    /// directory in the backup, and the file's path.
+    ///
+    /// # Errors
+    /// As for [`Self::back_up`].
+    pub fn back_up_selected(
+        &self,
+        directory: &Path,
+        name: &str,
+        beside: &[(&str, &Path)],
+        is_selected: &dyn Fn(&str, &Path) -> bool,
+        created: UnixSeconds,
+    ) -> Result<BackupOutcome> {
         // Backups share a pool of immutable files, so only one may run at a time.
         let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
 
@@ -83,7 +99,8 @@ impl Store {
         let head = self.logs.head(&identity.log)?.map(|head| head.head);
 
         // Immutable files go into the shared pool, and the others into this backup's own folder.
-        let mut writer = BackupWriter { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
+        let mut writer =
+            BackupWriter { directory, folder: directory.join(name), is_selected, files: Vec::new(), new_bytes: 0 };
         create_private_folder(&directory.join(POOL))?;
         create_private_folder(&writer.folder)?;
 
@@ -180,6 +197,7 @@ fn write_shared_files(snapshot: &Snapshot<'_>, folder: &Path) -> Result<()> {
 struct BackupWriter<'a> {
     directory: &'a Path,
     folder: PathBuf,
+    is_selected: &'a dyn Fn(&str, &Path) -> bool,
     files: Vec<BackedUpFile>,
     new_bytes: u64,
 }
@@ -235,8 +253,12 @@ impl BackupWriter<'_> {
     }
 
     fn add_folder(&mut self, from: &Path, name: &str) -> Result<()> {
-        // RocksDB writes its options again at every start, and they would be the largest part of a small backup.
-        for (file, path) in list_files(from)?.into_iter().filter(|(file, _)| !file.starts_with("OPTIONS-")) {
+        for (file, path) in list_files(from)? {
+            // RocksDB writes its options again at every start, and they would be the largest part of a small backup.
+            if file.starts_with("OPTIONS-") || !(self.is_selected)(name, &path) {
+                continue;
+            }
+
             let file = format!("{name}/{file}");
             let is_final = path.extension().is_some_and(|extension| extension == "sst" || extension == "blob");
             let added = if is_final { self.add_to_pool(&path, file)? } else { self.copy_to_folder(&path, file)? };

@@ -83,6 +83,35 @@ pub fn prune_backups(directory: &Path, successor: &BackupCheck, cutoff: UnixSeco
     Ok(outcome)
 }
 
+/// Deletes the backup called `failed`, the interrupted ones in `directory`, and the shared files that only they used.
+///
+/// # Errors
+/// I/O errors. Nothing is deleted if a manifest cannot be read.
+pub fn discard_unfinished_backups(directory: &Path, failed: Option<&str>) -> Result<()> {
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+
+    let mut unfinished = Vec::new();
+    let mut used_digests = BTreeSet::new();
+    let mut are_all_uses_known = true;
+    for name in list_backup_names(directory)? {
+        let folder = directory.join(&name);
+        match StoredManifest::read(&folder)? {
+            _ if failed == Some(name.as_str()) => unfinished.push(folder),
+            StoredManifest::Missing => unfinished.push(folder),
+            StoredManifest::Damaged => are_all_uses_known = false,
+            StoredManifest::Intact(backup) => {
+                used_digests.extend(backup.files.iter().map(|file| HEXLOWER.encode(&file.digest)));
+            }
+        }
+    }
+
+    unfinished.iter().try_for_each(|folder| delete_backup(folder))?;
+    if unfinished.is_empty() || !are_all_uses_known {
+        return Ok(());
+    }
+    delete_unused_pool_files(&directory.join(POOL), &used_digests)
+}
+
 /// Refuses another hub's backup. That hub may be writing one right now, whose files no manifest lists yet.
 fn check_same_hub(name: &str, backup: &BackupManifest, newest: &BackupManifest) -> Result<()> {
     if backup.identity.hub == newest.identity.hub && backup.identity.consortium == newest.identity.consortium {

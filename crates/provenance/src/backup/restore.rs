@@ -225,7 +225,9 @@ impl StagedRestore {
         }
 
         // The national policy's directory is merged file by file: changed files stay, and missing ones are restored.
-        outcome.kept.extend(self.list_differing_files("national")?.into_iter().map(|file| format!("national/{file}")));
+        // No backup has the HTTPS key as a file.
+        let differing = self.list_differing_files("national")?.into_iter().filter(|file| file != "key.pem");
+        outcome.kept.extend(differing.map(|file| format!("national/{file}")));
         self.add_missing_files("national")?;
 
         // The data keys decrypt the stored objects, so they must be on disk before the database appears.

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cresset_protocol::ids::UnixSeconds;
-use cresset_provenance::backup::{RestoreError, latest, prune_backups, verify_all_backups, verify_backup};
+use cresset_provenance::backup::{
+    RestoreError, discard_unfinished_backups, latest, prune_backups, verify_all_backups, verify_backup,
+};
 use cresset_provenance::queues::{NewQueueEntry, Queue};
 use cresset_provenance::{Store, StoreError};
 use cresset_test_support::files_under;
@@ -118,4 +120,20 @@ fn a_backup_with_keys_that_the_hub_has_lost_stays() {
     backups.add(3);
     assert_eq!(backups.store.decrypt_every_object().unwrap().unreadable, 1);
     assert_eq!(backups.prune(3, 3).unwrap(), [name(2)]);
+}
+
+#[test]
+fn failed_and_interrupted_backups_go_with_the_files_that_only_they_used() {
+    let backups = Backups::made_at(&[1]);
+    let pool = backups.directory.join("files");
+    let used_by_first = files_under(&pool).len();
+    backups.add(2);
+    backups.add(3);
+    fs::remove_file(backups.directory.join(name(2)).join("manifest.cbor")).unwrap();
+    assert!(files_under(&pool).len() > used_by_first);
+
+    discard_unfinished_backups(&backups.directory, Some(&name(3))).unwrap();
+    assert_eq!(latest(&backups.directory).unwrap().0, name(1));
+    assert_eq!(backups.faults(), [""; 0]);
+    assert_eq!(files_under(&pool).len(), used_by_first);
 }

@@ -28,23 +28,16 @@ pub(super) fn check_escrow(config: &Config, data_dir: &DataDir) -> Option<Findin
         if folder.is_in_postgres() { None } else { std::fs::read(config.hub.data_keys_dir().join("kek")).ok() };
     let seal = EscrowSeal::load_complete(folder, wrapped_kek.as_deref());
 
-    Some(match (data_dir.load_escrow_choice().ok()?, seal) {
-        (None, _) => Finding::warn(
-            CHECK,
-            "not chosen: if the token is lost, no backup brings this hub back",
-            "set [storage] escrow to true or false, and restart; docs/guides/lose-a-token.md explains the choice",
-        ),
-        (Some(false), Err(EscrowError::Missing)) => {
-            Finding::ok(CHECK, "off, as configured: only the token opens a backup")
-        }
-        (Some(false), _) => Finding::warn(CHECK, "switched off, but still on this disk", RESTART),
-        (Some(true), Err(EscrowError::Missing)) => Finding::warn(CHECK, "on, but not written yet", RESTART),
-        (Some(true), Err(error)) => Finding::fail(CHECK, error.to_string(), RESTART),
-        (Some(true), Ok(seal)) if seal.recovery_key() != listed => Finding::warn(
+    Some(match (data_dir.wants_escrow, seal) {
+        (false, Err(EscrowError::Missing)) => Finding::ok(CHECK, "off, as configured: only the token opens a backup"),
+        (false, _) => Finding::warn(CHECK, "switched off, but still on this disk", RESTART),
+        (true, Err(EscrowError::Missing)) => Finding::warn(CHECK, "on, but not written yet", RESTART),
+        (true, Err(error)) => Finding::fail(CHECK, error.to_string(), RESTART),
+        (true, Ok(seal)) if seal.recovery_key() != listed => Finding::warn(
             CHECK,
             format!("sealed to the recovery key {}, but the roster lists another", fingerprint(seal.recovery_key())),
             "after a restore, run `cresset hub recover` with the newest recovery file; if nobody here asked for a new key, call the officers",
         ),
-        (Some(true), Ok(_)) => Finding::ok(CHECK, format!("sealed to the recovery key {}", fingerprint(listed))),
+        (true, Ok(_)) => Finding::ok(CHECK, format!("sealed to the recovery key {}", fingerprint(listed))),
     })
 }

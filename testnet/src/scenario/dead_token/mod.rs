@@ -1,4 +1,4 @@
-//! A hub opts in to escrow, loses its token and its disk, and returns as the same member. Then it replaces its recovery key, and
+//! A hub gets escrow with an upgrade, loses its token and its disk, and returns as the same member. Then it replaces its recovery key, and
 //! loses the next token too, while a change of its log keys is scheduled.
 
 mod content;
@@ -39,11 +39,6 @@ pub(crate) fn run_dead_token_scenario(directory: &Path, from: Option<&Path>) -> 
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let consortium = founding::found_consortium(&story, &earlier, &topology, None)?.consortium;
     let site = &topology.hubs[AUSTRIA];
-    // Only this file tells a new enrolment from one by a release without escrow.
-    let marker = site.data_directory().join("keys/escrow-by-default");
-    if from.is_none() || marker.exists() {
-        std::fs::remove_file(marker)?;
-    }
     let servers = MockMispServers::start(directory, std::slice::from_ref(&site.country))?;
     let misp = &servers.all[0];
     misp.add_to_hub_config(site, "1s")?;
@@ -52,7 +47,7 @@ pub(crate) fn run_dead_token_scenario(directory: &Path, from: Option<&Path>) -> 
     let account = story.run_step("Austria sends and receives", || content::populate(&mut network, misp))?;
     let mut drill = DeadTokenDrill { story: &story, programs: &programs, topology: &topology, network, consortium };
 
-    story.run_step("Austria upgrades, and opts in", || drill.upgrade_and_opt_in())?;
+    story.run_step("Austria upgrades, and has escrow unless it refuses", || drill.upgrade_with_escrow())?;
     story.run_step("It makes a backup, and then erases and renews its keys", || drill.back_up_and_work_on())?;
     story.run_step("The token dies; the stopped hub still exports", || drill.lose_token_and_export())?;
     story.run_step("The disk is lost too; wrong files change nothing", || drill.restore_and_try_wrong_files())?;
@@ -85,20 +80,21 @@ struct DeadTokenDrill<'a> {
 }
 
 impl<'a> DeadTokenDrill<'a> {
-    fn upgrade_and_opt_in(&mut self) -> Result<()> {
-        self.austria().backup(&self.path("without-escrow"))?;
+    fn upgrade_with_escrow(&mut self) -> Result<()> {
         for n in [AUSTRIA, NEW_PEER] {
             self.network.set_programs(n, self.programs);
             self.restart(n)?;
         }
-        check_doctor_verdict(self.austria(), "escrow", "warn")?;
+        ensure!(self.path("data/keys/escrow.cbor").exists(), "the upgraded hub has no escrow");
 
-        self.austria().site.append_config("[storage]\nescrow = true")?;
+        let config = self.austria().site.config_file();
+        let without_setting = std::fs::read_to_string(&config)?;
+        self.opt_out()?;
+        self.austria().backup(&self.path("without-escrow"))?;
+
+        std::fs::write(&config, without_setting)?;
         self.restart(AUSTRIA)?;
-        ensure!(
-            self.path("data/keys/escrow-by-default").exists(),
-            "a configuration without the setting would end escrow"
-        );
+        ensure!(self.path("data/keys/escrow.cbor").exists(), "omitting the setting does not turn escrow on");
         check_doctor_verdict(self.austria(), "escrow", "ok")
     }
 
@@ -250,8 +246,7 @@ impl<'a> DeadTokenDrill<'a> {
     }
 
     fn opt_out(&mut self) -> Result<()> {
-        let config = self.austria().site.config_file();
-        std::fs::write(&config, std::fs::read_to_string(&config)?.replace("escrow = true", "escrow = false"))?;
+        self.austria().site.append_config("[storage]\nescrow = false")?;
         self.restart(AUSTRIA)?;
         ensure!(!self.path("data/keys/escrow.cbor").exists(), "the escrow is still there");
         check_doctor_verdict(self.austria(), "escrow", "ok")

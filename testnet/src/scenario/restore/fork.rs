@@ -91,6 +91,7 @@ fn delete_data_and_recover(topology: &Topology, network: &mut Network<'_>) -> Re
     disk::remove_directory(&topology.hubs[VICTIM].data_directory())?;
     network.hub(VICTIM).recover()?;
     network.start_stopped_hub(VICTIM)?;
+    network.hub(VICTIM).confirm_restore()?;
     network.wait_until_connected()
 }
 

@@ -61,6 +61,7 @@ impl RestoreScenario<'_, '_, '_> {
         check_backed_up_openings_recovered(&recovered, backed_up)?;
 
         self.network.start_stopped_hub(victim)?;
+        self.network.hub(victim).confirm_restore()?;
         self.network.wait_until_connected()?;
         self.publish_and_check_nothing_lost(victim, &before)?;
         crash::check_acknowledged_data_present(self.network, victim, &backed_up.objects)?;

@@ -10,7 +10,9 @@ pub(super) enum DataLossExtent {
     Database,
     /// The data directory, while the fence directory is on another disk.
     DataDirectory,
-    /// Both.
+    /// Both, as with the default settings.
+    DataAndFence,
+    /// Also the backup directory, of which a copy from before the restrictions is left.
     Everything,
 }
 
@@ -46,7 +48,7 @@ impl RestrictionCase {
             id: None,
             command: order.to_owned(),
             probe,
-            survives: Some(DataLossExtent::DataDirectory),
+            survives: Some(DataLossExtent::DataAndFence),
         }
     }
 

@@ -25,7 +25,7 @@ use crate::officers::Officers;
 use crate::process::{self, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
-use crate::{audit, founding};
+use crate::{audit, disk, founding};
 
 /// The hub that is restored.
 const AT: usize = 0;
@@ -34,6 +34,7 @@ const EE: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Exit code: nothing was released, as when an object waits for review.
 const NOT_RELEASED: i32 = 4;
+const WAIT_WARNING: &str = "wait for an operator";
 const ACCOUNTS: [&str; 4] = ["reader", "disabled", "removed", "rotated"];
 
 /// End-to-end test that restoring a backup never silently lifts a restriction, such as a disabled account or a
@@ -89,7 +90,12 @@ fn check_non_isolating_restrictions_survive(
     let served = scenario.fetch_served_samples()?;
     ensure!(served == expected.into(), "after the orders, it serves {served:?}");
 
-    for loss in [DataLossExtent::Database, DataLossExtent::DataDirectory, DataLossExtent::Everything] {
+    for loss in [
+        DataLossExtent::Database,
+        DataLossExtent::DataDirectory,
+        DataLossExtent::DataAndFence,
+        DataLossExtent::Everything,
+    ] {
         let title = format!("Restore and recover after the loss of: {loss:?}");
         story.run_step(&title, || scenario.test_restrictions_survive_restore(&applied, &served, loss))?;
     }
@@ -191,6 +197,7 @@ impl<'a> RestrictionsScenario<'a> {
 
         let warnings = self.simulate_loss_and_restore(DataLossExtent::Everything, "second")?;
         self.network.start_stopped_hub(AT)?;
+        self.network.hub(AT).confirm_restore()?;
         poll_until_some("the suspension to return", DEADLINE, || {
             self.check_no_restriction_silently_undone(&applied, DataLossExtent::Everything, &warnings).map(Some)
         })?;
@@ -202,9 +209,9 @@ impl<'a> RestrictionsScenario<'a> {
 
     fn test_isolation_survives_restore(&mut self, cases: &[RestrictionCase]) -> Result<()> {
         let applied = self.back_up_and_apply_cases(cases, "third")?;
-        let warnings = self.simulate_loss_and_restore(DataLossExtent::DataDirectory, "third")?;
+        let warnings = self.simulate_loss_and_restore(DataLossExtent::DataAndFence, "third")?;
         self.network.start_stopped_hub(AT)?;
-        self.check_no_restriction_silently_undone(&applied, DataLossExtent::DataDirectory, &warnings)
+        self.check_no_restriction_silently_undone(&applied, DataLossExtent::DataAndFence, &warnings)
     }
 
     /// Sets up the cases, makes a backup, and runs each command, which must change the result of its probe.
@@ -216,6 +223,7 @@ impl<'a> RestrictionsScenario<'a> {
         let ids = cases.iter().map(|case| self.run_setup_and_capture_id(case)).collect::<Result<Vec<_>>>()?;
         self.network.wait_until_synchronised()?;
         self.run_command(&format!("backup {backup}"))?;
+        disk::copy_directory(&self.directory.join(backup), &self.directory.join(format!("{backup}-copy")))?;
 
         let mut applied = Vec::new();
         for (case, id) in cases.iter().zip(ids) {
@@ -249,9 +257,10 @@ impl<'a> RestrictionsScenario<'a> {
 
         delete_lost_data(&data, loss)?;
 
-        let output = self.run_command(&format!("restore {backup} --consortium {consortium}"))?;
+        let suffix = if loss == DataLossExtent::Everything { "-copy" } else { "" };
+        let output = self.run_command(&format!("restore {backup}{suffix} --consortium {consortium}"))?;
         ensure!(
-            output.contains("the journal in") == (loss == DataLossExtent::Everything),
+            output.contains(WAIT_WARNING) == (loss == DataLossExtent::Everything),
             "wrong about the journal: {output}"
         );
         Ok(output)
@@ -259,13 +268,19 @@ impl<'a> RestrictionsScenario<'a> {
 
     fn recover_and_start_hub(&mut self, loss: DataLossExtent) -> Result<()> {
         let output = self.run_command("recover --recovery-key at/recovery.key")?;
-        for warning in ["the journal in", "the national policy"] {
+        for warning in [WAIT_WARNING, "the national policy"] {
             ensure!(
                 output.contains(warning) == (loss == DataLossExtent::Everything),
                 "wrong about `{warning}`: {output}"
             );
         }
         self.network.start_stopped_hub(AT)?;
+
+        if loss == DataLossExtent::Everything {
+            ensure!(!self.run_probe(&Probe::Accepts("disabled"), "")?, "a key works before the operator's step");
+            ensure!(self.run_command("publish untouched.json").is_err(), "it releases before the operator's step");
+            self.network.hub(AT).confirm_restore()?;
+        }
         self.network.wait_until_connected()
     }
 
@@ -359,7 +374,7 @@ fn delete_lost_data(data: &Path, loss: DataLossExtent) -> Result<()> {
         let is_lost = match loss {
             DataLossExtent::Database => path.ends_with("db"),
             DataLossExtent::DataDirectory => !path.ends_with("fence"),
-            DataLossExtent::Everything => true,
+            DataLossExtent::DataAndFence | DataLossExtent::Everything => true,
         };
         if is_lost {
             if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }

@@ -10,7 +10,7 @@ use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Redirect};
 use axum::routing::{get, post};
 use axum_server::tls::TlsInfo;
-use cresset_gateway::accounts::Account;
+use cresset_gateway::accounts::{ACCOUNTS_WAIT, Account};
 use cresset_ui::{
     ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, SignIn, render,
     render_with_status,
@@ -75,6 +75,7 @@ async fn show_link_confirmation(State(state): State<Arc<SignInState>>, query: Fo
         Some((account, _)) => {
             render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.build_sign_in_page() })
         }
+        None if state.site.context.hub.membership().is_restore_unconfirmed => state.render_refusal(ACCOUNTS_WAIT),
         None => state.render_refusal(USED_LINK),
     }
 }
@@ -180,6 +181,9 @@ impl SignInState {
     }
 
     async fn start_session(&self, account: Arc<Account>, sign_in: SignIn, next: &str) -> PageResult {
+        if self.site.context.hub.membership().is_restore_unconfirmed {
+            return self.render_refusal(ACCOUNTS_WAIT);
+        }
         if Role::from_account(&account).is_none() {
             return self.render_refusal("The console is for people of the hub's own organisation and for auditors.");
         }

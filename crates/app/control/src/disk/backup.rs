@@ -6,13 +6,14 @@ use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::escrow::EscrowSeal;
+use cresset_hub::state::file_names::is_state_file;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::copy_to_backups;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::backup::{
-    BackupManifest, BackupOutcome, RestoreOutcome, latest, other_key_copies, verify_backup,
+    BackupManifest, BackupOutcome, RestoreOutcome, discard_unfinished_backups, latest, other_key_copies, verify_backup,
 };
 use cresset_provenance::{Store, StoreError};
 
@@ -59,7 +60,7 @@ fn set_last_backup_time(store: &Store, time: UnixSeconds) -> std::io::Result<()>
 /// warnings. It deliberately omits the fence, the record of the last log state that the hub signed: by comparing
 /// with that record, a hub detects that it was restored to an older state.
 ///
-/// If the backup is good, those older than `keep_s` are deleted.
+/// If the backup is good, those older than `keep_s` are deleted. If it fails, it is removed.
 pub fn back_up(
     store: &Store,
     data_dir: &DataDir,
@@ -68,32 +69,51 @@ pub fn back_up(
     now: UnixSeconds,
     keep_s: Option<u64>,
 ) -> Result<BackupResponse, StoreError> {
-    // A backup holds the store, the folders beside it, and the keys that are kept on disk.
     let name = format_backup_name(now);
+    let outcome = write_and_check_backup(store, data_dir, attachments, directory, &name, now, keep_s);
+
+    let failed = outcome.is_err().then_some(name.as_str());
+    if let Err(error) = discard_unfinished_backups(directory, failed) {
+        tracing::warn!(%error, "cannot remove what an unfinished backup has left");
+    }
+    outcome
+}
+
+fn write_and_check_backup(
+    store: &Store,
+    data_dir: &DataDir,
+    attachments: &Path,
+    directory: &Path,
+    name: &str,
+    now: UnixSeconds,
+    keep_s: Option<u64>,
+) -> Result<BackupResponse, StoreError> {
+    // A backup holds the store, the folders beside it, and the keys that are kept on disk.
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
     folders.extend(data_dir.software_keys().folders());
 
     // A store that rejects writes must still be backed up. If the error matters, copying the attachments reports it again.
     let _ = cresset_attachments::backup::register_directory(store, directory);
-    let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
+    let BackupOutcome { manifest, new_bytes } =
+        store.back_up_selected(directory, name, &folders, &belongs_in_backup, now)?;
     let attachment_copy = cresset_attachments::backup::back_up_and_prune(store, attachments, directory);
 
     // Also save what was erased and what operators decided, which a restore must not undo.
-    let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory, &name);
-    shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(&name), now));
+    let mut shortcomings = back_up_erasures_and_actions(store, data_dir, directory, name, now);
+    shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(name), now));
     shortcomings.extend(describe_roster_archive_problem(data_dir, now));
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let attachment_copy = attachment_copy?;
 
     // Only a backup that was read back counts as good, and may replace older ones.
-    let check = verify_backup(directory, &name);
+    let check = verify_backup(directory, name);
     if manifest.has_data_keys() && !check.faults.is_empty() {
         let source = std::io::Error::other(format!("the new backup is not whole: {}", check.faults.join("; ")));
         return Err(StoreError::Io { path: directory.to_owned(), source });
     }
-    shortcomings.extend(find_and_note_source_damage(store, &manifest, &directory.join(&name))?);
+    shortcomings.extend(find_and_note_source_damage(store, &manifest, &directory.join(name))?);
     let is_good = shortcomings.is_empty();
 
     let mut warnings = shortcomings;
@@ -108,7 +128,7 @@ pub fn back_up(
         }
         None => None,
     };
-    warnings.extend(list_directory_warnings(directory, &name)?);
+    warnings.extend(list_directory_warnings(directory, name)?);
 
     Ok(BackupResponse {
         faulty: !is_good,
@@ -116,8 +136,18 @@ pub fn back_up(
         pruned,
         files: check.files + attachment_copy.files,
         bytes: check.bytes + attachment_copy.bytes,
-        ..build_backup_response(directory, &name, &manifest, new_bytes + attachment_copy.new_bytes)
+        ..build_backup_response(directory, name, &manifest, new_bytes + attachment_copy.new_bytes)
     })
+}
+
+/// Whether a file in a folder of the backup is the hub's own, and no key in the clear. An operator may keep any secret
+/// in these folders, and the store has an encrypted copy of the HTTPS key.
+fn belongs_in_backup(folder: &str, path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if name.ends_with(".pem") && std::fs::read_to_string(path).is_ok_and(|text| text.contains("PRIVATE KEY")) {
+        return false;
+    }
+    !FOLDERS.contains(&folder) || is_state_file(folder, &name)
 }
 
 /// Lists the damage that a backup has copied from the store. No digest reveals it, so it is noted in the backup's
@@ -166,12 +196,18 @@ fn describe_database_damage(store: &Store) -> Option<String> {
 
 /// Copies erasures and operator actions, so that they also survive the restore of an earlier backup in this
 /// directory, and notes their extent in the backup `name`. Returns a warning for each failure.
-fn back_up_erasures_and_actions(store: &Store, data_dir: &DataDir, directory: &Path, name: &str) -> Vec<String> {
+fn back_up_erasures_and_actions(
+    store: &Store,
+    data_dir: &DataDir,
+    directory: &Path,
+    name: &str,
+    now: UnixSeconds,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Err(error) = copy_to_backups(store, directory) {
         warnings.push(format!("restoring an earlier backup could bring back data that was erased since: {error}"));
     }
-    if let Err(error) = journal::back_up(data_dir.fence_dir(), directory) {
+    if let Err(error) = journal::back_up(data_dir.fence_dir(), directory, now) {
         warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
     }
     if let Err(error) = BackupInventory::measure(directory).and_then(|found| found.write(&directory.join(name))) {
@@ -191,22 +227,21 @@ fn describe_roster_archive_problem(data_dir: &DataDir, now: UnixSeconds) -> Opti
 fn describe_escrow_problem(data_dir: &DataDir, backup: &Path, now: UnixSeconds) -> Option<String> {
     let wrapped_kek = std::fs::read(backup.join("erase/kek")).ok();
     let seal = EscrowSeal::load_complete(&StateDirectory::from(&backup.join("keys")), wrapped_kek.as_deref());
-    match (data_dir.load_escrow_choice(), seal) {
-        (Ok(Some(true)), Err(error)) => Some(format!(
+    match (data_dir.wants_escrow, seal) {
+        (true, Err(error)) => Some(format!(
             "this backup cannot replace a lost token: {error}. Keep the earlier backups, and run `cresset doctor`"
         )),
-        (Ok(Some(false)), Ok(_)) => {
+        (false, Ok(_)) => {
             Some("the recovery file still opens this backup; escrow ends when the hub next starts".to_owned())
         }
-        (Ok(Some(true)), Ok(seal)) => match roster_lists_other_recovery_key(data_dir, &seal, now) {
+        (true, Ok(seal)) => match roster_lists_other_recovery_key(data_dir, &seal, now) {
             Ok(false) => None,
             Ok(true) => {
                 Some("the recovery key in the roster does not open this backup; run `cresset doctor`".to_owned())
             }
             Err(error) => Some(format!("cannot compare the escrow with the roster: {error}. Run `cresset doctor`")),
         },
-        (Err(error), _) => Some(format!("cannot tell whether escrow is on: {error}. Run `cresset doctor`")),
-        _ => None,
+        (false, Err(_)) => None,
     }
 }
 
@@ -237,20 +272,6 @@ fn list_directory_warnings(directory: &Path, name: &str) -> Result<Vec<String>, 
         ));
     }
     Ok(warnings)
-}
-
-/// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
-pub fn describe_lost_journal(fence_dir: &Path) -> Option<String> {
-    (!journal::is_journal_current_and_intact(fence_dir)).then(|| {
-        format!(
-            "the journal in {} is missing or incomplete, so operator actions after the newest backup may be undone. \
-             Withdrawals, rosters and suspensions come back if another hub has received them. Repeat every other change made \
-             with `account`, `blocklist`, `hub leave`, `match`, `object legal-hold`, `peer`, `policy`, `roster crl`, \
-             `sharing`, `subject` or `transfer import-roster`, and to subscriptions. To keep the journal next time, put `[log] \
-             fence_dir` on another disk",
-            fence_dir.display()
-        )
-    })
 }
 
 /// Warnings about data that a restore did not recover, and about later decisions that it undid.
@@ -346,4 +367,70 @@ pub fn build_backup_response(
 fn format_backup_name(now: UnixSeconds) -> String {
     let time = i64::try_from(now.0).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| format!("{:020}", now.0), |time| time.strftime("%Y-%m-%dT%H%M%SZ").to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use cresset_hub::startup::fixture::TestHub;
+    use cresset_provenance::backup::{restore, verify_all_backups};
+
+    use super::*;
+
+    const KEY: &[u8] = b"-----BEGIN PRIVATE KEY-----\ncanary\n-----END PRIVATE KEY-----\n";
+
+    fn back_up_at(hub: &TestHub, directory: &Path, time: u64) -> Result<BackupResponse, StoreError> {
+        let attachments = hub.config.data_dir.join("attachments");
+        back_up(&hub.services.store, &hub.services.log.data_dir, &attachments, directory, UnixSeconds(time), None)
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_backup_has_no_key_in_the_clear_and_still_restores_the_https_key() {
+        let hub = TestHub::start(|_| ()).await;
+        let national = hub.config.data_dir.join("national");
+        let folder = StateDirectory::from(&national).with_store(hub.services.store.clone());
+        fs::create_dir_all(&national).unwrap();
+        for name in ["national/key.pem", "national/certificate.pem", "national/own.p12", "keys/pin"] {
+            fs::write(hub.config.data_dir.join(name), KEY).unwrap();
+        }
+        // An earlier release kept only the file.
+        assert_eq!(folder.read_and_migrate_secret("key.pem", KEY.len()).unwrap().unwrap(), KEY);
+
+        let backups = tempfile::tempdir().unwrap();
+        let made = back_up_at(&hub, backups.path(), 1).unwrap();
+        assert!(!made.faulty, "{:?}", made.warnings);
+        for path in cresset_test_support::files_under(backups.path()) {
+            assert!(!String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("canary"), "{path:?}");
+        }
+
+        let config = hub.config.clone();
+        let consortium = hub.services.log.membership.snapshot().consortium();
+        drop(folder);
+        let hub = hub
+            .restart_after(|| {
+                fs::remove_dir_all(config.database_dir()).unwrap();
+                fs::remove_dir_all(&national).unwrap();
+                restore(backups.path(), None, &config.data_dir, &consortium).unwrap();
+            })
+            .await;
+        let folder = StateDirectory::from(&national).with_store(hub.services.store.clone());
+        assert_eq!(folder.read_and_migrate_secret("key.pem", KEY.len()).unwrap().unwrap(), KEY);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_failed_backup_removes_itself() {
+        let hub = TestHub::start(|_| ()).await;
+        let backups = tempfile::tempdir().unwrap();
+        let first = back_up_at(&hub, backups.path(), 1).unwrap();
+
+        // A file in the place of a folder makes the second backup fail half way.
+        let second = backups.path().join(format_backup_name(UnixSeconds(2)));
+        fs::create_dir(&second).unwrap();
+        fs::write(second.join("roster"), "").unwrap();
+        back_up_at(&hub, backups.path(), 2).unwrap_err();
+
+        let checks = verify_all_backups(backups.path()).unwrap();
+        assert_eq!(Vec::from_iter(checks.iter().map(|check| (&check.name, check.faults.len()))), [(&first.name, 0)]);
+    }
 }

@@ -123,7 +123,6 @@ fn create_keys_and_manifest(
     };
     let hub = HubId(random_bytes()?);
     let manifest = Canonical::new(LogManifest { consortium, hub, origin, keys: log_keys, prologue: None, created });
-    data_dir.make_escrow_the_default()?;
     data_dir.set_manifest(&manifest)?;
     Ok(manifest)
 }

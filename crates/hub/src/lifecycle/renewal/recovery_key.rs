@@ -68,12 +68,9 @@ fn try_update_escrow(lifecycle: &LifecycleService) -> Result<(), RenewalError> {
     let data_dir = &lifecycle.log.data_dir;
     let folder = data_dir.keys_folder();
     let listed = adopt_listed_key_if_own(lifecycle)?;
-    if data_dir.load_escrow_choice()? != Some(true) {
+    if !data_dir.wants_escrow {
         return Ok(EscrowSeal::remove(folder)?);
     }
-
-    // Only `escrow = false` may end it, not a configuration that omits the setting, such as a standby's.
-    data_dir.make_escrow_the_default()?;
 
     let recovery_key = match listed {
         Some(key) => key,

@@ -65,6 +65,15 @@ impl JournalDirectory {
         self.0.path(&file_name(id))
     }
 
+    pub(super) const fn folder(&self) -> &StateDirectory {
+        &self.0
+    }
+
+    /// Whether a hub has written every change to this journal.
+    pub(super) fn is_complete(&self) -> bool {
+        self.0.has_file(LIVE).unwrap_or(false)
+    }
+
     /// Records whether this journal has every change.
     pub(super) fn set_completeness_marker(&self, is_live: bool) -> Result<(), DataDirError> {
         match (self.0.has_file(LIVE)?, is_live) {
@@ -74,14 +83,21 @@ impl JournalDirectory {
         }
     }
 
-    /// Copies the entries that are newer than the target's. One that fails does not stop the others.
-    fn copy_newer_entries_to(&self, target: &Self, skipped: &[String]) -> Result<(), DataDirError> {
+    /// Copies all entries that are newer than the target's, except the `skipped` ones.
+    pub(super) fn copy_newer_entries_to(&self, target: &Self, skipped: &[String]) -> Result<(), DataDirError> {
+        let mut ids = self.list_entry_ids()?;
+        ids.retain(|id| !skipped.contains(id));
+        self.copy_entries_if_newer(target, &ids)
+    }
+
+    /// Copies those of these entries that are newer than the target's. One that fails does not stop the others.
+    pub(super) fn copy_entries_if_newer(&self, target: &Self, ids: &[String]) -> Result<(), DataDirError> {
         let copy = |id: &String| {
             let entry = self.read(id)?;
             let is_known = target.read(id).is_ok_and(|known| known.revision >= entry.revision);
             if is_known { Ok(()) } else { target.write(id, &entry) }
         };
-        let results: Vec<_> = self.list_entry_ids()?.iter().filter(|id| !skipped.contains(id)).map(copy).collect();
+        let results: Vec<_> = ids.iter().map(copy).collect();
         results.into_iter().collect()
     }
 }
@@ -101,18 +117,13 @@ fn checksum(content: &[u8]) -> [u8; 32] {
 /// Whether the anti-rollback fence directory has the journal that the hub last wrote to, undamaged.
 pub fn is_journal_current_and_intact(fence_dir: &Path) -> bool {
     let directory = JournalDirectory::from_parent(fence_dir);
-    directory.0.has_file(LIVE).unwrap_or(false)
+    directory.is_complete()
         && directory.list_entry_ids().is_ok_and(|ids| ids.iter().all(|id| directory.read(id).is_ok()))
 }
 
-/// Notes that the journal misses changes from now on, because another machine is the writer. A restore here then warns of it.
+/// Notes that the journal misses changes from now on, because another machine is the writer. A restore here then does not rely on it.
 pub fn mark_outdated(fence_dir: &Path) -> Result<(), DataDirError> {
     JournalDirectory::from_parent(fence_dir).set_completeness_marker(false)
-}
-
-/// Updates the journal's copy in a backup directory. All backups there share it, so restoring an older one undoes no restriction.
-pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
-    JournalDirectory::from_parent(fence_dir).copy_newer_entries_to(&JournalDirectory::from_parent(backups), &[])
 }
 
 /// The revision of each entry of the journal's copy in a backup directory. Fails if one does not match its checksum.
@@ -123,7 +134,10 @@ pub fn list_backup_revisions(backups: &Path) -> Result<Vec<u64>, DataDirError> {
 
 /// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.
 pub fn merge_from_backup(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
-    let kept: Vec<_> =
-        FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(entry_id_for_file_path).collect();
+    let has_survived = |path: &&str| match path.strip_prefix("fence/") {
+        Some(name) => fence_dir.join(name).exists(),
+        None => data_dir.join(path).exists(),
+    };
+    let kept: Vec<_> = FILES.into_iter().filter(has_survived).map(entry_id_for_file_path).collect();
     JournalDirectory::from_parent(backups).copy_newer_entries_to(&JournalDirectory::from_parent(fence_dir), &kept)
 }

@@ -1,7 +1,12 @@
 //! What the journal covers. To make a restriction survive a restore, add its row or file here.
 
-/// Prefixes of rows. Each change costs two more syncs, so these hold people's decisions and no bulk data.
+/// Prefix of the rows that are named after the directories into which the hub was backed up.
+pub(super) const BACKUP_DIRECTORIES: &str = "attachments/backups/";
+
+/// Prefixes of rows. Each change costs two more syncs here and in each backup directory,
+/// so these hold people's decisions and no bulk data.
 pub(super) const ROWS: &[&str] = &[
+    BACKUP_DIRECTORIES,
     "benign/",
     "blocklist/",
     "hold/last-cancelled",
@@ -16,11 +21,13 @@ pub(super) const ROWS: &[&str] = &[
     "retention/pruned/",
     "superseded/decided/",
     "superseded/delivered/",
+    "suppression/entry/value/",
     "transfer-members/",
 ];
 
 /// Files, by their path in the data directory. Rosters and suspensions come back from other hubs.
-pub(super) const FILES: [&str; 5] = [
+pub(super) const FILES: [&str; 6] = [
+    "fence/erased-objects.cbor",
     "national/account-changes.cbor",
     "national/accounts.cbor",
     "roster/brake.cbor",

@@ -1,12 +1,15 @@
-//! The journal: a second copy of the rows and files that hold restrictions. It is kept in the anti-rollback fence directory, to
-//! survive a restore.
+//! The journal: a second copy of the rows and files that hold restrictions. It is kept in the anti-rollback fence directory and
+//! in each backup directory, to survive a restore.
 //!
 //! Features do not call it. It observes writes to the items that `items.rs` lists, and gives each change a revision, which it also stores
 //! in the database. At the start, an entry with a higher revision than the database's is a change that a restore has undone, and is
 //! written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
 
 mod directory;
+pub mod horizon;
 mod items;
+mod mirror;
+mod stamp;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +19,6 @@ use cresset_crypto::at_rest::DataKey;
 use cresset_network::transport::Clock;
 use cresset_protocol::codec;
 use cresset_protocol::domain::AT_REST;
-use cresset_protocol::ids::LeafIndex;
 use cresset_provenance::{Store, StoreError};
 use data_encoding::HEXLOWER;
 use minicbor::bytes::ByteVec;
@@ -24,11 +26,14 @@ use parking_lot::Mutex;
 use thiserror::Error;
 
 use self::directory::{JournalDirectory, SealedEntry, entry_id_for_file_path};
-use self::items::{FILES, ROWS, is_journaled_item};
+use self::horizon::newest_leaf_time;
+use self::items::{BACKUP_DIRECTORIES, FILES, ROWS, is_journaled_item};
+use self::mirror::JournalMirror;
 use super::error::DataDirError;
 use super::folder::{StateDirectory, create_private_directory};
 
-pub use directory::{back_up, is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
+pub use directory::{is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
+pub use mirror::back_up;
 
 /// Prefix of the rows with each item's revision.
 const REVISION: &str = "journal/";
@@ -48,6 +53,7 @@ pub enum JournalError {
 
 pub(crate) struct Journal {
     directory: JournalDirectory,
+    mirror: JournalMirror,
     key: DataKey,
     /// The folders of [`FILES`], by name.
     folders: BTreeMap<&'static str, StateDirectory>,
@@ -79,7 +85,15 @@ impl Journal {
         clock: Clock,
     ) -> Result<Self, DataDirError> {
         let key = DataKey::from_secret_bytes(&AT_REST.digest(&[b"journal key", secret.secret_bytes()]))?;
-        Ok(Self { directory: JournalDirectory::from_parent(fence_dir), key, folders, clock, revision: Mutex::new(0) })
+        let mirror = JournalMirror::start(fence_dir, clock.clone())?;
+        Ok(Self {
+            directory: JournalDirectory::from_parent(fence_dir),
+            mirror,
+            key,
+            folders,
+            clock,
+            revision: Mutex::new(0),
+        })
     }
 
     /// Writes back what a restore has undone, adds what the journal lacks, and records every change from now on. Returns whether
@@ -91,6 +105,7 @@ impl Journal {
         if let Err(error) = self.add_missing_entries(store, &current) {
             self.mark_incomplete_and_log(&error);
         }
+        self.copy_to_backups(store, None);
 
         self.observe_writes(store);
         Ok(is_changed)
@@ -135,7 +150,10 @@ impl Journal {
 
         // A database without any revisions was last used by older software without the journal. Entries from before
         // its newest log entry are then outdated.
-        let unjournaled_until = if revisions.is_empty() { newest_leaf_revision(store).unwrap_or(0) } else { 0 };
+        let unjournaled_until = match newest_leaf_time(store) {
+            Some(time) if revisions.is_empty() => time.0.saturating_mul(REVISIONS_PER_SECOND),
+            _ => 0,
+        };
 
         // Track the highest revision on either side, so that new changes are numbered above it.
         let mut highest = self.revision.lock();
@@ -224,10 +242,21 @@ impl Journal {
 
     /// Journals a write. An error does not fail that write, because a restriction must not depend on a second disk.
     fn record_change(&self, store: &Store, item: &str) {
-        if is_journaled_item(item)
-            && let Err(error) = self.write_entry(store, item)
-        {
+        if !is_journaled_item(item) {
+            return;
+        }
+        if let Err(error) = self.write_entry(store, item) {
             self.mark_incomplete_and_log(&error);
+        }
+        self.copy_to_backups(store, Some(self.entry_id(item)));
+    }
+
+    fn copy_to_backups(&self, store: &Store, entry_id: Option<String>) {
+        // One change at a time, so that each waits for its own copies.
+        let _turn = self.revision.lock();
+        match store.cursors.cursor_names(BACKUP_DIRECTORIES) {
+            Ok(directories) => self.mirror.copy_and_wait(directories, entry_id),
+            Err(error) => self.mark_incomplete_and_log(&error.into()),
         }
     }
 
@@ -293,11 +322,4 @@ fn write_or_remove_file(folder: &StateDirectory, name: &str, content: Option<Vec
 fn load_revisions(store: &Store) -> Result<BTreeMap<String, u64>, StoreError> {
     let rows = store.cursors.cursors_from(REVISION, "", usize::MAX)?.into_iter();
     Ok(rows.filter_map(|(item, bytes)| Some((item, u64::from_be_bytes(bytes.try_into().ok()?)))).collect())
-}
-
-/// The time of the newest leaf of the own log, as a revision.
-fn newest_leaf_revision(store: &Store) -> Option<u64> {
-    let log = store.identity().ok()??.log;
-    let newest = LeafIndex(store.logs.log_size(&log).ok()?.0.checked_sub(1)?);
-    Some(store.logs.entry(&log, newest).ok()?.leaf.time.0.saturating_mul(REVISIONS_PER_SECOND))
 }

@@ -4,14 +4,18 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use cresset_protocol::ids::HubId;
 use cresset_tasks::block_in_place;
 
 use super::{event, green, id, is_served, publish, withdraw};
 use crate::benign::BenignEntryOptions;
 use crate::datasets::{Dataset, RestoreBehaviour};
+use crate::lifecycle::restored_journal;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::state::journal;
+use crate::state::journal::horizon::{load_horizon, record_horizon};
+use crate::state::orders::OperatorDecision;
 use crate::withdrawal::Class;
 
 pub(super) fn back_up(hub: &TestHub) {
@@ -81,7 +85,7 @@ async fn a_later_backup_replaces_a_damaged_journal_and_keeps_deletions() {
     guard(&hub.services, "resolver.example");
     hub.services.withdrawals.release_hold(&id(1)).unwrap();
     let backups = tempfile::tempdir().unwrap();
-    journal::back_up(&hub.config.fence_dir(), backups.path()).unwrap();
+    journal::back_up(&hub.config.fence_dir(), backups.path(), hub.services.log.now()).unwrap();
 
     let data_dir = hub.config.data_dir.clone();
     let hub = restore(hub, |fence_dir| {
@@ -105,7 +109,7 @@ async fn the_outdated_journal_of_a_former_writer_takes_nothing_back_and_catches_
     let former = tempfile::tempdir().unwrap();
     back_up(&hub);
     guard(&hub.services, "a.example");
-    journal::back_up(&fence_dir, former.path()).unwrap();
+    journal::back_up(&fence_dir, former.path(), hub.services.log.now()).unwrap();
     guard(&hub.services, "b.example");
     let hub = hub
         .restart_after(|| {
@@ -146,4 +150,135 @@ async fn the_journal_covers_every_dataset_that_is_declared_as_replayed() {
     for either in rows {
         assert!(either.iter().any(|row| hub.services.store.cursors.cursor(row).unwrap().is_some()), "{either:?}");
     }
+}
+
+/// Backs up the database, and the journal into a new directory that the hub then knows.
+fn back_up_with_journal(hub: &TestHub) -> tempfile::TempDir {
+    let backups = tempfile::tempdir().unwrap();
+    let row = format!("{}{}", Dataset::AttachmentBackups.declaration().key, backups.path().display());
+    hub.services.store.cursors.set_cursor(&row, &[1]).unwrap();
+    back_up(hub);
+    journal::back_up(&hub.config.fence_dir(), backups.path(), hub.services.log.now()).unwrap();
+    backups
+}
+
+/// Loses the fence directory and the operators' orders too, and restores the journal as `cresset hub restore` does.
+async fn restore_from(hub: TestHub, backups: &Path) -> TestHub {
+    let data_dir = hub.config.data_dir.clone();
+    restore(hub, |fence_dir| {
+        fs::remove_dir_all(fence_dir).unwrap();
+        drop(fs::remove_file(data_dir.join("roster/brake.cbor")));
+        journal::merge_from_backup(backups, fence_dir, &data_dir).unwrap();
+        record_horizon(fence_dir, Some(backups)).unwrap();
+    })
+    .await
+}
+
+fn waits_for_operator(hub: &TestHub) -> bool {
+    let log = &hub.services.log;
+    assert_eq!(log.check_release_allowed().is_err(), log.membership.snapshot().is_restore_unconfirmed);
+    log.check_release_allowed().is_err()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_after_the_last_backup_survive_the_loss_of_the_fence_directory() {
+    let hub = TestHub::start(|_| ()).await;
+    let backups = back_up_with_journal(&hub);
+    let log = &hub.services.log;
+    let order = OperatorDecision { uid: 1, at: log.now(), reason: "a test".to_owned() };
+    log.membership.update_restrictions(log.now(), |orders| orders.block(HubId([7; 32]), order)).unwrap();
+    guard(&hub.services, "resolver.example");
+    hub.services.publisher.suppressions().suppress_value("Kim Sample", true).unwrap();
+
+    let hub = restore_from(hub, backups.path()).await;
+    assert_eq!(hub.services.log.data_dir.load_operator_restrictions().unwrap().blocked.len(), 1);
+    assert_eq!(guarded(&hub), ["resolver.example"]);
+    assert!(hub.services.publisher.suppressions().allow_value("Kim Sample").unwrap());
+    assert!(!waits_for_operator(&hub));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restore_from_a_copy_the_hub_waits_for_an_operator_even_across_a_restart() {
+    let hub = TestHub::start(|_| ()).await;
+    let backups = back_up_with_journal(&hub);
+
+    // The copy takes the place of the original, as it does on a new machine.
+    let journal = backups.path().join("journal");
+    let copy = backups.path().join("copy");
+    fs::create_dir(&copy).unwrap();
+    for entry in fs::read_dir(&journal).unwrap().map(Result::unwrap) {
+        fs::copy(entry.path(), copy.join(entry.file_name())).unwrap();
+    }
+    fs::remove_dir_all(&journal).unwrap();
+    guard(&hub.services, "resolver.example");
+    fs::rename(&copy, &journal).unwrap();
+
+    let hub = restore_from(hub, backups.path()).await;
+    assert!(waits_for_operator(&hub));
+    assert!(waits_for_operator(&hub.restart_after(|| ()).await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_missed_a_change_is_not_current_until_it_has_caught_up() {
+    let hub = TestHub::start(|_| ()).await;
+    let backups = back_up_with_journal(&hub);
+    let is_current = || record_horizon(tempfile::tempdir().unwrap().path(), Some(backups.path())).unwrap();
+    assert!(is_current());
+
+    // A directory in the place of the temporary file makes the write fail.
+    let obstacle = backups.path().join("journal/roster-brake.cbor.new");
+    fs::create_dir(&obstacle).unwrap();
+    let log = &hub.services.log;
+    log.membership.update_restrictions(log.now(), |_| ()).unwrap();
+    assert!(!is_current());
+
+    fs::remove_dir(&obstacle).unwrap();
+    guard(&hub.services, "resolver.example");
+    assert!(!is_current());
+
+    let _hub = hub.restart().await;
+    assert!(is_current() && backups.path().join("journal/roster-brake.cbor.entry").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_was_moved_away_during_a_change_makes_the_restored_hub_wait() {
+    let hub = TestHub::start(|_| ()).await;
+    let backups = back_up_with_journal(&hub);
+    let away = backups.path().with_extension("away");
+    fs::rename(backups.path(), &away).unwrap();
+    guard(&hub.services, "resolver.example");
+
+    let data_dir = hub.config.data_dir.clone();
+    let hub = restore(hub, |fence_dir| {
+        fs::rename(&away, backups.path()).unwrap();
+        fs::remove_dir_all(fence_dir).unwrap();
+        journal::merge_from_backup(backups.path(), fence_dir, &data_dir).unwrap();
+        assert!(!record_horizon(fence_dir, Some(backups.path())).unwrap());
+    })
+    .await;
+    assert!(waits_for_operator(&hub));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_went_on_after_the_backup_disk_was_unplugged_makes_the_hub_wait() {
+    let hub = TestHub::start(|_| ()).await;
+    let log = &hub.services.log;
+    let fence_dir = hub.config.fence_dir();
+    let backups = tempfile::tempdir().unwrap();
+    journal::back_up(&fence_dir, backups.path(), log.now()).unwrap();
+
+    let compare_with_log = || {
+        journal::mark_outdated(&fence_dir).unwrap();
+        assert!(record_horizon(&fence_dir, Some(backups.path())).unwrap());
+        restored_journal::stop_if_log_is_newer(log);
+    };
+    green(&hub, 1, 1).await;
+    compare_with_log();
+    assert!(!waits_for_operator(&hub));
+
+    hub.pass(300);
+    green(&hub, 2, 1).await;
+    compare_with_log();
+    assert!(waits_for_operator(&hub));
+    assert_eq!(load_horizon(&fence_dir), None);
 }

@@ -38,3 +38,7 @@ pub use registry::Accounts;
 pub use revocations::merge_backup_revocations;
 pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, LastUse};
 pub(crate) use types::{AccountPage, DelegatedAccountRequest, KeyRequest};
+
+/// What every account is told while a restore may have revived disabled ones.
+pub const ACCOUNTS_WAIT: &str =
+    "The hub was restored from a backup, and accepts no account until its operator has checked them. Try again later.";

@@ -23,7 +23,7 @@ use ipnet::IpNet;
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
-use crate::accounts::{Account, Accounts, KeyDigest, KeyScope};
+use crate::accounts::{ACCOUNTS_WAIT, Account, Accounts, KeyDigest, KeyScope};
 use crate::base_url::BaseUrl;
 use crate::caller::Caller;
 use crate::error::{ErrorFormats, HttpError};
@@ -120,6 +120,9 @@ impl Authenticator {
             return Err(self.count_failure_and_reject(info, identified.err()));
         };
 
+        if self.hub.membership().is_restore_unconfirmed {
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, ACCOUNTS_WAIT));
+        }
         if !self.requests.try_acquire(&identity.account.id) {
             return Err(rate_limit_error());
         }

@@ -45,13 +45,13 @@ impl ServerTlsIdentity {
         let key = match (folder.has_file(CERTIFICATE)?, folder.read_and_migrate_secret(KEY, PEM_BYTES_MAX)?) {
             (true, Some(key)) => key,
 
-            // On disk, a certificate without its key therefore means that a file was lost.
-            (true, None) if !folder.is_in_postgres() => {
+            // A file was lost, and the store may still have the key.
+            (true, None) if !folder.has_store() => {
                 return Err(DataDirError::Missing { path: folder.path(KEY) }.into());
             }
 
-            // Either this is the first start, or the key was in PostgreSQL and is lost for good along with the keys
-            // that encrypted it. Generate a new pair.
+            // Either this is the first start, or the key is lost for good, along with the keys that encrypted
+            // its copy. Generate a new pair.
             _ => {
                 let key = generate_and_store_certificate(folder, domain, now)?;
                 tracing::info!(path = %client_copy.display(), "generated a self-signed HTTPS certificate");
