@@ -84,12 +84,15 @@ def main() -> dict[str, int]:
     deadline = time.monotonic() + DEADLINE_S
     while len(events) < len(expected) and time.monotonic() < deadline:
         time.sleep(1)
-        events += [event for event in collect(other) if event.get("feed.name") == "Example sensors"]
+        # Each response repeats the one before, which a pipeline's deduplicator drops.
+        known = {event["source.ip"] for event in events}
+        events += [event for event in collect(other) if event.get("feed.name") == "Example sensors" and event["source.ip"] not in known]
     assert sorted(event["source.ip"] for event in events) == expected, events
     assert not any("destination.ip" in event for event in events), "the target of an attack left the country"
     assert not any("extra.attempts" in event for event in events), "an unknown extra field left the country"
     assert sum(event.get("extra.confidence", 0) for event in events) == 14, events
-    assert collect(other) == [], "events came twice"
+    assert collect(other), "the last response was not repeated"
+    assert collect(other) == [], "events came three times"
     return {"collected": len(events), "converted": len(earlier)}
 
 

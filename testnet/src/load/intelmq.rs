@@ -117,10 +117,14 @@ async fn wait_until_published(hub: &Hub<'_>, events: usize, began: Instant) -> R
 async fn measure_event_download_rate(client: &Client, events: usize) -> Result<f64> {
     let began = Instant::now();
     let mut collected = 0;
+    let mut repeated = 0;
     while collected < events {
+        // Each page begins with the new events of the one before.
         let page = client.get(&format!("{EVENTS}?consumer=bench&min_score=0")).await?;
         ensure!(!page.is_empty(), "{collected} of {events} events were collected");
-        collected += String::from_utf8(page)?.matches(FEED).count();
+        let new = String::from_utf8(page)?.matches(FEED).count().saturating_sub(repeated);
+        collected += new;
+        repeated = new;
     }
     ensure!(collected == events, "{collected} of {events} events were collected");
     Ok(rate_per_second_since(events, began))

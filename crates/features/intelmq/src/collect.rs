@@ -32,12 +32,8 @@ const DEFERRED_MAX: usize = 5_000;
 pub(crate) struct CollectEventsParams {
     /// `X-Next-Cursor` from an earlier response, or `start`. With `consumer`, this resets the stored cursor.
     cursor: Option<String>,
-    /// A name under which the hub stores the cursor for this account. The cursor advances once a response is fully sent.
+    /// A name under which the hub stores the cursor for this account. Each response first repeats the events of the one before.
     consumer: Option<String>,
-    /// With `consumer`: repeat the previous response's events first, in case it was lost. Each event is then sent twice.
-    #[serde(default)]
-    #[param(required = false)]
-    overlap: bool,
     /// Leave out what the hub stored longer ago than this, and indicators that were last seen longer ago, for example `24h` or `7d`.
     last: Option<String>,
     /// Leave out indicators with a lower score, from 0 to 100. Without it, stale ones are left out; 0 keeps them.
@@ -114,7 +110,9 @@ fn read_page(
     consumer: Option<&Consumer>,
 ) -> Result<(IntelMqPage, ConsumerProgress), HttpError> {
     let limit = options.limit.unwrap_or(LIMIT_DEFAULT);
-    check_page_options(limit, options, consumer)?;
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
+    }
     let pager = build_pager(context, reader, options)?;
     let stored = match consumer {
         Some(consumer) => consumer.load_progress()?,
@@ -140,10 +138,8 @@ fn read_page(
         deferred: (deferred_before, deferred_after),
     };
 
-    // On request, repeat the previous page, in case the consumer has lost it.
-    if options.overlap
-        && let Some(resumed) = &resumed
-    {
+    // A collector acknowledges nothing, so it may have lost the previous page.
+    if let Some(resumed) = &resumed {
         page.text.insert_str(0, &repeat_previous_page(&pager, resumed, limit)?);
     }
     Ok((page, progress))
@@ -155,21 +151,6 @@ fn list_deferred_indicators(progress: Option<&ConsumerProgress>) -> BTreeSet<Def
         Some(ConsumerProgress { deferred: (_, latest), .. }) => latest.clone(),
         None => BTreeSet::new(),
     }
-}
-
-/// Refuses a limit that is out of range, and an overlap without a consumer.
-fn check_page_options(
-    limit: usize,
-    options: &CollectEventsParams,
-    consumer: Option<&Consumer>,
-) -> Result<(), HttpError> {
-    if !(1..=LIMIT_MAX).contains(&limit) {
-        return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
-    }
-    if options.overlap && consumer.is_none() {
-        return Err(HttpError::bad_request("`overlap` needs a `consumer`."));
-    }
-    Ok(())
 }
 
 /// Creates a pager that applies the request's `last` and `min_score`.

@@ -208,7 +208,7 @@ async fn a_victim_abroad_is_routed_to_its_countrys_hub_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cursors_and_consumers_repeat_nothing_and_skip_nothing() {
+async fn a_cursor_repeats_nothing_and_a_consumer_repeats_its_last_response() {
     let hub = Hub::start().await;
     for batch in [1..=3, 4..=5] {
         hub.post("", Value::from_iter(batch.map(scanner))).await;
@@ -218,11 +218,10 @@ async fn cursors_and_consumers_repeat_nothing_and_skip_nothing() {
     for (expected, more) in [(&[1, 2][..], "true"), (&[3, 4], "true"), (&[5], "false"), (&[], "false")] {
         let page = hub.get(&format!("?limit=2&cursor={cursor}")).await;
         assert_eq!((ports(&page).as_slice(), page.header("x-more")), (expected, more));
-        assert_eq!(ports(&hub.get("?limit=2&consumer=a").await), expected);
         cursor = page.header("x-next-cursor").to_owned();
     }
     for expected in [&[1, 2, 3, 4][..], &[1, 2, 3, 4, 5], &[5], &[]] {
-        assert_eq!(ports(&hub.get("?limit=4&consumer=b&overlap=true").await), expected);
+        assert_eq!(ports(&hub.get("?limit=4&consumer=a").await), expected);
     }
 
     // A hidden object does not even change the cursor.
@@ -233,9 +232,15 @@ async fn cursors_and_consumers_repeat_nothing_and_skip_nothing() {
     assert_eq!(ports(&hub.get("?last=30s").await), [6]);
     let hub = hub.restart().await;
     assert_eq!(ports(&hub.get("?consumer=a").await), [6]);
-    for query in
-        ["?cursor=00", "?cursor=start~a", "?limit=0", "?last=soon", "?consumer=a/b", "?overlap=true", "?since=1"]
-    {
+    for query in [
+        "?cursor=00",
+        "?cursor=start~a",
+        "?limit=0",
+        "?last=soon",
+        "?consumer=a/b",
+        "?consumer=a&overlap=true",
+        "?since=1",
+    ] {
         assert_eq!(hub.get(query).await.status, StatusCode::BAD_REQUEST, "{query}");
     }
 }
@@ -250,7 +255,9 @@ async fn a_consumer_that_breaks_off_gets_the_same_events_again() {
     let mut body = hub.unread(&hub.test.context, &hub.key, "?consumer=a").await.into_data_stream();
     body.next().await.unwrap().unwrap();
     drop(body);
-    assert_eq!(ports(&hub.get("?consumer=a").await), [1]);
+    for _ in 0..2 {
+        assert_eq!(ports(&hub.get("?consumer=a").await), [1]);
+    }
     assert_eq!(hub.get("?consumer=a").await.text(), "");
 }
 
@@ -270,7 +277,7 @@ async fn a_withdrawn_batch_is_not_continued_or_repeated() {
     cresset_tasks::block_in_place(|| hub.test.context.withdrawals.withdraw(&order)).unwrap();
     hub.post("", scanner(3)).await;
     hub.release().await;
-    for query in ["", "?consumer=a&overlap=true"] {
+    for query in ["", "?consumer=a"] {
         let mut served = ports(&hub.get(query).await);
         served.dedup();
         assert_eq!(served, [3], "{query}");
@@ -353,8 +360,8 @@ async fn only_indicators_that_are_fit_for_detection_are_served() {
     for query in ["", "?last=1d&min_score=0", "?min_score=30"] {
         assert_eq!(ports(&hub.get(query).await), [4], "{query}");
     }
-    for port in [2, 4, 5] {
-        assert_eq!(ports(&hub.get("?consumer=slow&limit=1&min_score=0").await), [port]);
+    for expected in [&[2][..], &[2, 4], &[4, 5]] {
+        assert_eq!(ports(&hub.get("?consumer=slow&limit=1&min_score=0").await), expected);
     }
     assert_eq!(hub.get("?min_score=101").await.status, StatusCode::BAD_REQUEST);
 }
@@ -386,22 +393,24 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
     let starts = [(1, now), (2, now + 600), (3, now + 600), (4, now + 1_200), (5, now + 1_800)];
     hub.post("", Value::from_iter(starts.map(starting))).await;
     assert_eq!(hub.release().await, 1);
-    for query in ["", "?consumer=a", "?consumer=b&overlap=true"] {
+    for query in ["", "?consumer=a", "?consumer=b"] {
         assert_eq!(ports(&hub.get(query).await), [1], "{query}");
     }
-    assert_eq!(hub.get("?consumer=a").await.text(), "");
+    assert_eq!(ports(&hub.get("?consumer=a").await), [1]);
 
     hub.test.hub.pass(600);
     let hub = hub.restart().await;
     let first = hub.get("?consumer=a&limit=1").await;
     let second = hub.get("?consumer=a&limit=1").await;
     assert_eq!((first.header("x-more"), second.header("x-more")), ("true", "false"));
-    let mut served = [ports(&first), ports(&second)];
+    let mut served = ports(&second);
+    assert_eq!(served[..1], ports(&first));
     served.sort_unstable();
-    assert_eq!(served, [[2], [3]]);
+    assert_eq!(served, [2, 3]);
+    assert!(ports(&hub.get("?consumer=a").await).contains(&ports(&second)[1]));
     assert_eq!(hub.get("?consumer=a").await.text(), "");
     for expected in [&[1, 2, 3][..], &[2, 3], &[]] {
-        assert_eq!(ports(&hub.get("?consumer=b&overlap=true").await), expected);
+        assert_eq!(ports(&hub.get("?consumer=b").await), expected);
     }
 
     hub.test.hub.pass(600);
