@@ -48,7 +48,7 @@ impl PollingClient {
             Member::At => (Account::Constituent, "--kind constituent", Protocol::MispEvents),
             _ => (Account::NeedToKnow, "--kind constituent --need-to-know", Protocol::MispAttributes),
         };
-        let options = format!("{rights} --arrival-times --stix-version 2.1");
+        let options = format!("{rights} --stix-version 2.1");
         let client = Client::create_account_in_organisation(&hubs.hub(member), "SOC", "poller", &options)?;
         Ok(Self { member, twin, client, copies: [misp, Protocol::Taxii].map(LocalCopy::new) })
     }

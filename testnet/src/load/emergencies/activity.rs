@@ -70,10 +70,12 @@ struct Cost {
 /// Measures each kind of read at the recipient, and with the `earlier` programs if there are any.
 pub(super) fn measure_reads(pool: &mut Pool<'_>, topology: &Topology, earlier: Option<&Programs>) -> Result<()> {
     let hub = pool.network.hub(RECIPIENT);
-    let client = Client::create_account(&hub, "reader.example", "--kind organisation")?;
+    // The polls go by the authors' timestamps, which only accounts that write get.
+    let options = "--kind organisation --publishes";
+    let client = Client::create_account(&hub, "reader.example", options)?;
     let mut poller_keys = Vec::new();
     for number in 0..POLLERS_MAX.min(pool.events / EVENTS_PER_POLL) {
-        poller_keys.push(Client::create_account(&hub, &format!("poller-{number}.example"), "--kind organisation")?.key);
+        poller_keys.push(Client::create_account(&hub, &format!("poller-{number}.example"), options)?.key);
     }
 
     // The origin stays stopped. Without a peer neither process signs, so the copy cannot fork the log.

@@ -15,7 +15,7 @@ const PAGE: usize = 10;
 /// Pages that are read, spread evenly up to the last.
 const SAMPLES: usize = 100;
 const ACCOUNTS: [(&str, &str); 2] =
-    [("authors' times", "--kind organisation"), ("arrival times", "--kind organisation --arrival-times")];
+    [("authors' times", "--kind organisation --publishes"), ("arrival times", "--kind organisation")];
 
 /// The recipient's processor time, in milliseconds.
 struct PageCosts {

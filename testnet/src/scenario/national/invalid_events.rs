@@ -27,7 +27,8 @@ pub(super) fn test_invalid_events_load(
         Ok(json!({ "url": url, "ca": ca, "key": added.key }))
     };
     let writer = account(&client.hub, "--kind organisation --publishes")?;
-    let reader = account(elsewhere, "--kind organisation")?;
+    // Only an account that writes gets the authors' timestamps.
+    let reader = account(elsewhere, "--kind organisation --publishes")?;
     let InvalidEventsScriptOutput { loaded } =
         client.run_script(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
     story.print_text(&format!("PyMISP loaded {loaded} results."));

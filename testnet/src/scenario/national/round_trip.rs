@@ -39,7 +39,8 @@ pub(super) fn test_corpus_round_trip(
         Ok(json!({ "url": url, "ca": ca, "key": added.key }))
     };
     let writer = server(&client.hub, "--kind organisation --publishes")?;
-    let reader = server(elsewhere, "--kind organisation")?;
+    // Only an account that writes gets the authors' timestamps.
+    let reader = server(elsewhere, "--kind organisation --publishes")?;
 
     let RoundTripScriptOutput { events, values } =
         client.run_script(PROGRAM, json!({ "corpus": corpus, "writer": writer, "reader": reader }))?;

@@ -85,7 +85,7 @@ async fn stream_search_results(
     scope: RestSearchScope,
 ) -> Result<Response> {
     // In any other order, an event that arrives between two pages can fall on one that was read.
-    if caller.arrival_times && params.contains_key("timestamp") {
+    if caller.has_arrival_times() && params.contains_key("timestamp") {
         params.entry("order").or_insert_with(|| "timestamp".into());
     }
 

@@ -1,4 +1,4 @@
-//! Remembers when each event and attribute became visible to an account with `arrival_times`.
+//! Remembers when each event and attribute became visible to an account with arrival times.
 //!
 //! A request compares what the account sees with this record, and dates the differences. No code needs to know their cause.
 

@@ -28,9 +28,9 @@ pub(crate) enum TimeUse {
 }
 
 impl EventReader<'_> {
-    /// A reader that serves arrival times in place of the authors' timestamps, if the account has that option.
+    /// A reader that serves arrival times in place of the authors' timestamps, if the account has them.
     pub(crate) fn with_arrival_times(&self, time_use: TimeUse) -> Result<Self, StoreError> {
-        if !self.account.arrival_times {
+        if !self.account.has_arrival_times() {
             return Ok(self.clone());
         }
 
@@ -49,6 +49,11 @@ impl EventReader<'_> {
             self.wait_for_clock(arrivals.newest);
         }
         Ok(self.with_current_policy().with_arrivals(arrivals.clone()))
+    }
+
+    /// Whether an operator has asked for arrival times, which then also apply to requests that are no polls.
+    pub(crate) fn has_asked_for_arrival_times(&self) -> bool {
+        self.account.arrival_times
     }
 
     pub(super) fn with_arrivals(&self, times: Arrivals) -> Self {

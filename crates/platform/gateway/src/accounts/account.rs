@@ -82,7 +82,7 @@ pub struct Account {
     /// Restricts the account to the officers' route. Its client kind is that of an auditor, to which policy gives no content.
     #[cbor(n(18), skip_if = "Not::not")]
     pub officer: bool,
-    /// Whether MISP's `timestamp` is the time at which something became visible at this hub, instead of its author's.
+    /// Whether an operator has asked for arrival times: see [`Account::has_arrival_times`].
     #[cbor(n(19), skip_if = "Not::not")]
     pub arrival_times: bool,
     /// The version in which TAXII serves all STIX objects. Without one, each keeps its own.
@@ -292,6 +292,12 @@ impl Account {
     /// Whether it may submit anything, with or without review.
     pub fn may_write(&self) -> bool {
         self.publishes || self.contributes
+    }
+
+    /// Whether MISP's `timestamp` is the time at which something became visible at this hub, so that a poll misses
+    /// nothing. An account that writes needs the authors' timestamps for its edits, and keeps them by default.
+    pub fn has_arrival_times(&self) -> bool {
+        self.arrival_times || !self.may_write()
     }
 
     /// Whether the account has the alert role, which lets it acknowledge alerts and, if it publishes, clear and relay them. Within

@@ -408,7 +408,7 @@ pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot
         administers: account.administers,
         alerts: account.handles_alerts(),
         assistant: account.assistant,
-        arrival_times: account.arrival_times,
+        arrival_times: account.has_arrival_times(),
         stix_version: account.stix_version,
         language: account.language.clone(),
         time_zone: account.time_zone.clone(),

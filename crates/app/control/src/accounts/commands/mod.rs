@@ -130,7 +130,7 @@ pub struct AccountAddArguments {
     /// The account is for an AI assistant. It may call only the MCP endpoint, which never serves TLP:RED or TLP:AMBER+STRICT.
     #[arg(long)]
     pub(crate) assistant: bool,
-    /// In MISP's API, give the time of arrival at this hub as `timestamp`, so that a polling client misses no late event.
+    /// Give an account that writes what all others have: the time of arrival as MISP's `timestamp`, so that a poll misses nothing.
     #[arg(long)]
     pub(crate) arrival_times: bool,
     /// Serve all STIX objects over TAXII in this version [default: the version of each object].
@@ -391,7 +391,7 @@ fn format_permissions(account: &AccountSummary) -> String {
     let alerts = if account.alerts { "; alerts" } else { "" };
     let assistant = if account.assistant { "; assistant" } else { "" };
     let assets = account.assets.map(|count| format!("; {}", pluralise_count(count, "asset"))).unwrap_or_default();
-    let times = if account.arrival_times { "; arrival times" } else { "" };
+    let times = if account.arrival_times && !writes.is_empty() { "; arrival times" } else { "" };
     let stix = if account.stix_version == Some(StixVersion::V21) { "; STIX 2.1" } else { "" };
     let language = account.language.as_ref().map(|tag| format!("; language {tag}")).unwrap_or_default();
     let zone = account.time_zone.as_ref().map(|zone| format!("; {zone}")).unwrap_or_default();

@@ -35,9 +35,16 @@ pub(super) fn write_search_results(
     let is_lookup = criteria.attribute_features().is_some() && !criteria.asks_for_times();
     let mut time_use = if is_lookup || criteria.page.before > 0 { TimeUse::Display } else { TimeUse::Cursor };
 
+    // Arrival times need the writer and room on the disk. Look-ups and block lists must work without either.
+    let may_be_poll = criteria.asks_for_times() || !(is_lookup || options.format.is_for_detection());
+    let needs_times = may_be_poll || reader.has_asked_for_arrival_times();
+
     for _ in 0..ATTEMPTS_MAX {
         // Objects of other formats are searched too, as if they were MISP events.
-        let reader = reader.with_other_formats().with_arrival_times(time_use)?;
+        let mut reader = reader.with_other_formats();
+        if needs_times {
+            reader = reader.with_arrival_times(time_use)?;
+        }
 
         // If only single elements are returned, avoid opening the rest of each event.
         let reader =

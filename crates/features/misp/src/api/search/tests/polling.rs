@@ -54,7 +54,7 @@ impl Client {
 impl Clients {
     fn new(hub: &Hub) -> Self {
         Self(["events", "attributes"].map(|scope| {
-            let rights = [TestPermission::ArrivalTimes, TestPermission::NeedToKnow];
+            let rights = [TestPermission::NeedToKnow];
             let key = hub.0.account_of(scope, AccountKind::Constituent, &rights);
             Client { key, scope, cursor: 0, copy: BTreeMap::new() }
         }))
@@ -84,7 +84,7 @@ fn describe(result: &Value) -> (String, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn late_and_early_events_get_their_arrival_time_for_this_account_only() {
+async fn late_and_early_events_get_their_arrival_time_unless_the_account_writes() {
     let hub = Hub::start().await;
     let mut clients = Clients::new(&hub);
     let start = hub.now();
@@ -103,9 +103,20 @@ async fn late_and_early_events_get_their_arrival_time_for_this_account_only() {
     let viewed = hub.0.get(key, &format!("/events/view/{}", uuid(2))).await.json();
     assert_eq!((&index[1]["uuid"], timestamp(&index[1])), (&json!(uuid(2)), timestamp(&viewed["Event"])));
 
-    let other = hub.0.account(AccountKind::Organisation, &[]);
-    let found = hub.search(&other, "events", &json!({ "uuid": uuid(2) })).await;
-    assert_eq!((timestamp(&found[0]), timestamp(&found[0]["Attribute"][0])), (start - 600, LONG_AGO - 2));
+    let poll = json!({ "timestamp": start, "eventid": uuid(2) });
+    for right in [TestPermission::Publishes, TestPermission::Contributes] {
+        let writer = hub.0.account(AccountKind::Organisation, &[right]);
+        let found = hub.search(&writer, "events", &json!({ "eventid": uuid(2) })).await;
+        assert_eq!((timestamp(&found[0]), timestamp(&found[0]["Attribute"][0])), (start - 600, LONG_AGO - 2));
+
+        let asking = hub.0.account(AccountKind::Organisation, &[right, TestPermission::ArrivalTimes]);
+        assert_eq!(hub.search(&writer, "events", &poll).await.len(), 0);
+        assert_eq!(hub.search(&asking, "events", &poll).await.len(), 1);
+    }
+
+    // A look-up is no poll.
+    let lookup = json!({ "value": viewed["Event"]["Attribute"][0]["value"] });
+    assert_eq!(timestamp(&hub.search(key, "attributes", &lookup).await[0]), LONG_AGO - 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
