@@ -76,7 +76,7 @@ datasets! {
     CsafKey = "the CSAF provider's key" at "csaf/provider/":
         Absent("holds only a key"), RolledBack("if replaced after the backup, run `cresset csaf key --replace` again"), Shared;
     CsafSources = "polling positions of CSAF sources" at "csaf/source/":
-        Absent("holds only identifiers and revisions of advisories"), Rebuilt, Shared;
+        Absent("holds only identifiers, URLs and revisions of advisories"), Rebuilt, Shared;
     Exploited = "lists of exploited vulnerabilities" at "exploited/":
         RowsReported("import a corrected list"), RolledBack("repeat imports made since the backup"), Shared;
     IntelMqConsumers = "positions of IntelMQ collectors" at "intelmq/consumer/":

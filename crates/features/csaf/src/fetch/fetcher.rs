@@ -6,6 +6,7 @@ use cresset_gateway::HubInfo;
 use cresset_gateway::connector::ConnectorHandle;
 use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::publish::Publisher;
+use cresset_hub::withdrawal::Withdrawals;
 
 use crate::config::SourceConfig;
 
@@ -14,7 +15,10 @@ pub(crate) struct CsafFetcher {
     pub(super) config: SourceConfig,
     pub(super) hub: HubInfo,
     pub(super) publisher: Arc<Publisher>,
+    pub(super) withdrawals: Arc<Withdrawals>,
     pub(super) state: KeyValueStore,
+    /// Where the provider has each published advisory, by UUID. Encrypted, because a URL may hold a key.
+    pub(super) locations: KeyValueStore,
     /// The backlog counts the files that failed in the last complete run.
     pub(crate) handle: ConnectorHandle,
 }

@@ -1,6 +1,6 @@
 //! Reads what a provider offers, from its ROLIE feeds or, without any, from `changes.csv`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::object::marking::Tlp;
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use url::Url;
 
 use super::error::FetchError::{self, Invalid};
 use super::error::Result;
-use super::locations::{AdvisoryList, Distribution, ListedAdvisory, RolieLink, resolve_link};
+use super::locations::{AdvisoryList, Distribution, ListedAdvisory, RolieLink, extract_file_name, resolve_link};
 use super::report::FetchSummary;
 use super::source::RemoteProvider;
 
@@ -44,6 +44,14 @@ struct RolieContent {
     src: String,
 }
 
+/// Everything that a provider lists, whenever it was changed.
+#[derive(Default)]
+pub(super) struct Inventory {
+    /// The lists that were read without a fault. Only these can show that an advisory is gone.
+    pub(super) complete_lists: BTreeSet<String>,
+    pub(super) file_names: BTreeSet<String>,
+}
+
 /// Lists the security advisories that a provider, such as a vendor, changed on or after `since`, latest first. A
 /// provider announces its files in lists: JSON feeds or, if it has none, directories with a `changes.csv`. An
 /// unreadable list is noted in `report` and skipped, but the call fails if no list is readable.
@@ -51,7 +59,7 @@ pub(super) async fn list_advisories(
     source: &RemoteProvider<'_>,
     since: Option<Date>,
     report: &mut FetchSummary,
-) -> Result<Vec<ListedAdvisory>> {
+) -> Result<(Vec<ListedAdvisory>, Inventory)> {
     let feeds = find_feeds(&source.distributions);
     let has_feeds = !feeds.is_empty();
     let lists = if has_feeds { feeds } else { find_directories(&source.distributions) };
@@ -59,6 +67,7 @@ pub(super) async fn list_advisories(
 
     // An advisory may be on several lists, so merge them.
     let mut listing = MergedListing::new(since.and_then(compute_utc_day_start));
+    let mut inventory = Inventory::default();
     for list in lists {
         let faults_before = report.faults;
         let result = if has_feeds {
@@ -72,10 +81,19 @@ pub(super) async fn list_advisories(
         if may_have_missed_advisories(&result, report.faults - faults_before) {
             listing.mark_incomplete(&list);
         }
+
+        if let Ok(files) = &result
+            && inventory.file_names.len() + files.len() <= FILES_MAX
+        {
+            inventory.file_names.extend(files.iter().map(|file| extract_file_name(&file.url).to_owned()));
+            if report.faults == faults_before {
+                inventory.complete_lists.insert(list.url.clone());
+            }
+        }
         listing.add_files_or_record_error(&list, result, report)?;
     }
 
-    listing.into_sorted_files()
+    Ok((listing.into_sorted_files()?, inventory))
 }
 
 /// Refuses a provider that has no lists of advisories, or too many.
@@ -216,18 +234,6 @@ impl MergedListing {
     }
 }
 
-impl AdvisoryList {
-    fn parse_label(&self) -> Option<Tlp> {
-        self.tlp_label.as_deref().and_then(parse_csaf_tlp)
-    }
-}
-
-/// Parses a label only as CSAF spells it, because a misspelt label must not permit sharing.
-pub(super) fn parse_csaf_tlp(label: &str) -> Option<Tlp> {
-    let label = format!("TLP:{}", label.replace("WHITE", "CLEAR"));
-    Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
-}
-
 async fn read_feed(
     source: &RemoteProvider<'_>,
     list: &AdvisoryList,
@@ -239,13 +245,7 @@ async fn read_feed(
     let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
         let entry = serde_json::from_str::<RolieEntry>(entry.get());
         let entry = entry.map_err(|_| Invalid(format!("entry {number} of {url} is not a valid ROLIE entry")))?;
-        ListedAdvisory::new(
-            &url,
-            &entry.content.src,
-            &entry.updated,
-            &entry.link.unwrap_or_default(),
-            list.parse_label(),
-        )
+        ListedAdvisory::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list)
     });
     Ok(keep_valid_and_report_invalid(listed, report))
 }
@@ -276,7 +276,7 @@ fn parse_changes_line(line: &str, number: usize, url: &Url, list: &AdvisoryList)
     };
 
     let [file, updated] = [file, updated].map(|field| field.trim().trim_matches('"'));
-    ListedAdvisory::new(url, file, updated, &[], list.parse_label())
+    ListedAdvisory::new(url, file, updated, &[], list)
 }
 
 fn keep_valid_and_report_invalid(

@@ -1,6 +1,8 @@
 //! Where a provider keeps its lists, advisories, signatures and hashes.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use cresset_protocol::object::marking::Tlp;
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use serde::Deserialize;
 use url::Url;
@@ -36,6 +38,8 @@ pub(super) struct RolieLink {
 
 pub(super) struct ListedAdvisory {
     pub(super) url: Url,
+    /// The list that has it, as the provider's metadata names that.
+    pub(super) list: String,
     /// The time of the last change, in the provider's own format.
     pub(super) updated: String,
     /// The TLP of the containing list, used if the advisory states none.
@@ -48,7 +52,7 @@ pub(super) struct ListedAdvisory {
 }
 
 impl ListedAdvisory {
-    pub(super) fn new(base: &Url, file: &str, updated: &str, links: &[RolieLink], label: Option<Tlp>) -> Result<Self> {
+    pub(super) fn new(base: &Url, file: &str, updated: &str, links: &[RolieLink], list: &AdvisoryList) -> Result<Self> {
         let url = resolve_link(base, file)?;
 
         // Without usable links, hashes and signature are expected beside the advisory.
@@ -58,12 +62,42 @@ impl ListedAdvisory {
         let hashes = hashes.map(|hash| resolve_link(base, &hash)).collect::<Result<_, _>>()?;
         let signature = resolve_link(base, &signature)?;
 
-        Ok(Self { url, updated: updated.to_owned(), label, is_label_in_doubt: false, hashes, signature })
+        Ok(Self {
+            url,
+            list: list.url.clone(),
+            updated: updated.to_owned(),
+            label: list.parse_label(),
+            is_label_in_doubt: false,
+            hashes,
+            signature,
+        })
     }
 
     pub(super) fn updated_at(&self) -> Option<Timestamp> {
         self.updated.parse().ok()
     }
+}
+
+impl AdvisoryList {
+    pub(super) fn parse_label(&self) -> Option<Tlp> {
+        self.tlp_label.as_deref().and_then(parse_csaf_tlp)
+    }
+}
+
+/// Parses a label only as CSAF spells it, because a misspelt label must not permit sharing.
+pub(super) fn parse_csaf_tlp(label: &str) -> Option<Tlp> {
+    let label = format!("TLP:{}", label.replace("WHITE", "CLEAR"));
+    Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
+}
+
+/// The row that marks a file as processed.
+pub(super) fn derive_file_row(url: &Url) -> String {
+    format!("file/{}", HEXLOWER.encode(digest(&SHA256, url.as_str().as_bytes()).as_ref()))
+}
+
+/// The last segment of an advisory's URL. CSAF derives it from the tracking id, so it stays when the file moves.
+pub(super) fn extract_file_name(url: &Url) -> &str {
+    url.path().rsplit('/').next().unwrap_or_default()
 }
 
 pub(super) fn resolve_link(base: &Url, reference: &str) -> Result<Url> {

@@ -1,13 +1,14 @@
 //! Fetches another provider's advisories, verifies them, and publishes them as this hub's contribution.
 //!
 //! Each file is recorded as processed after it is published, so a run resumes where the last one ended and retries files that
-//! failed verification. The records contain only digests and UUIDs.
+//! failed verification. The records in the clear contain only digests and UUIDs.
 
 mod error;
 mod fetcher;
 mod listing;
 mod locations;
 mod publish;
+mod removals;
 mod report;
 mod source;
 
@@ -20,13 +21,12 @@ use cresset_gateway::connector::{
 use cresset_gateway::{ConnectorDirection, GatewayContext};
 use cresset_hub::datasets::Dataset;
 use cresset_provenance::StoreError;
-use data_encoding::HEXLOWER;
 use futures::StreamExt;
 
 use crate::config::SourceConfig;
 use error::FetchError;
 pub(crate) use fetcher::CsafFetcher;
-use locations::ListedAdvisory;
+use locations::{ListedAdvisory, derive_file_row};
 use publish::AdvisoryBatch;
 pub(crate) use report::FetchSummary;
 use source::{METADATA_BYTES_MAX, RemoteProvider};
@@ -59,7 +59,15 @@ impl CsafFetcher {
         let state = context.storage.key_value_store(Dataset::CsafSources).with_prefix(&format!("{}/", config.name));
         let schedule = ConnectorSchedule::from_interval_s(config.every);
         let handle = ConnectorHandle::new(&context.hub, "csaf", &config.name, ConnectorDirection::Pull, schedule);
-        Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
+        Self {
+            config,
+            hub: context.hub.clone(),
+            publisher: context.publisher.clone(),
+            withdrawals: context.withdrawals.clone(),
+            locations: state.with_prefix("location/").to_encrypted(),
+            state,
+            handle,
+        }
     }
 
     /// Downloads a provider's new security advisories, verifies them and publishes them at this hub. Returns a
@@ -80,7 +88,7 @@ impl CsafFetcher {
         // Ask the provider what it offers, and leave out what earlier runs have dealt with.
         let source = RemoteProvider::fetch_metadata_and_keys(&self.config, downloader).await?;
         let mut report = FetchSummary::new(&self.config.name, downloader.redactor().clone());
-        let listed_files = listing::list_advisories(&source, self.config.since, &mut report).await?;
+        let (listed_files, inventory) = listing::list_advisories(&source, self.config.since, &mut report).await?;
         let new_files = self.select_unprocessed_advisories(listed_files, &mut report)?;
 
         // Download a few files at a time, and verify each against the provider's keys.
@@ -112,7 +120,10 @@ impl CsafFetcher {
 
         // Publish what was verified even if the run ended early.
         self.publish_batch(batch, &mut report).await?;
-        outcome.map(|()| report)
+        outcome?;
+
+        self.withdraw_removed_advisories(source, &inventory, &mut report).await?;
+        Ok(report)
     }
 
     /// Returns the files that no earlier run has processed in their present state, and counts the others as skipped.
@@ -163,8 +174,7 @@ async fn record_failure_and_probe_provider(
 
 /// The key and value that mark a file as processed. Includes our version, since another release may accept a rejected file.
 fn build_processed_record(file: &ListedAdvisory) -> (String, Vec<u8>) {
-    let mark =
-        format!("{} {} {}", file.updated, file.label.map_or("", |label| label.label()), env!("CARGO_PKG_VERSION"));
-    let row = format!("file/{}", HEXLOWER.encode(digest(&SHA256, file.url.as_str().as_bytes()).as_ref()));
-    (row, digest(&SHA256, mark.as_bytes()).as_ref().to_vec())
+    let label = file.label.map_or("", |label| label.label());
+    let mark = format!("{} {label} {} {}", file.updated, file.list, env!("CARGO_PKG_VERSION"));
+    (derive_file_row(&file.url), digest(&SHA256, mark.as_bytes()).as_ref().to_vec())
 }

@@ -18,8 +18,8 @@ use cresset_provenance::StoreError;
 
 use super::CsafFetcher;
 use super::error::{FetchError, Result};
-use super::listing::parse_csaf_tlp;
-use super::locations::ListedAdvisory;
+use super::locations::{ListedAdvisory, parse_csaf_tlp};
+use super::removals::{removal_row, revision_row};
 use super::report::FetchSummary;
 
 /// A batch is published when it reaches this many advisories or bytes.
@@ -68,7 +68,7 @@ impl RevisionRecord {
         // An unlabelled advisory stays at this hub, so it ranks strictest.
         let mut value = vec![label.map_or(u8::MAX, |label| label as u8)];
         value.extend_from_slice(digest(&SHA256, document).as_ref());
-        Self { row: format!("revision/{}/{}", advisory.uuid().hyphenated(), advisory.version), value }
+        Self { row: revision_row(&advisory.uuid(), advisory.version), value }
     }
 }
 
@@ -78,6 +78,8 @@ enum RevisionStatus {
     New,
     /// The revision last fetched from this provider.
     Current,
+    /// The revision that was withdrawn because the provider had removed it.
+    Returned,
     /// An older revision, a withdrawn advisory, or an advisory with another owner.
     Other,
 }
@@ -116,12 +118,22 @@ impl CsafFetcher {
         }
 
         // Compare the advisory with the revision that the hub already has.
-        match self.claim_revision_if_new(&advisory).map_err(|error| FetchError::Paused(error.message))? {
+        let status = self.claim_revision_if_new(&advisory).map_err(|error| FetchError::Paused(error.message))?;
+        if matches!(status, RevisionStatus::New | RevisionStatus::Current) {
+            self.save_location(&uuid, &file)?;
+        }
+        match status {
             // Not seen before, and now reserved for this provider.
             RevisionStatus::New => batch.add(uuid, PendingAdvisory { file, document, revision }),
 
             // We have this revision, so the file should be unchanged.
             RevisionStatus::Current => self.skip_or_report_silent_change(&file, uuid, &revision, report)?,
+
+            // A withdrawal is final for its version.
+            RevisionStatus::Returned => {
+                report.record_failure(&file.url, "it was removed and withdrawn, and returns with its next revision");
+                self.mark_processed(&file)?;
+            }
 
             // Outdated, withdrawn, or owned by somebody else.
             RevisionStatus::Other => self.skip_file(&file, report)?,
@@ -176,15 +188,20 @@ impl CsafFetcher {
         let claim =
             OwnershipClaim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
 
-        // Never republish an advisory that the operator has withdrawn.
-        let newest = self.publisher.list_known_versions(&object)?.pop();
-        let is_known = newest.as_ref().is_some_and(|known| known.version() == advisory.version);
-        let is_superseded = newest.is_some_and(|known| !known.is_live_local() || known.version() > advisory.version);
-        if is_superseded || self.publisher.has_other_owner(&claim)? {
+        if self.publisher.has_other_owner(&claim)? {
             return Ok(RevisionStatus::Other);
         }
-        if is_known {
-            return Ok(RevisionStatus::Current);
+
+        if let Some(newest) = self.publisher.list_known_versions(&object)?.pop() {
+            // Never republish an advisory that the operator has withdrawn.
+            let is_live = newest.is_live_local();
+            let may_return = !is_live && self.state.get(&removal_row(&object, newest.version()))?.is_some();
+            if newest.version() > advisory.version || !(is_live || may_return) {
+                return Ok(RevisionStatus::Other);
+            }
+            if newest.version() == advisory.version {
+                return Ok(if is_live { RevisionStatus::Current } else { RevisionStatus::Returned });
+            }
         }
 
         self.publisher.claim_object(&claim).map(|()| RevisionStatus::New)

@@ -335,3 +335,67 @@ async fn only_the_configured_server_can_redirect_into_the_allowed_networks() {
     let requests = [&mirror, &internal].map(|one| one.requests.lock().len());
     assert_eq!(requests, [1, 0]);
 }
+
+/// A hub that has fetched these advisories from a provider.
+async fn fetched(names: &[&str]) -> (TestGateway, Vendor) {
+    let hub = provider(false).await;
+    let vendor = Vendor::start();
+    for name in names {
+        vendor.offer(name, &advisory(name, "WHITE"));
+    }
+    assert_eq!(counts(&hub, source(&vendor.server)).await, (names.len(), 0, 0));
+    (hub, vendor)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_advisory_is_withdrawn_and_returns_with_its_next_revision() {
+    let (hub, vendor) = fetched(&["a", "b"]).await;
+    let hub = mounted(hub.restart().await, false);
+    vendor.remove("a");
+    assert_eq!(problem(&hub, source(&vendor.server)).await, "");
+    assert_eq!(index(&hub, "white").await, "b ");
+
+    vendor.offer("a", &advisory("a", "WHITE"));
+    assert!(problem(&hub, source(&vendor.server)).await.contains("returns with its next revision"));
+    vendor.offer("a", &revised(advisory("a", "WHITE")));
+    assert_eq!(problem(&hub, source(&vendor.server)).await, "");
+    assert_eq!(index(&hub, "white").await, "a b ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_accident_at_the_provider_withdraws_nothing() {
+    let (hub, vendor) = fetched(&["a", "b", "c"]).await;
+    let intact = vendor.files.lock().clone();
+    let accidents: [(&str, &dyn Fn()); 6] = [
+        ("an empty list", &|| vendor.put("changes.csv", String::new())),
+        ("a list that is cut short", &|| vendor.unlist("a")),
+        ("a missing file", &|| drop(vendor.files.lock().remove("a.json"))),
+        ("a missing directory", &|| vendor.files.lock().retain(|path, _| path.starts_with(['k', 'p']))),
+        ("a damaged list", &|| {
+            vendor.remove("a");
+            vendor.files.lock().get_mut("changes.csv").unwrap().push_str("\"a.js");
+        }),
+        ("a move that is not finished", &|| {
+            vendor.remove("a");
+            vendor.files.lock().get_mut("changes.csv").unwrap().push_str("2026/a.json,2026-09-14T08:00:00Z");
+        }),
+    ];
+    for (name, accident) in accidents {
+        accident();
+        let _ = CsafFetcher::new(&hub.context, source(&vendor.server)).fetch_and_publish_advisories().await;
+        assert_eq!(index(&hub, "white").await, "a b c ", "{name}");
+        vendor.files.lock().clone_from(&intact);
+    }
+
+    // What is older than `since` is still listed, and is not asked for.
+    vendor.requests.lock().clear();
+    let since = SourceConfig { since: Some(jiff::civil::date(2026, 12, 1)), ..source(&vendor.server) };
+    assert_eq!(counts(&hub, since).await, (0, 0, 0));
+    assert!(!vendor.requests.lock().iter().any(|path| path.ends_with("/a.json")));
+
+    for name in ["a", "b", "c"] {
+        vendor.remove(name);
+    }
+    assert!(problem(&hub, source(&vendor.server)).await.contains("many advisories vanished at once"));
+    assert_eq!(index(&hub, "white").await, "a b c ");
+}

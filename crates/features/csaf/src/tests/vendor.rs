@@ -70,6 +70,17 @@ impl Vendor {
         self.files.lock().insert(path.to_owned(), text);
     }
 
+    pub(super) fn unlist(&self, name: &str) {
+        let changes = self.files.lock()["changes.csv"].clone();
+        let entry = format!("\"{name}.json\"");
+        self.put("changes.csv", changes.split_inclusive('\n').filter(|line| !line.starts_with(&entry)).collect());
+    }
+
+    pub(super) fn remove(&self, name: &str) {
+        self.unlist(name);
+        self.files.lock().remove(&format!("{name}.json"));
+    }
+
     pub(super) fn offer(&self, name: &str, advisory: &Value) {
         let text = advisory.to_string();
         let time = &advisory["document"]["tracking"]["current_release_date"];

@@ -4,8 +4,8 @@
 //! connector only reports them, and an operator calls [`MispConnector::empty_and_withdraw_event`].
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
+use cresset_gateway::connector::is_mass_loss;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
@@ -22,8 +22,6 @@ use crate::organisations::host_organisation;
 
 /// Maximum events checked per run. If more are missing, the API key has probably lost access to them.
 const CHECKS_MAX: usize = 1_000;
-/// One run withdraws at most 1 % of the server's events, clamped to this range.
-const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
 
 pub(super) fn record_unlisted_events(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let listed: BTreeSet<&ObjectUuid> = listed.iter().map(|event| &event.uuid).collect();
@@ -123,12 +121,10 @@ async fn classify_unlisted_event(
     })
 }
 
-/// Whether so many events vanished that lost access, or a restored or emptied server, is likelier than deletion. `listed` counts
-/// the remaining events, and `waiting` those that vanished earlier.
+/// Whether the events that are `gone` are a mass loss, or the remainder of one that took several runs to check. `listed`
+/// counts the remaining events, and `waiting` those that vanished earlier.
 fn have_too_many_events_vanished(gone: usize, listed: usize, waiting: usize) -> bool {
-    let allowed = (listed / 100).clamp(*WITHDRAWALS_MAX.start(), *WITHDRAWALS_MAX.end());
-    // The last case is the remainder of a loss that took several runs to check.
-    gone > allowed || (gone > 1 && listed == 0) || (gone > 0 && waiting >= CHECKS_MAX)
+    is_mass_loss(gone, listed) || (gone > 0 && waiting >= CHECKS_MAX)
 }
 
 /// Records the events that an operator has withdrawn, and returns how many still await an operator.

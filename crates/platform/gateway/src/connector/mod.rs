@@ -13,6 +13,7 @@ mod source_key;
 #[cfg(test)]
 mod tests;
 
+use std::ops::RangeInclusive;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
@@ -30,6 +31,15 @@ pub use source_key::{Redactor, check_key_placeholder};
 
 /// How often the backlog of a failing connector is counted.
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);
+/// One run withdraws at most 1 % of a source's objects, clamped to this range.
+const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
+
+/// Whether so many objects are `gone` from a source that lost access, or a restored or emptied server, is likelier than
+/// deletion. `listed` counts the remaining ones.
+pub fn is_mass_loss(gone: usize, listed: usize) -> bool {
+    let allowed = (listed / 100).clamp(*WITHDRAWALS_MAX.start(), *WITHDRAWALS_MAX.end());
+    gone > allowed || (gone > 1 && listed == 0)
+}
 
 /// Background work that exchanges data with one external system.
 pub trait Connector: Send + 'static {
