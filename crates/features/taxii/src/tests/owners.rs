@@ -165,3 +165,41 @@ async fn another_hub_does_not_supersede_the_owners_version() {
     // Conversely, this hub's accounts cannot change the other hub's objects.
     assert_eq!(bench.add_as(&bench.writer, &[revoked(7, 9)]).await["failure_count"], 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_cannot_end_another_hubs_indicator_until_that_hub_has() {
+    let bench = Bench::start().await;
+    let here = &bench.hub.hub.services;
+    let there = bench.hub.hub.start_peer("EE", Formats::default()).await;
+    let query = PublishQuery { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishQuery::default() };
+    let arrive = async |document: Vec<u8>| {
+        there.publisher.publish(Some(1_001), document, query.clone()).await.unwrap();
+        cresset_tasks::block_in_place(|| replicate(&there, here));
+        bench.hub.hub.pass(1);
+    };
+    let publish = async |number, object: Value, dry_run| {
+        let query = PublishQuery { dry_run, ..query.clone() };
+        here.publisher.publish(Some(1_001), bundle(number, &[indicator(10 + number, GREEN), object]), query).await
+    };
+    let later_with = |key: &str, value: &str| {
+        let mut object = version(1, 9, GREEN);
+        object[key] = value.into();
+        object
+    };
+    arrive(bundle(1, &green([1]))).await;
+
+    let pattern = "[domain-name:value = 'corrected.example.org']";
+    for object in [revoked(1, 9), later_with("valid_until", &day(8)), later_with("pattern", pattern)] {
+        for dry_run in [true, false] {
+            let error = publish(2, object.clone(), dry_run).await.unwrap_err();
+            assert!(error.message.contains("belong to another hub") && error.message.contains(&id(1)), "{error}");
+        }
+    }
+    assert_eq!((bench.served(1).await, bench.served(12).await), (green([1]), green([])));
+
+    // An echo and a later version that ends nothing pass, and so does the revocation once the owner has published it.
+    publish(3, indicator(1, GREEN), false).await.unwrap();
+    publish(4, later_with("description", "Still active"), false).await.unwrap();
+    arrive(bundle(5, &[revoked(1, 10)])).await;
+    publish(6, revoked(1, 10), false).await.unwrap();
+}

@@ -9,6 +9,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use jiff::Timestamp;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::seniority::HOLDERS_MAX;
@@ -29,6 +31,8 @@ pub struct ReplacedContent {
     pub owner: Owner,
     /// `false` if the owner has a later version, which stays in force.
     pub is_superseded: bool,
+    /// Whether it is an indicator, and the incoming version is later and ends some of what the owner's detects.
+    pub(crate) is_ended: bool,
 }
 
 /// Whether a STIX id has an owner. Observables and marking definitions have no versions, and producers share their ids.
@@ -54,7 +58,7 @@ struct IncomingStixObject<'j> {
 
 impl<'j> IncomingStixObject<'j> {
     fn parse(json: &'j str) -> Option<Self> {
-        #[derive(serde::Deserialize)]
+        #[derive(Deserialize)]
         struct StixVersionFields {
             id: String,
             modified: Option<String>,
@@ -68,8 +72,38 @@ impl<'j> IncomingStixObject<'j> {
     }
 }
 
-/// The time and content hash of each version, by id.
-type StixVersionsById = HashMap<String, Vec<(Option<Timestamp>, u64)>>;
+/// What a version of an indicator detects, and until when. Other objects have no pattern.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct IndicatorValidity {
+    pattern: Option<String>,
+    revoked: bool,
+    valid_until: Option<String>,
+}
+
+impl IndicatorValidity {
+    fn parse(json: &str) -> Self {
+        serde_json::from_str(json).unwrap_or_default()
+    }
+
+    fn end(&self) -> Timestamp {
+        self.valid_until.as_ref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::MAX)
+    }
+
+    /// Whether `later` revokes this indicator, shortens its validity or replaces its pattern.
+    fn is_ended_by(&self, later: &Self) -> bool {
+        let is_in_force = self.pattern.is_some() && !self.revoked;
+        is_in_force && (later.revoked || later.end() < self.end() || later.pattern != self.pattern)
+    }
+}
+
+struct StoredStixVersion {
+    time: Option<Timestamp>,
+    hash: u64,
+    validity: IndicatorValidity,
+}
+
+type StixVersionsById = HashMap<String, Vec<StoredStixVersion>>;
 
 /// One comparison of a document with the store. It opens each stored object once.
 struct StixComparison<'c> {
@@ -102,6 +136,23 @@ impl Catalog {
             replaced.extend(comparison.find_replaced_content(object, &holders, except)?);
         }
         Ok(replaced)
+    }
+
+    /// The ids of other hubs' indicators that a sequence of normalised bundles would end.
+    pub(crate) fn find_ended_foreign_indicators(&self, bundles: &[u8]) -> Result<Vec<String>, StoreError> {
+        #[derive(Deserialize)]
+        struct Bundle<'j> {
+            #[serde(borrow, default)]
+            objects: Vec<&'j RawValue>,
+        }
+        let bundles = serde_json::Deserializer::from_slice(bundles).into_iter::<Bundle<'_>>().map_while(Result::ok);
+        let objects = bundles.flat_map(|bundle| bundle.objects).map(RawValue::get);
+
+        // The filter spares a catalogue without indicators the comparison.
+        let mut replaced =
+            self.find_replaced_stix(objects.filter(|json| json.contains("indicator--")), Some(Owner::Operator))?;
+        replaced.retain(|content| content.is_ended && !Owner::Operator.may_change(content.owner));
+        Ok(replaced.into_iter().map(|content| content.id).collect())
     }
 
     /// Finds the objects with an element id, for when the index cannot list them at once.
@@ -157,18 +208,25 @@ impl StixComparison<'_> {
         owner: Owner,
     ) -> Result<Option<ReplacedContent>, StoreError> {
         let hash = content_hash(incoming.json);
-        let mut is_superseded = true;
+        let validity = IndicatorValidity::parse(incoming.json);
+
+        let mut newest = None;
+        let mut is_ended = false;
         for (record, _) in live.iter().rev().filter(|(_, publisher)| publisher.may_change(owner)).take(COMPARED_MAX) {
             let Some(versions) = self.load_stix_versions(record)?.get(&incoming.id) else { continue };
-            for (time, stored_hash) in versions {
-                if *stored_hash == hash {
+            for stored in versions {
+                if stored.hash == hash {
                     return Ok(None);
                 }
-                is_superseded &= *time <= Some(incoming.time);
+                if stored.time > newest {
+                    newest = stored.time;
+                    is_ended = newest < Some(incoming.time) && stored.validity.is_ended_by(&validity);
+                }
             }
         }
 
-        Ok(Some(ReplacedContent { id: incoming.id.clone(), object, owner, is_superseded }))
+        let is_superseded = newest <= Some(incoming.time);
+        Ok(Some(ReplacedContent { id: incoming.id.clone(), object, owner, is_superseded, is_ended }))
     }
 
     /// The earliest live object that contains the id, and its owner.
@@ -197,7 +255,9 @@ impl StixComparison<'_> {
                 let id = object.id.to_ascii_lowercase();
                 if self.ids.contains(id.as_str()) {
                     let time = object.version.and_then(|version| version.parse().ok());
-                    copies.entry(id).or_default().push((time, content_hash(&object.json)));
+                    let hash = content_hash(&object.json);
+                    let validity = IndicatorValidity::parse(&object.json);
+                    copies.entry(id).or_default().push(StoredStixVersion { time, hash, validity });
                 }
             }
         }

@@ -98,7 +98,13 @@ impl Publisher {
         let mut replaced = Vec::new();
         for view in self.parse_draft_views(media_type, document)? {
             let object = view.share().uuid;
-            let whole = |owner| ReplacedContent { id: object.hyphenated(), object, owner, is_superseded: true };
+            let whole = |owner| ReplacedContent {
+                id: object.hyphenated(),
+                object,
+                owner,
+                is_superseded: true,
+                is_ended: false,
+            };
             replaced.extend(self.catalog.find_owner(&object)?.map(whole));
 
             if view.share().media_type == STIX_MEDIA_TYPE {

@@ -17,7 +17,7 @@
 //!    - if this hub is not in the roster, or the policy that the roster names is not in force.
 //! 3. **Forecast.** An operator learns which stored STIX objects the document changes. If it withdraws versions of more than five,
 //!    those withdrawals wait for the operator's confirmation, but only where every holder gets the successor. The publish
-//!    does not wait, and nothing waits for other callers.
+//!    does not wait, and nothing waits for other callers. Refuses an operator's document that would end another hub's indicator.
 //! 4. **Hold or commit.** During a hold window the publish is only stored, and can be cancelled; it is planned and checked again when
 //!    it is due. A commit opens review cases for unclear units, encrypts each view, and appends the leaves. It refuses an object
 //!    - that has erased or withdrawn content;
@@ -66,6 +66,8 @@ use crate::{parallel, publish};
 
 /// Maximum planning attempts if the membership keeps changing.
 const ATTEMPTS: usize = 3;
+/// Maximum STIX ids that an error names.
+const NAMED_IDS_MAX: usize = 20;
 
 /// Specifies how a document is published.
 pub enum PublishMode {
@@ -146,6 +148,7 @@ impl DocumentPlans {
 }
 
 /// For each plan, the other stored objects that it changes. Empty for formats whose documents do not depend on each other.
+/// Fails if the document tries a change that would have no effect.
 pub(in crate::publish) fn forecast_affected_objects(
     service: &Publisher,
     native: &[u8],
@@ -156,12 +159,32 @@ pub(in crate::publish) fn forecast_affected_objects(
     if !related::format_has_cross_document_dependencies(service.find_format(parameters.media_type.as_deref())) {
         return Ok(Vec::new());
     }
+    check_ends_no_foreign_indicator(service, native)?;
 
     let mut affected = super::forecast::simulate_propagation(service, native, plans)?;
     if !is_confirmed {
         unconfirmed::flag_withdrawals_needing_confirmation(&mut affected);
     }
     Ok(affected)
+}
+
+/// Refuses the revocation, earlier end or new pattern of another hub's indicator. Every hub follows only the owner's
+/// versions, so the publish would seem to succeed while the value stays blocked.
+fn check_ends_no_foreign_indicator(service: &Publisher, native: &[u8]) -> Result<(), ServiceError> {
+    let mut ids = service.catalog.find_ended_foreign_indicators(native)?;
+    if ids.is_empty() {
+        return Ok(());
+    }
+
+    let count = ids.len();
+    ids.truncate(NAMED_IDS_MAX);
+    let message = format!(
+        "the file revokes or changes indicators that belong to another hub, which published them first ({count}): {}",
+        ids.join(", ")
+    );
+    Err(ServiceError::usage_error(message).with_hint(
+        "leave them out, and ask that hub to publish these versions; to stop blocking a value here, report it as a false positive",
+    ))
 }
 
 /// [`publish_document`] for a gateway, a connector or the hub itself.
