@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_tasks::JoinSetExt;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::service::AlertService;
@@ -15,8 +17,12 @@ const RECEIPT_PAUSE: Duration = Duration::from_millis(250);
 const ERROR_PAUSE: Duration = Duration::from_secs(5);
 
 impl AlertService {
-    /// Runs both background tasks until the future is dropped.
+    /// Runs the background tasks until the future is dropped.
     pub(crate) async fn run_background_tasks(self: Arc<Self>) {
+        // This one blocks its task while it waits for the log, so it has its own.
+        let mut cases = JoinSet::new();
+        cases.spawn_boxed(self.clone().follow_case_participants());
+
         tokio::join!(self.notify_subscribers_of_changes(), self.run_receipt_loop());
     }
 

@@ -59,6 +59,14 @@ impl Follower {
         self.catalog.store.cursors.set_cursor(&self.key, self.catalog.encode_cursor(position)?.as_bytes())
     }
 
+    /// Moves a follower that has never run to the end of the feed, so that it skips what happened before.
+    pub fn skip_past_if_new(&self) -> Result<(), StoreError> {
+        if self.catalog.store.cursors.cursor(&self.key)?.is_some() {
+            return Ok(());
+        }
+        self.save_position(self.catalog.feed_head()?)
+    }
+
     /// Returns a follower at the same position that reads only withdrawals and erasures, which is cheaper.
     pub(crate) fn only_removals(&self) -> Self {
         Self { catalog: self.catalog.clone(), key: self.key.clone(), skips_stored: true }

@@ -61,6 +61,12 @@ struct ParsedNote<'f> {
     earlier: Option<TimelineEntry>,
 }
 
+#[derive(Clone, Copy)]
+struct NoteTimes {
+    created: u64,
+    modified: u64,
+}
+
 impl AlertService {
     /// Turns an analyst's note on a shared object, or an addition to a joint case, into a document ready to
     /// publish. A note can reveal what it talks about. So it inherits at least the top-level marking (TLP label and
@@ -94,12 +100,51 @@ impl AlertService {
 
         // Write the note as a MISP event, with the stricter of the inherited and the chosen label.
         let mut event = build_tag_and_distribution_fields(&raise_tlp(&marking, label), &listed_hubs);
-        self.add_note_fields(&mut event, &note, &id, created);
+        add_note_fields(&mut event, &note, &id, NoteTimes { created, modified: self.now() });
         let mut draft = self.build_addressed_draft(&event.into(), &recipients);
 
         // Record the named objects as its sources, so that withdrawing one withdraws the note.
         draft.query.derived_from = Some(inputs.into_iter().collect());
         Ok(draft)
+    }
+
+    /// Drafts the unchanged next version of this hub's `entry` in a `case`, for all hubs that a new entry would reach.
+    /// `None` unless those are its `recipients` and more, or if nobody but its author may widen it.
+    pub(super) fn draft_entry_for_more_hubs(
+        &self,
+        reader: &Reader<'_>,
+        case: ObjectUuid,
+        opened: &AuthorisedView,
+        recipients: &BTreeSet<HubId>,
+    ) -> Result<Option<PublishDraft>, AlertError> {
+        let id = opened.handle().object.uuid;
+        let entry = self.find_replaced_note(reader, &case, &id)?;
+        let object = find_added_object_id(&entry);
+        let note =
+            ParsedNote { text: &entry.text, about: case, object, label: None, replaces: Some(id), earlier: None };
+
+        let NoteBasis { marking, mut holders, inputs, .. } = self.load_restrictions_inherited_by_note(reader, &note)?;
+        holders.retain(|hub| allows_hub(&marking, hub));
+        if holders == *recipients || !holders.is_superset(recipients) {
+            return Ok(None);
+        }
+
+        // An author who chose a stricter label or fewer hubs did not write for whoever takes part in the case.
+        let Some(container) = opened.view().units().first() else { return Ok(None) };
+        let has_left_out_hubs = holders.difference(recipients).any(|hub| allows_hub(&container.marking, hub));
+        if entry.tlp == Tlp::Red || entry.tlp != marking.tlp || has_left_out_hubs {
+            return Ok(None);
+        }
+
+        // It keeps the restrictions that it has inherited before, except for the list of hubs.
+        let listed_hubs = self.list_hubs_for_marking(&note, &marking, entry.tlp, &holders)?;
+        let mut event = build_tag_and_distribution_fields(&marking.merge(&container.marking), &listed_hubs);
+        let modified = if entry.changed { self.now() } else { entry.at };
+        add_note_fields(&mut event, &note, &id, NoteTimes { created: entry.at, modified });
+
+        let mut draft = self.build_addressed_draft(&event.into(), &holders);
+        draft.query.derived_from = Some(inputs.into_iter().collect());
+        Ok(Some(draft))
     }
 
     /// Opens the objects that a note names, and combines their limits.
@@ -214,44 +259,6 @@ impl AlertService {
         Ok(())
     }
 
-    /// Fills a MISP event with a note: a `Note` element for its text, and a `Relationship` for an added object.
-    fn add_note_fields(&self, event: &mut Map<String, Value>, note: &ParsedNote<'_>, id: &ObjectUuid, created: u64) {
-        let title = if is_case(&note.about) { ADDITION_TITLE } else { NOTE_TITLE };
-        event.insert("uuid".into(), id.hyphenated().into());
-        event.insert("info".into(), title.into());
-        event.insert("extends_uuid".into(), note.about.hyphenated().into());
-        event.insert("published".into(), true.into());
-
-        if !note.text.is_empty() {
-            let element = self.build_annotation(derive_element_id(id, 1), &note.about, created, &[("note", note.text)]);
-            event.insert("Note".into(), Value::Array(vec![element]));
-        }
-
-        if let Some(object) = note.object {
-            let object = object.hyphenated();
-            let link =
-                [("relationship_type", "includes"), ("related_object_type", "Event"), ("related_object_uuid", &object)];
-            let element = self.build_annotation(derive_element_id(id, 2), &note.about, created, &link);
-            event.insert("Relationship".into(), Value::Array(vec![element]));
-        }
-    }
-
-    /// Builds a MISP annotation of the event `about`, with `fields` after those that all annotations have.
-    fn build_annotation(&self, id: ObjectUuid, about: &ObjectUuid, created: u64, fields: &[(&str, &str)]) -> Value {
-        let id = id.hyphenated();
-        let about = about.hyphenated();
-        let created = format_misp_time(created);
-        let modified = format_misp_time(self.now());
-        let common = [
-            ("uuid", id.as_str()),
-            ("object_uuid", &about),
-            ("object_type", "Event"),
-            ("created", &created),
-            ("modified", &modified),
-        ];
-        common.iter().chain(fields).copied().collect()
-    }
-
     pub(super) fn build_addressed_draft(&self, event: &Value, hubs: &BTreeSet<HubId>) -> PublishDraft {
         let domains = Vec::from_iter(self.list_sorted_hub_names(hubs).into_iter().map(|hub| hub.domain));
         let query = PublishQuery { to: Some(domains.join(",")), only: true, ..PublishQuery::default() };
@@ -322,6 +329,44 @@ impl AlertService {
             None => Err(FieldErrors::of("replaces", "there is no such note about this object").into()),
         }
     }
+}
+
+/// Fills a MISP event with a note: a `Note` element for its text, and a `Relationship` for an added object.
+fn add_note_fields(event: &mut Map<String, Value>, note: &ParsedNote<'_>, id: &ObjectUuid, times: NoteTimes) {
+    let title = if is_case(&note.about) { ADDITION_TITLE } else { NOTE_TITLE };
+    event.insert("uuid".into(), id.hyphenated().into());
+    event.insert("info".into(), title.into());
+    event.insert("extends_uuid".into(), note.about.hyphenated().into());
+    event.insert("published".into(), true.into());
+
+    if !note.text.is_empty() {
+        let element = build_annotation(derive_element_id(id, 1), &note.about, times, &[("note", note.text)]);
+        event.insert("Note".into(), Value::Array(vec![element]));
+    }
+
+    if let Some(object) = note.object {
+        let object = object.hyphenated();
+        let link =
+            [("relationship_type", "includes"), ("related_object_type", "Event"), ("related_object_uuid", &object)];
+        let element = build_annotation(derive_element_id(id, 2), &note.about, times, &link);
+        event.insert("Relationship".into(), Value::Array(vec![element]));
+    }
+}
+
+/// Builds a MISP annotation of the event `about`, with `fields` after those that all annotations have.
+fn build_annotation(id: ObjectUuid, about: &ObjectUuid, times: NoteTimes, fields: &[(&str, &str)]) -> Value {
+    let id = id.hyphenated();
+    let about = about.hyphenated();
+    let created = format_misp_time(times.created);
+    let modified = format_misp_time(times.modified);
+    let common = [
+        ("uuid", id.as_str()),
+        ("object_uuid", &about),
+        ("object_type", "Event"),
+        ("created", &created),
+        ("modified", &modified),
+    ];
+    common.iter().chain(fields).copied().collect()
 }
 
 /// Checks that a note has a valid text, or adds another object to a case.

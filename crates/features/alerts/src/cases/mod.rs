@@ -1,13 +1,14 @@
 //! Notes and joint cases (`protocol-spec/17-alerts.md`, section 5).
 //!
 //! Both are MISP events, so they need no protocol of their own. A case is an event without attributes. A note, or an addition to a
-//! case, is an annotation event of the hub that wrote it, and is derived from the objects that it names. This module only reads them
-//! and drafts their documents: they are published like any other.
+//! case, is an annotation event of the hub that wrote it, and is derived from the objects that it names. This module reads them
+//! and drafts their documents, which are published like any other, and sends a case's entries to the hubs that join it.
 
 mod draft;
 mod forms;
 mod labels;
 mod new_case;
+mod newcomers;
 mod notes;
 mod read;
 mod views;

@@ -52,6 +52,20 @@ impl Hub {
         self.read(case).unwrap().timeline.into_iter().map(|entry| entry.text).collect()
     }
 
+    /// Publishes the next version of a case, for these hubs.
+    async fn change_case(&self, case: &str, label: &str, to: &str) {
+        let form = CaseForm { title: "Heron".into(), label: label.into(), to: vec![to.into()], ..CaseForm::default() };
+        let mut draft = self.draft_case(&form).unwrap();
+        let mut document: serde_json::Value = serde_json::from_slice(&draft.document).unwrap();
+        document["Event"]["uuid"] = case.into();
+        draft.document = document.to_string().into();
+        self.publish(draft).await;
+    }
+
+    fn version(&self, id: &str) -> u64 {
+        self.publisher.list_known_versions(&uuid(id)).unwrap().pop().unwrap().version().0
+    }
+
     fn withdraw(&self, id: &str) -> bool {
         let order =
             LocalWithdrawalRequest { uuid: uuid(id), class: Class::Error, reason: "wrong".into(), by: "a test".into() };
@@ -64,6 +78,15 @@ impl Net {
     fn step(&self) {
         self.sync();
         self.gateway.hub.pass(2);
+    }
+
+    /// Does at each hub what the background task does after a change of `id`.
+    fn follow(&self, id: &str) {
+        self.step();
+        for hub in [&self.at, &self.ee, &self.lu] {
+            block_in_place(|| hub.send_entries_to_newcomers(&uuid(id))).unwrap();
+        }
+        self.step();
     }
 }
 
@@ -201,4 +224,75 @@ async fn an_answer_for_all_holders_does_not_name_the_request() {
         Vec::from_iter(thread.into_iter().filter(|it| it.kind == MessageKind::Answer).filter_map(|it| it.about))
     };
     assert_eq!([&net.at, &net.lu, &net.ee].map(answers), [[open.id.clone()], [open.id.clone()], [event.clone()]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_is_brought_in_gets_the_earlier_entries_that_may_go_to_it() {
+    let net = Net::start().await;
+    let case = net.at.open_case("amber", "EE").await;
+    let open = net.ee.event("Lure", ["green"; 2], "AT").await;
+    let closed = net.ee.event("Victims", ["amber"; 2], "AT").await;
+    net.step();
+    let mut entries = Vec::new();
+    for (hub, form) in [
+        (&net.at, note(&case, "Ours", "")),
+        (&net.ee, note(&case, "Theirs", &open)),
+        (&net.ee, note(&case, "Not shared", &closed)),
+        (&net.ee, NoteForm { label: "amber+strict".into(), ..note(&case, "Stricter", "") }),
+        (&net.at, NoteForm { label: "red".into(), ..note(&case, "Strictest", "") }),
+        (&net.at, note(&case, "Wrong", "")),
+    ] {
+        entries.push(hub.add(form).await.0);
+        net.step();
+    }
+    assert!(net.at.withdraw(&entries[5]));
+    let before = net.at.read(&case).unwrap().timeline;
+
+    net.at.change_case(&case, "amber", "EE,LU").await;
+    net.follow(&case);
+    assert_eq!(net.lu.texts(&case), ["Ours", "Theirs"]);
+    assert_eq!(net.at.read(&case).unwrap().timeline, before);
+    assert_eq!(net.lu.read(&case).unwrap().timeline[1].at, before[1].at);
+    for entry in &entries[2..] {
+        assert!(net.lu.publisher.list_known_versions(&uuid(entry)).unwrap().is_empty());
+    }
+
+    // The new version causes no further one.
+    let version = net.at.version(&entries[0]);
+    net.follow(&entries[0]);
+    net.follow(&case);
+    assert_eq!(net.at.version(&entries[0]), version);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_is_not_sent_to_a_hub_that_its_author_left_out() {
+    let net = Net::start().await;
+    let case = net.at.open_case("green", "EE,LU").await;
+    let mut draft = net.at.drafted(&note(&case, "For one", "")).unwrap();
+    draft.query.to = Some("EE".into());
+    let (entry, _) = net.at.publish(draft).await;
+    net.follow(&entry);
+    net.follow(&case);
+    assert_eq!((net.ee.texts(&case).len(), net.lu.texts(&case).len()), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_background_task_sends_earlier_entries() {
+    let net = Net::start().await;
+    let case = net.at.open_case("amber", "EE").await;
+    net.at.add(note(&case, "Ours", "")).await;
+    net.step();
+    net.at.access.follower("case-participants").skip_past_if_new().unwrap();
+    net.at.change_case(&case, "amber", "EE,LU").await;
+    net.step();
+
+    let running = cresset_tasks::spawn(net.at.alerts.clone().run_background_tasks());
+    let arrival = async {
+        while net.lu.texts(&case).is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            net.sync();
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(120), arrival).await.unwrap();
+    running.abort();
 }

@@ -75,6 +75,13 @@ impl Publisher {
         }
     }
 
+    /// Fails if an input of a local object was withdrawn or restricted, so that the object is about to be withdrawn too.
+    pub fn check_inputs_still_hold(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
+        let (parsed, parameters) = PublishedVersion::load_newest(self, id)?.to_object_and_parameters()?;
+        let plans = plan_already_marked_object(self, parsed, &parameters)?;
+        Ok(plans.iter().try_for_each(suppressed::check_content_and_inputs)?)
+    }
+
     /// The addressing of the latest release of a local object.
     pub fn load_last_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
         Ok(PublishedVersion::load_newest(self, id)?.to_object_and_parameters()?.1)
