@@ -69,7 +69,7 @@ fn served(from: &HubServices, to: &HubServices, uuid: ObjectUuid) -> Option<u64>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unblocked_holder_gets_the_version_that_was_meant_for_it_or_else_a_notice() {
+async fn an_unblocked_hub_gets_the_version_that_was_meant_for_it_or_else_a_notice() {
     let (hub, ee) = hubs().await;
     let at = &hub.services;
     publish(at, 1, 100, "tlp:green", None).await;
@@ -81,13 +81,39 @@ async fn an_unblocked_holder_gets_the_version_that_was_meant_for_it_or_else_a_no
     publish(at, 2, 200, "tlp:amber", Some("LU")).await;
     publish(at, 3, 200, "tlp:green", None).await;
     publish(at, 4, 200, "tlp:green", None).await;
-    assert_eq!(settle(at), [("EE".into(), 3, Waiting)]);
+    assert_eq!(settle(at), [("EE".into(), 4, Waiting)]);
     withdraw(at, 3, Class::Error);
-    assert_eq!(settle(at), [("EE".into(), 2, Waiting)]);
+    assert_eq!(settle(at), [("EE".into(), 3, Waiting)]);
 
     unblock(at, ee.log.me);
     assert_eq!(settle(at), []);
-    assert_eq!([1, 2, 3, 4].map(|number| served(at, &ee, id(number))), [Some(101), Some(199), None, None]);
+    assert_eq!([1, 2, 3, 4].map(|number| served(at, &ee, id(number))), [Some(101), Some(199), None, Some(200)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unblocked_hub_gets_only_the_new_objects_that_were_meant_for_it() {
+    let (hub, ee) = hubs().await;
+    block(&hub.services, ee.log.me);
+    for (number, label, to) in [
+        (1, "tlp:green", None),
+        (2, "tlp:amber", Some("EE,LU")),
+        (3, "tlp:amber", Some("LU")),
+        (4, "tlp:red", Some("EE,LU")),
+        (5, "tlp:green", None),
+    ] {
+        publish(&hub.services, number, 100, label, to).await;
+    }
+    publish(&hub.services, 1, 200, "tlp:green", None).await;
+    withdraw(&hub.services, 5, Class::Error);
+
+    let hub = hub.restart().await;
+    let at = &hub.services;
+    assert_eq!(settle(at), [("EE".into(), 3, Waiting)]);
+    assert_eq!(served(at, &ee, id(1)), None);
+
+    unblock(at, ee.log.me);
+    assert_eq!(settle(at), []);
+    assert_eq!([1, 2, 3, 4, 5].map(|number| served(at, &ee, id(number))), [Some(200), Some(100), None, None, None]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

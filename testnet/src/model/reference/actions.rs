@@ -199,7 +199,7 @@ impl ObjectState {
             Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
             _ => Admission::Admitted,
         };
-        self.holders = self.find_required_recipient_hubs(&version, situation, is_filtered);
+        self.holders = Self::find_required_recipient_hubs(&version, situation, is_filtered);
 
         self.current = version;
         self.sent_at = situation.now;
@@ -207,19 +207,12 @@ impl ObjectState {
     }
 
     /// The hubs that must get a new version. `is_filtered` says that LU's stricter policy would not admit it.
-    fn find_required_recipient_hubs(
-        &self,
-        version: &Version,
-        situation: &Situation,
-        is_filtered: bool,
-    ) -> BTreeSet<Member> {
+    fn find_required_recipient_hubs(version: &Version, situation: &Situation, is_filtered: bool) -> BTreeSet<Member> {
         let reaches_lu = match situation.disturbance {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
-            // Only a hub with an earlier version is sent what it has missed, and never TLP:RED.
+            // A hub is sent what it has missed, but never TLP:RED.
             Some(Disturbance::BlockRecipient | Disturbance::SuspendRecipient) => {
-                self.holders.contains(&Member::Lu)
-                    && !self.is_withdrawn
-                    && version.strictest_label_at(Member::Lu) < Some(Label::Red)
+                version.strictest_label_at(Member::Lu) < Some(Label::Red)
             }
             _ => true,
         };

@@ -41,13 +41,14 @@ fn test_peer_block(topology: &Topology, network: &mut Network<'_>, country: &str
     network.start_stopped_hub(HERE)?;
     wait_for_peer_state(network, country, ("blocked", "away"))?;
 
-    let (_, second) = fixture::write_small(&topology.root, "event-without-the-blocked")?;
+    let (missed, second) = fixture::write_small(&topology.root, "event-without-the-blocked")?;
     let published = network.hub(HERE).publish(&second, &["--lane", "urgent"])?;
     let recipients = published.objects.iter().flat_map(|object| &object.hubs).filter(|hub| !hub.released.is_empty());
     ensure!(recipients.count() == topology.hubs.len() - 2, "the blocked hub was given an event");
 
     network.hub(HERE).run_cli(&["peer", "unblock", country, "--reason", "they answered"], &[0])?;
-    wait_for_peer_state(network, country, ("active", "connected"))
+    wait_for_peer_state(network, country, ("active", "connected"))?;
+    network.wait_for(BLOCKED, "the event that it missed", DEADLINE, |hub| hub.fetch_object(&missed)).map(drop)
 }
 
 /// Checks that `release stop` refuses a publish before and after a restart, until it is lifted.
@@ -79,13 +80,13 @@ fn check_orders_and_impact_commands(network: &mut Network<'_>, country: &str) ->
     );
 
     // The last event is in the log once the gate has opened after the restart.
-    network.wait_for(HERE, "the events before and after, and no other, in `impact`", DEADLINE, |hub| {
+    network.wait_for(HERE, "the three events, each once, in `impact`", DEADLINE, |hub| {
         let impact = hub.run_cli(&["--json", "impact", country, "--since", "2026-01-01"], &[0])?;
         let impact: serde_json::Value = serde_json::from_slice(&impact.stdout)?;
         let releases = impact["releases"].as_array().context("`impact` names no releases")?.len();
-        ensure!(releases == 2, "it names {releases}");
+        ensure!(releases == 3, "it names {releases}");
 
-        // An intruder who comes later can still read both.
+        // An intruder who comes later can still read them all.
         let later = hub.run_cli(&["--json", "impact", country, "--since", "2099-01-01"], &[0])?;
         let later: serde_json::Value = serde_json::from_slice(&later.stdout)?;
         ensure!(

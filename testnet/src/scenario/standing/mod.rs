@@ -105,7 +105,7 @@ struct TestSuspension {
 
 impl MembershipScenario<'_, '_> {
     /// Checks that restarting does not get a hub out of a suspension. Suspends the first hub, which must get only
-    /// limited connections even after a restart, and must still lack what was published meanwhile once it is
+    /// limited connections even after a restart, and gets what was published meanwhile only once it is
     /// reinstated. Adds how soon its peers disconnected to `disconnect_times`.
     fn test_suspension_survives_restart(
         &mut self,
@@ -126,17 +126,14 @@ impl MembershipScenario<'_, '_> {
         self.network.start_stopped_hub(victim)?;
         self.network.start_stopped_hub(neighbour)?;
         self.check_session_is_limited(victim, neighbour)?;
+        ensure!(self.network.hub(victim).fetch_object(&uuid)?.is_none(), "it got an event while it was suspended");
 
-        // Once reinstated, it gets the log entries that it missed, but not their content.
         self.reinstate(&suspension)?;
+        self.network.wait_for(victim, "the event that it missed", MEET_DEADLINE, |hub| hub.fetch_object(&uuid))?;
         self.network.wait_until_synchronised()?;
-        ensure!(
-            self.network.hub(victim).fetch_object(&uuid)?.is_none(),
-            "it opened what was published while it was suspended"
-        );
         story.print_text(
             "After a restart of it and of a neighbour it has limited sessions only. Reinstated, it catches up with every log, and \
-             cannot open what was published meanwhile.",
+             gets what was published meanwhile.",
         );
         Ok(())
     }

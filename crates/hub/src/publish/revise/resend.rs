@@ -54,7 +54,7 @@ fn predates_upgrade(service: &Publisher, copy: &ObjectRef) -> Result<bool, Store
     Ok(sizes.is_none_or(|sizes| sizes.get(&copy.log).is_some_and(|size| copy.index.0 < *size)))
 }
 
-/// Releases the newest version of each object again, if that reaches a holder that was left out. Fails only for passing causes.
+/// Releases the newest version of each object again, if that reaches a hub that was left out. Fails only for passing causes.
 pub(crate) fn resend_newest_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
     let mut batch = Vec::new();
     let mut bytes = 0;
@@ -90,7 +90,7 @@ fn plan_resend_of_missed_version(
     let Some(behind) = HubsBehind::find(service, uuid)? else { return Ok(None) };
     let snapshot = service.membership.snapshot();
     let engine = service.policy.engine_for_release(&snapshot)?;
-    let left_out = behind.find_skipped_holders(&engine);
+    let left_out = behind.find_skipped_hubs(&engine);
     if !left_out.iter().any(|hub| snapshot.may_receive(hub)) {
         return Ok(None);
     }
@@ -211,7 +211,7 @@ fn plan_supersession_notices(service: &Publisher, behind: &HubsBehind) -> Result
 
     // Some hubs were left out of the newest version, and only an operator may send it to them now. Warn if one of
     // them could receive it.
-    let left_out = behind.find_skipped_holders(&service.policy.current_engine());
+    let left_out = behind.find_skipped_hubs(&service.policy.current_engine());
     if left_out.iter().any(|hub| service.membership.snapshot().may_receive(hub)) {
         tracing::warn!(object = %newest.uuid.hyphenated(), "a missed version is not sent unattended; publish it again");
     }

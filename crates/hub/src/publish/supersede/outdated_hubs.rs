@@ -1,4 +1,4 @@
-//! The hubs that are left with an earlier version of a local object, and what each of them is owed.
+//! The hubs that have missed the newest version of a local object, and what each of them is owed.
 
 use std::collections::BTreeSet;
 
@@ -15,45 +15,48 @@ use crate::catalog::ownership::{Recipients, load_own_versions, load_recipients};
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
 use crate::publish::{PublishError, Publisher};
 
-/// A local object whose newest version some holders of earlier ones were not given.
+/// A local object whose newest version was not given to some holders of earlier ones, or to blocked or suspended hubs.
 pub(crate) struct HubsBehind {
     /// The best copy of the newest version. It may be withdrawn, or have lost its content.
     pub(in crate::publish) newest: ObjectRecord,
     /// The decision tables of that version's releases. Empty if they are lost.
     pub(in crate::publish) tables: Vec<ReleaseAudit>,
+    /// The other members that were not given that version.
+    lacking: BTreeSet<HubId>,
+    /// Those of them that hold an earlier one.
     pub(in crate::publish) holders: Vec<VersionHolders>,
 }
 
 impl HubsBehind {
-    /// Finds the hubs that were given an earlier version of a local object, but not its newest. `None` if there are
-    /// none.
+    /// Finds the hubs that are behind with a local object. `None` if there are none.
     pub(crate) fn find(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let catalog = &service.catalog;
         let records = load_own_versions(catalog, uuid)?;
         let (Some(oldest), Some(newest)) = (records.first(), records.last()) else { return Ok(None) };
 
         // An import withdraws its earlier version instead, and features distribute their internal objects themselves.
-        if oldest.object.version == newest.object.version
-            || catalog.formats.category(&newest.format) == FormatCategory::Internal
-            || catalog.is_imported(uuid)?
-        {
+        if catalog.formats.category(&newest.format) == FormatCategory::Internal || catalog.is_imported(uuid)? {
             return Ok(None);
         }
 
-        // Of the members that lack the newest version, only those that hold some version are behind.
         let copies = records.iter().filter(|copy| copy.object.version == newest.object.version);
         let (lacking, tables) = find_nonrecipients_and_release_tables(service, copies)?;
-        let holders = group_by_newest_version(service, &records, lacking)?;
-        if holders.is_empty() {
+        let mut holders = Vec::new();
+        if oldest.object.version < newest.object.version {
+            holders = group_by_newest_version(service, &records, lacking.clone())?;
+        }
+
+        let behind = Self { newest: newest.clone(), tables, lacking, holders };
+        if behind.holders.is_empty() && !behind.lacking.iter().any(|hub| behind.was_inactive_at_any_release(hub)) {
             return Ok(None);
         }
-        Ok(Some(Self { newest: newest.clone(), tables, holders }))
+        Ok(Some(behind))
     }
 
     /// The hubs that are owed the newest version or a "superseded" notice. It may include one that has its notice already.
     pub(crate) fn find_hubs_to_update(&self, service: &Publisher) -> Result<BTreeSet<HubId>, PublishError> {
         let uuid = &self.newest.object.uuid;
-        let mut owed = self.find_skipped_holders(&service.policy.current_engine());
+        let mut owed = self.find_skipped_hubs(&service.policy.current_engine());
 
         for holders in self.holders.iter().filter(|holders| holders.is_served) {
             // A notice is recorded for all its recipients together, which at first were those that could be reached.
@@ -71,13 +74,12 @@ impl HubsBehind {
         Ok(owed)
     }
 
-    /// The holders that lack the newest version only because they were blocked or suspended.
-    pub(in crate::publish) fn find_skipped_holders(&self, engine: &Engine) -> BTreeSet<HubId> {
+    /// The hubs that lack the newest version only because they were blocked or suspended.
+    pub(in crate::publish) fn find_skipped_hubs(&self, engine: &Engine) -> BTreeSet<HubId> {
         if self.newest.standing != ObjectStatus::Own {
             return BTreeSet::new();
         }
-        let hubs = self.holders.iter().flat_map(|holders| &holders.hubs);
-        hubs.filter(|hub| !self.find_classes_intended_for_hub(engine, hub).is_empty()).copied().collect()
+        self.lacking.iter().filter(|hub| !self.find_classes_intended_for_hub(engine, hub).is_empty()).copied().collect()
     }
 
     /// The classes of the newest version that a hub was given, or would have been given at that time had it been active.
