@@ -7,24 +7,21 @@ use flate2::read::MultiGzDecoder;
 use crate::error::LogError;
 
 const GZIP: &[u8] = b"\x1f\x8b";
-/// Formats whose values a scan would miss without noticing.
-const NOT_TEXT: [(&[u8], &str); 13] = [
+/// Formats that hide text, and in which a small file may lack the NUL bytes that give other formats away.
+const NOT_TEXT: [(&[u8], &str); 7] = [
     (GZIP, "compressed twice"),
     (b"PK\x03\x04", "a ZIP archive or an office document"),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd"),
     (b"\xfd7zXZ\0", "compressed with xz"),
     (b"BZh", "compressed with bzip2"),
     (b"\x04\x22\x4d\x18", "compressed with LZ4"),
-    (b"7z\xbc\xaf", "a 7-Zip archive"),
-    (b"Rar!", "a RAR archive"),
-    (b"ElfFile\0", "a binary Windows event log"),
-    (b"LPKSHHRH", "a binary journal of systemd"),
-    (b"\xd4\xc3\xb2\xa1", "a packet capture"),
-    (b"\x0a\x0d\x0d\x0a", "a packet capture"),
     (b"%PDF-", "a PDF document"),
 ];
 /// Bytes that tell the formats apart.
 const HEAD_BYTES: u64 = 8;
+/// Pairs of ASCII bytes in a row that are no UTF-16 text, and the same for pairs that end a line.
+const ASCII_PAIRS_MIN: usize = 32;
+const ASCII_PAIRS_IN_LINE_MIN: usize = 4;
 
 pub(crate) type Input<'r> = Box<dyn Read + 'r>;
 
@@ -51,7 +48,13 @@ impl<'r> LogText<'r> {
             [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => u16::from_be_bytes,
             _ => return Ok(Self { bytes, is_compressed }),
         };
-        let decoder = Utf16Decoder { input: BufReader::new(bytes), to_unit, odd_byte: None, text: Cursor::default() };
+        let decoder = Utf16Decoder {
+            input: BufReader::new(bytes),
+            to_unit,
+            odd_byte: None,
+            ascii_pairs: 0,
+            text: Cursor::default(),
+        };
         Ok(Self { bytes: Box::new(decoder), is_compressed })
     }
 }
@@ -68,6 +71,8 @@ struct Utf16Decoder<'r> {
     input: BufReader<Input<'r>>,
     to_unit: fn([u8; 2]) -> u16,
     odd_byte: Option<u8>,
+    /// How many of the last units in a row could be two ASCII characters.
+    ascii_pairs: usize,
     text: Cursor<Vec<u8>>,
 }
 
@@ -81,10 +86,19 @@ impl Read for Utf16Decoder<'_> {
 
             let mut text = String::with_capacity(bytes.len());
             for byte in bytes {
-                match self.odd_byte.take() {
-                    Some(first) => text.push(char::from_u32((self.to_unit)([first, *byte]).into()).unwrap_or(' ')),
-                    None => self.odd_byte = Some(*byte),
+                let Some(first) = self.odd_byte.take() else {
+                    self.odd_byte = Some(*byte);
+                    continue;
+                };
+
+                // ASCII that was appended to the log decodes to nonsense. A NUL makes its line count as unread.
+                let pair = [first, *byte];
+                let is_ascii = pair.iter().all(|byte| matches!(byte, b'\t'..=b'~'));
+                self.ascii_pairs = if is_ascii { self.ascii_pairs + 1 } else { 0 };
+                if self.ascii_pairs >= if pair.contains(&b'\n') { ASCII_PAIRS_IN_LINE_MIN } else { ASCII_PAIRS_MIN } {
+                    text.push('\0');
                 }
+                text.push(char::from_u32((self.to_unit)(pair).into()).unwrap_or(' '));
             }
 
             let length = bytes.len();

@@ -18,5 +18,5 @@ mod unescape;
 mod values;
 
 pub use error::LogError;
-pub use scanner::{LogScanner, LogStatistics};
+pub use scanner::{LogScanner, LogStatistics, find_values};
 pub use tally::Occurrences;

@@ -2,7 +2,7 @@
 
 use std::io::{ErrorKind, Read};
 
-use memchr::{memchr_iter, memrchr};
+use memchr::{memchr, memchr_iter, memrchr};
 
 use crate::error::LogError;
 use crate::input::LogText;
@@ -22,6 +22,8 @@ pub struct LogStatistics {
     pub invalid_lines: u64,
     /// Lines that are searched in pieces.
     pub long_lines: u64,
+    /// Lines with NUL bytes between their text, as in an archive, a database or another encoding. They may hide values.
+    pub unread_lines: u64,
 }
 
 /// Reads a log. Call [`Self::read_block`] until it returns `false`, and [`Self::settle`] the pending values in between and at
@@ -40,6 +42,7 @@ struct BlockSearch {
     /// Whether the last piece did not end its line.
     is_inside_line: bool,
     last_invalid_line: u64,
+    last_unread_line: u64,
     unescaped: Vec<u8>,
 }
 
@@ -95,6 +98,14 @@ impl<'r> LogScanner<'r> {
     }
 }
 
+/// The values in a short text, as a log check finds them in a line.
+pub fn find_values(text: &str) -> Vec<String> {
+    let mut values = Vec::new();
+    let mut collect = |value: &[u8], _| values.push(String::from_utf8_lossy(value).into_owned());
+    LineSearch::run(unescape(text.as_bytes(), &mut Vec::new()), true, &mut collect);
+    values
+}
+
 impl BlockSearch {
     fn search_lines(&mut self, text: &[u8], has_more: bool) {
         let mut start = 0;
@@ -123,10 +134,20 @@ impl BlockSearch {
             self.last_invalid_line = number;
         }
 
+        if has_inner_nul(piece) && self.last_unread_line != number {
+            self.statistics.unread_lines += 1;
+            self.last_unread_line = number;
+        }
+
         let line = unescape(piece, &mut self.unescaped);
         let mut count = |value: &[u8], position| self.tally.add(value, number, || cut_excerpt(piece, line, position));
         LineSearch::run(line, is_utf8, &mut count);
     }
+}
+
+/// NUL bytes around a line's text hide nothing. A rotation or a crash leaves them.
+fn has_inner_nul(line: &[u8]) -> bool {
+    memchr(0, line).is_some() && line.trim_ascii().split(|byte| *byte == 0).filter(|text| !text.is_empty()).count() > 1
 }
 
 fn is_damage(kind: ErrorKind) -> bool {

@@ -81,14 +81,14 @@ fn lines_are_counted_across_blocks_and_the_first_is_kept() {
     let found = scan(log.as_bytes());
     let hits = Vec::from_iter(found.hits.iter().map(|hit| (hit.lines, hit.first_line, hit.excerpt.as_str())));
     assert_eq!(hits, [(30_000, 2, "from 192.0.2.1 to 192.0.2.1"), (1, 30_002, "a.example")]);
-    assert_eq!(found.statistics, LogStatistics { lines: 30_002, invalid_lines: 0, long_lines: 0 });
+    assert_eq!(found.statistics, LogStatistics { lines: 30_002, ..LogStatistics::default() });
 }
 
 #[test]
 fn invalid_bytes_and_long_lines_are_counted_and_searched() {
     let long = String::from_iter((0..60_000).map(|number| format!("h{number}.example ")));
     let found = scan(&[b"caf\xe9 \xffa.example\0\0\n", long.as_bytes(), b"\nb.example\n"].concat());
-    assert_eq!(found.statistics, LogStatistics { lines: 3, invalid_lines: 1, long_lines: 1 });
+    assert_eq!(found.statistics, LogStatistics { lines: 3, invalid_lines: 1, long_lines: 1, unread_lines: 0 });
     assert_eq!(found.values.len(), 60_002);
     assert!(found.values[1..=60_000].iter().eq(long.split_whitespace()));
     assert!(found.hits[30_001].excerpt.contains("h30000.example"));
@@ -118,8 +118,8 @@ fn a_cut_off_archive_is_an_error_after_its_whole_values() {
 }
 
 #[test]
-fn other_archives_and_binary_logs_are_refused() {
-    for file in [b"PK\x03\x04....".to_vec(), gzip(b"ElfFile\0...."), gzip(&gzip(b"a.example"))] {
+fn other_archives_and_documents_are_refused() {
+    for file in [b"PK\x03\x04....".to_vec(), gzip(b"%PDF-1.7"), gzip(&gzip(b"a.example"))] {
         assert!(matches!(LogScanner::open(Box::new(file.as_slice())), Err(LogError::NotText(_))));
     }
 }
@@ -129,4 +129,27 @@ fn overlapping_urls_cost_little_and_hide_no_host() {
     let line = format!("a.example {} b.example", "=/x".repeat(1_300));
     let values = scan(line.as_bytes()).values;
     assert!(values.concat().len() < 20 * line.len() && values.ends_with(&["b.example".to_owned()]));
+}
+
+#[test]
+fn what_is_not_text_counts_as_unread() {
+    let ascii = b"query a.example\n".as_slice();
+    let utf16 = Vec::from_iter("query b.example\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+    let tar_header = [b"log/a.log.2.gz".as_slice(), &[0; 86], b"0000644\0"].concat();
+    for (name, log) in [
+        ("archive", gzip(&[tar_header, gzip(ascii)].concat())),
+        ("UTF-16 after ASCII", [ascii, &utf16].concat()),
+        ("ASCII after UTF-16", [&utf16, ascii].concat()),
+        ("gzip after ASCII", [ascii, &gzip(ascii)].concat()),
+        ("database", b"SQLite format 3\0\x10\0\x01\x01".to_vec()),
+        ("event log", b"ElfFile\0\0\0\x01".to_vec()),
+    ] {
+        assert!(scan(&log).statistics.unread_lines > 0, "{name}");
+    }
+}
+
+#[test]
+fn the_nul_bytes_of_a_rotation_or_crash_hide_nothing() {
+    let found = scan(&[&[0; 600_000][..], b"query a.example\n\0\0\0query b.example\0\r\n"].concat());
+    assert_eq!((found.values.join(" ").as_str(), found.statistics.unread_lines), ("a.example b.example", 0));
 }

@@ -33,6 +33,8 @@ pub struct LogReport {
     pub invalid_lines: u64,
     /// Lines that were searched in pieces.
     pub long_lines: u64,
+    /// Lines that are not text, and so may hide values.
+    pub unread_lines: u64,
     /// Why the log was not checked to its end. The other fields cover the part before.
     pub error: Option<String>,
 }
@@ -68,11 +70,19 @@ pub fn check_log(log: Box<dyn Read + '_>, look_up: BatchLookup<'_>) -> LogReport
     let mut check = LogCheck { look_up, report: LogReport::default(), positions: HashMap::new() };
     let error = check.scan(&mut scanner).err();
 
-    let LogStatistics { lines, invalid_lines, long_lines } = scanner.statistics();
+    let LogStatistics { lines, invalid_lines, long_lines, unread_lines } = scanner.statistics();
     let hits = scanner.into_hits().into_iter();
     let occurrences =
         hits.map(|hit| LogOccurrence { lines: hit.lines, first_line: hit.first_line, excerpt: hit.excerpt });
-    LogReport { occurrences: occurrences.collect(), lines, invalid_lines, long_lines, error, ..check.report }
+    LogReport {
+        occurrences: occurrences.collect(),
+        lines,
+        invalid_lines,
+        long_lines,
+        unread_lines,
+        error,
+        ..check.report
+    }
 }
 
 impl LogCheck<'_> {
@@ -148,6 +158,22 @@ impl LogReport {
     /// The values that call for action.
     pub fn list_hits(&self) -> impl Iterator<Item = &LookupRow> {
         self.known.values.iter().filter(|row| row.verdict.is_hit())
+    }
+
+    /// The result in words if there is no hit. It claims nothing about what was not searched.
+    pub fn describe_absence(&self) -> &'static str {
+        match (&self.error, self.unread_lines) {
+            (Some(_), _) => "No hit before the error",
+            (None, 0) => "No hit",
+            (None, _) => "Not fully searched",
+        }
+    }
+
+    /// Says which part of the log may hide values, if any.
+    pub fn describe_unread(&self) -> Option<String> {
+        let lines = format_count_with_noun(self.unread_lines, "line");
+        let remedy = "unpack the file, or export it as text in one encoding";
+        (self.unread_lines > 0).then(|| format!("binary data or another encoding may hide values in {lines}; {remedy}"))
     }
 
     /// Says how much was read, and which lines were unusual.

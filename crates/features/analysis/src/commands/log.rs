@@ -16,6 +16,7 @@ use super::related::format_reporter;
 use crate::control::{SIGHTINGS_ROUTE, VALUES_ROUTE};
 use crate::groups::{ReportGroup, group_by_report};
 use crate::logs::{LogReport, check_log};
+use crate::lookup::RED_NOT_SEARCHED;
 use crate::sightings::{SightingRequest, SightingResponse};
 
 /// The text shows this many reports in each section, and values of each report. JSON has all.
@@ -71,7 +72,7 @@ pub(super) fn check_log_file(
         return Err(CommandError::input_error(path, cause, hint));
     }
 
-    Ok(match (has_hits, result.report.known.incomplete) {
+    Ok(match (has_hits, result.report.known.incomplete || result.report.unread_lines > 0) {
         (true, _) => ExitCode::Ok,
         (false, false) => ExitCode::NotFound,
         (false, true) => ExitCode::Integrity,
@@ -102,11 +103,16 @@ fn format_result(LogOutput { report, sightings }: &LogOutput) -> String {
 
     let hit_count = report.list_hits().count();
     let mut text = match hit_count {
-        0 if report.error.is_some() => "No hit before the error.".to_owned(),
-        0 => "No hit.".to_owned(),
+        0 => format!("{}.", report.describe_absence()),
         _ => format!("{} from {}.", pluralise_count(hit_count, "hit"), pluralise_count(hits.len(), "report")),
     };
     text += &format!(" {}\n", report.describe_extent());
+    if hit_count == 0 {
+        text += &format!("{RED_NOT_SEARCHED}\n");
+    }
+    if let Some(unread) = report.describe_unread() {
+        text += &format!("INCOMPLETE: {unread}\n");
+    }
     if report.known.incomplete {
         text += "INCOMPLETE: this hub cannot read some of its objects; `cresset doctor` says what to do\n";
     }
