@@ -176,7 +176,7 @@ async fn load_event_to_correct(viewer: &Viewer, form: &FormFields) -> Result<Opt
     viewer.read(move |reader| StoredEvent::load(&context, reader, &id)).await.map(Some)
 }
 
-/// Adds an error to the form for an outdated version, an empty value, or a pasted text of which nothing is picked.
+/// Adds an error to the form for an outdated version, an invalid value, or a pasted text of which nothing is picked.
 fn validate_edits(
     form: &mut FormFields,
     stored: Option<&StoredEvent>,
@@ -189,8 +189,8 @@ fn validate_edits(
             "The event has changed since you opened it. Copy what you typed, and start again from its page.",
         );
     }
-    if rows.iter().any(|row| row.value.is_empty() && !row.is_removed) {
-        form.add_error("", "A value is empty. Fill it in, or tick Remove.");
+    for (number, row) in (1..).zip(rows).filter(|(_, row)| row.is_invalid && !row.is_removed) {
+        form.add_error("", format!("Value {number} is not a valid `{}`. Correct it, or tick Remove.", row.kind));
     }
     if pasted.is_some_and(|pasted| !pasted.values.iter().any(|value| value.is_picked)) {
         form.add_error("text", "Pick at least one of its values, or remove the text.");

@@ -3,6 +3,7 @@
 use cresset_alerts::cases::DESCRIPTION_REPORT;
 use cresset_interop::alert::{TEXT_CHARS_MAX, TITLE_CHARS_MAX};
 use cresset_interop::misp::server::is_true;
+use cresset_interop::observable::plain_value;
 use cresset_interop::typed_time;
 use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_ui::FormFields;
@@ -37,6 +38,8 @@ pub(super) struct AttributeRow {
     pub(super) comment: String,
     pub(super) is_detected: bool,
     pub(super) is_removed: bool,
+    /// Whether its value was changed to one that does not fit its type.
+    pub(super) is_invalid: bool,
 }
 
 impl EventHeader {
@@ -204,9 +207,17 @@ impl AttributeRow {
                 strip_line_breaks(read_string(attribute, key))
             }
         };
+
+        // A value that was not touched stays as it is, even if it was imported defanged or invalid.
+        let kind = read_string(attribute, "type").to_owned();
+        let typed = text("value");
+        let is_changed = typed != strip_line_breaks(read_string(attribute, "value"));
+        let plain = if is_changed { plain_value(&kind, &typed) } else { Some(typed.clone()) };
+
         Self {
-            kind: read_string(attribute, "type").to_owned(),
-            value: text("value"),
+            kind,
+            is_invalid: plain.is_none(),
+            value: plain.unwrap_or(typed),
             comment: text("comment"),
             is_detected: if is_sent { form.has("detect", &uuid) } else { is_for_detection(attribute) },
             is_removed: form.has("remove", &uuid),
@@ -374,6 +385,21 @@ mod tests {
         assert_eq!(event["Object"], json!([{ "timestamp": "100", "Attribute": [] }]));
         assert_eq!(list_tag_names(&event), ["tlp:clear", "phishing", "misp-galaxy:threat-actor=\"Grey Heron\""]);
         assert_eq!((&event["Tag"][1], &event["threat_level_id"]), (&stored()["Tag"][1], &json!("2")));
+    }
+
+    #[test]
+    fn a_corrected_value_is_refanged_and_must_fit_its_type() {
+        for (uuid, typed, value, is_invalid) in [
+            ("a", "Lure[.]example", "lure.example", false),
+            ("a", "lure example", "lure example", true),
+            ("c", "192.0.2[.]30", "192.0.2.30", false),
+            ("c", "192.0.2.300", "192.0.2.300", true),
+            ("c", "", "", true),
+        ] {
+            let form = FormFields::default().with_value("row", uuid).with_value(&format!("value-{uuid}"), typed);
+            let row = AttributeRow::list_from_event(&stored(), &form).into_iter().find(|row| row.uuid == uuid).unwrap();
+            assert_eq!((row.value.as_str(), row.is_invalid), (value, is_invalid));
+        }
     }
 
     #[test]
