@@ -17,7 +17,7 @@ pub mod logs;
 pub mod lookup;
 mod mention;
 pub mod pages;
-mod pasted;
+pub mod pasted;
 pub mod profile;
 pub mod reference;
 pub mod related;
@@ -26,7 +26,7 @@ mod routes;
 mod row;
 pub mod saved;
 pub mod search;
-mod sightings;
+pub mod sightings;
 mod source_section;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Bulk look-up: reports which values of a list are known.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -14,8 +14,7 @@ use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError, quote_input};
 use crate::export::{ResultExportFormat, format_csv_row};
-pub use crate::pasted::extract_values;
-use crate::pasted::{extract_line_values, strip_key, take_distinct};
+use crate::pasted::{find_line_values, read_value};
 use crate::resolve::{
     Blocking, Finding, Holder, IndirectMatch, ProfileVerdict, Resolution, explain_benign, resolve_values,
 };
@@ -26,6 +25,8 @@ use crate::row::ObjectRow;
 pub const VALUES_MAX: usize = 10_000;
 /// Maximum size of a list, in bytes.
 pub const LIST_BYTES_MAX: usize = 4 << 20;
+/// What a command says if it has found nothing.
+pub const RED_NOT_SEARCHED: &str = "TLP:RED is not searched here; cleared persons can search it in the console.";
 
 /// Budget of counted objects per request. Each value gets an equal share, clamped to `OBJECTS_MIN..=OBJECTS_MAX`.
 const OBJECTS_SHARED: usize = 100_000;
@@ -112,28 +113,38 @@ pub struct ValueReport {
     pub comment: Option<String>,
 }
 
+/// The distinct values of a request.
+#[derive(Debug, Default)]
+struct ListedValues {
+    values: Vec<String>,
+    /// Lines that contain values, but may be one themselves, such as a path. They get a row only if an object has them.
+    whole_lines: Vec<String>,
+}
+
 /// Looks up each value of a list. Blocks. `reader` must be created with the request's [`output`](crate::export::select_output_target).
 pub fn look_up_values(
     context: &GatewayContext,
     reader: &Reader<'_>,
     request: &LookupRequest,
 ) -> Result<LookupTable, AnalysisError> {
-    let values = request.collect_and_validate_values()?;
+    let ListedValues { mut values, whole_lines } = request.collect_and_validate_values()?;
     let reader = reader.for_unmarked_output();
 
     // The values share one budget of objects: the longer the list, the fewer are counted for each.
     let limit = (OBJECTS_SHARED / values.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
-    let sought = Vec::from_iter(values.iter().map(|value| strip_key(value).to_owned()));
+    let listed = values.len();
+    let sought = Vec::from_iter(values.iter().map(|value| read_value(value)).chain(whole_lines.iter().cloned()));
+    values.extend(whole_lines);
     let resolutions = resolve_values(context, &reader, &sought, limit)?;
 
     let guard = context.publisher.benign().get_or_rebuild_guard();
     let mut table = LookupTable { incomplete: context.access.has_unreadable_objects(), ..LookupTable::default() };
-    for (value, resolution) in values.into_iter().zip(resolutions) {
-        if request.known_only && resolution.finding.is_none() {
+    for (position, ((value, sought), resolution)) in values.into_iter().zip(&sought).zip(resolutions).enumerate() {
+        if (request.known_only && resolution.finding.is_none()) || (position >= listed && !resolution.has_own_objects) {
             continue;
         }
 
-        let benign = explain_benign(&guard, &reader, strip_key(&value), false);
+        let benign = explain_benign(&guard, &reader, sought, false);
         let row = table.build_row(&reader, resolution)?;
         table.values.push(LookupRow { value, benign, ..row });
     }
@@ -169,20 +180,39 @@ fn count_reports(reader: &Reader<'_>, findings: &[Rc<Finding>]) -> Result<Lookup
 }
 
 impl LookupRequest {
-    fn collect_and_validate_values(&self) -> Result<Vec<String>, QueryError> {
+    fn collect_and_validate_values(&self) -> Result<ListedValues, QueryError> {
         let field = if self.text.is_empty() { "values" } else { "text" };
         if self.text.len() + self.values.iter().map(String::len).sum::<usize>() > LIST_BYTES_MAX {
             return Err(QueryError::new(field, format!("it has more than {} MiB; split it", LIST_BYTES_MAX >> 20)));
         }
-        let given = self.values.iter().map(|value| value.trim().to_owned());
-        let values = take_distinct(given.chain(self.text.lines().flat_map(extract_line_values)), VALUES_MAX + 1);
+
+        let mut values = Vec::from_iter(self.values.iter().map(|value| value.trim().to_owned()));
+        let mut whole_lines = Vec::new();
+        for line in self.text.lines().map(|line| line.trim().trim_end_matches([',', ';']).to_owned()) {
+            let found = find_line_values(&line);
+            if found.is_empty() {
+                values.push(line);
+                continue;
+            }
+
+            if is_plain_text_value(&line) || line.contains([' ', ',', ';']) {
+                whole_lines.push(line);
+            }
+            values.extend(found);
+        }
+
+        let mut seen = HashSet::new();
+        for list in [&mut values, &mut whole_lines] {
+            list.retain(|value| !value.is_empty() && seen.insert(value.clone()));
+        }
+        whole_lines.truncate(VALUES_MAX);
         match values.get(VALUES_MAX) {
             Some(beyond) => {
                 let reason = format!("it has more than {VALUES_MAX} values; split it before {}", quote_input(beyond));
                 Err(QueryError::new(field, reason))
             }
             None if values.is_empty() => Err(QueryError::new(field, "the list has no value; give at least one")),
-            None => Ok(values),
+            None => Ok(ListedValues { values, whole_lines }),
         }
     }
 }
@@ -287,7 +317,7 @@ mod tests {
             values: (0..count).map(|n| format!("host{n}.example")).collect(),
             ..LookupRequest::default()
         };
-        assert_eq!(list(VALUES_MAX).collect_and_validate_values().unwrap().len(), VALUES_MAX);
+        assert_eq!(list(VALUES_MAX).collect_and_validate_values().unwrap().values.len(), VALUES_MAX);
         assert!(
             list(VALUES_MAX + 2).collect_and_validate_values().unwrap_err().reason.ends_with("`host10000.example`")
         );

@@ -1,8 +1,7 @@
 //! Extracts query values from an input line. Users paste spreadsheet rows, which would never match if queried as one string.
 
-use cresset_interop::observable::{KeyRange, Observable, SearchValue, in_text, readings};
-
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
+use cresset_analysis::pasted::{find_line_values, may_be_file_name, split_cells, strip_port};
+use cresset_interop::observable::{KeyRange, Observable, SearchValue, readings};
 
 /// Why a line cannot be queried as exact values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,60 +20,38 @@ pub(crate) fn extract_values(line: &str) -> Result<Vec<Observable>, InexactValue
     // Strip a trailing comment.
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
     let cells = split_cells(line);
-    let (indicators, texts) = partition_into_indicators_and_texts(&cells)?;
-
-    // If one cell is an indicator, assume that the text cells are its type, date or comment.
-    let is_row = cells.len() > 1 && !indicators.is_empty();
-    let mut values = indicators;
-
-    // The whole line may be one URL or text that contains separators.
-    if cells.len() > 1 {
-        let whole_line = infer_observable(line);
-        if !is_row || matches!(whole_line, Observable::Url(_)) {
-            values.push(whole_line);
+    for cell in cells.iter().filter(|cell| matches!(infer_observable(cell), Observable::Text(_))) {
+        if is_address_range(cell) {
+            return Err(InexactValue::Network);
+        }
+        if is_wildcard(cell, cells.len() == 1) {
+            return Err(InexactValue::Wildcard);
         }
     }
 
-    if !is_row {
-        values.extend(texts);
+    // A holder offers the host with each of its ports, so the host matches whichever was seen.
+    let mut values = Vec::from_iter(find_line_values(line).iter().map(|value| strip_port(infer_observable(value))));
+    if values.iter().any(|value| matches!(value, Observable::Network(_))) {
+        return Err(InexactValue::Network);
+    }
+
+    // The whole line may be one text, path or URL that contains separators. Otherwise its text cells are types or comments.
+    let whole = infer_observable(line);
+    if values.is_empty() {
+        values.extend((cells.len() > 1).then_some(whole));
+        values.extend(cells.iter().map(|cell| infer_observable(cell)));
+    } else if !values.contains(&whole) && may_be_one_value(line, &whole, cells.len()) {
+        values.push(whole);
     }
     Ok(values)
 }
 
-/// Sorts cells into indicators and texts. Only exact values can be matched, so ranges, wildcards and networks are refused.
-fn partition_into_indicators_and_texts(cells: &[String]) -> Result<(Vec<Observable>, Vec<Observable>), InexactValue> {
-    let mut indicators = Vec::new();
-    let mut texts = Vec::new();
-    for cell in cells {
-        match infer_observable(cell) {
-            Observable::Text(_) if is_address_range(cell) => return Err(InexactValue::Network),
-            Observable::Text(_) if is_wildcard(cell, cells.len() == 1) => return Err(InexactValue::Wildcard),
-            text @ Observable::Text(_) => {
-                indicators.extend(in_text(cell));
-                texts.push(text);
-            }
-            indicator => indicators.push(indicator),
-        }
+fn may_be_one_value(line: &str, whole: &Observable, cells: usize) -> bool {
+    match whole {
+        Observable::Url(_) => line.contains([',', ';', ' ']),
+        Observable::Text(_) => cells == 1 && may_be_file_name(line),
+        _ => false,
     }
-
-    if indicators.iter().any(|found| matches!(found, Observable::Network(_))) {
-        return Err(InexactValue::Network);
-    }
-    Ok((indicators, texts))
-}
-
-/// The cells that are not empty, without the quotation marks around them.
-fn split_cells(line: &str) -> Vec<String> {
-    let mut is_quoted = false;
-    let cells = line.split(|c: char| {
-        is_quoted ^= c == '"';
-        !is_quoted && SEPARATORS.contains(&c)
-    });
-    let unquoted = |cell: &str| match cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        Some(inside) => inside.replace("\"\"", "\""),
-        None => cell.to_owned(),
-    };
-    cells.map(|cell| unquoted(cell.trim())).filter(|cell| !cell.trim().is_empty()).collect()
 }
 
 fn is_address_range(text: &str) -> bool {
@@ -104,6 +81,10 @@ mod tests {
             "ip;203.0.113[.]7;02.11.2026",
             "\"203.0.113.7\"",
             "203.0.113.7;;",
+            "1. c2 at 203.0.113.7",
+            "203.0.113.7:443",
+            "outside:203.0.113.7/443",
+            "DST=203.0.113.7 DPT=443",
             "203.0.113.7\tc2 server",
             "203.0.113.7 # seen at evil.example",
         ] {
@@ -118,7 +99,7 @@ mod tests {
     fn an_ambiguous_line_asks_for_each_reading() {
         assert_eq!(asked("https://evil.example/a,b"), ["https://evil.example/a", "https://evil.example/a,b"]);
         assert_eq!(asked("My Mutex,mutex"), ["my mutex,mutex", "my mutex", "mutex"]);
-        assert_eq!(asked("c2 at 203.0.113.7"), ["203.0.113.7", "c2 at 203.0.113.7"]);
+        assert_eq!(asked("my loader.exe"), ["loader.exe", "my loader.exe"]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_alerts::{AlertAuthor, MessageForm, MessageKind};
+use cresset_analysis::pasted::{read_value, strip_port};
 use cresset_hub::access::{AccessAction, AccessService, Query, Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
 use cresset_interop::alert::TEXT_CHARS_MAX;
@@ -88,7 +89,9 @@ impl MatchingService {
         let hub = self.find_hub(&form.to)?;
         let holder = hub.to_string();
         let question = self.load_plaintext(&query)?.ok_or_else(unknown_query_error)?;
-        let observable = infer_observable(form.value.trim());
+        let typed = infer_observable(&read_value(form.value.trim()));
+        let is_asked = question.values.iter().any(|value| value.key == typed.key());
+        let observable = if is_asked { typed } else { strip_port(typed) };
 
         // A typo must not reveal a value to a hub that does not already have it.
         let Some(position) = find_matched_value_position(&query, &question, &observable.key(), &holder) else {

@@ -12,6 +12,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
+use cresset_analysis::pasted::read_value;
 use cresset_analysis::{MESSAGE_TITLE, ObservedPeriod};
 use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_hub::access::{AccessService, ObjectTimes};
@@ -103,7 +104,8 @@ impl ValueSearchService {
     /// Finds the newest objects that contain each value, and the hubs that reported it. Blocks the thread.
     fn find_objects_containing_values(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
         let limit = request.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
-        let sought: Vec<SearchValue> = request.values.iter().map(|value| SearchValue::read(value)).collect();
+        let sought: Vec<SearchValue> =
+            request.values.iter().map(|value| SearchValue::read(&read_value(value))).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
         let any_of = terms.concat();
 

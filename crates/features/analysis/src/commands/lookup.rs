@@ -14,7 +14,7 @@ use super::log::check_log_file;
 use super::related::{format_object_title, format_reporter};
 use crate::control::{LAYER_ROUTE, PROFILE_ROUTE};
 use crate::layer::LayerRequest;
-use crate::lookup::is_plain_text_value;
+use crate::lookup::{RED_NOT_SEARCHED, is_plain_text_value};
 use crate::profile::{EntityProfile, ProfileRequest, ProfileVerdict, SubjectProfile};
 
 /// The text shows this many topics of a kind.
@@ -72,8 +72,11 @@ pub fn run_lookup_command(client: &ControlClient, arguments: &LookupArguments, o
     let request = ProfileRequest { value, tag, topic, name, limit };
     let profile: SubjectProfile = client.post(PROFILE_ROUTE, &AccountScopedRequest { account, request })?;
     output.print(&profile, format_profile);
-    if is_name && profile.verdict == ProfileVerdict::Unknown && !output.json {
-        eprintln!("hint: to find a name in titles, texts and synonyms, use `cresset lookup --name WORDS`");
+    if profile.verdict == ProfileVerdict::Unknown && !output.json {
+        eprintln!("{RED_NOT_SEARCHED}");
+        if is_name {
+            eprintln!("hint: to find a name in titles, texts and synonyms, use `cresset lookup --name WORDS`");
+        }
     }
 
     Ok(match (profile.verdict, profile.coverage.incomplete) {

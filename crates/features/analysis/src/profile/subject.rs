@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::QueryError;
-use crate::pasted::strip_key;
+use crate::pasted::read_value;
 use crate::reference::{NAMED_KINDS, ReferenceCatalogue};
 
 /// Maximum length of a value, tag or topic.
@@ -46,7 +46,9 @@ pub(super) enum ProfileSubject {
 impl ProfileSubject {
     pub(super) fn from_request(request: &ProfileRequest) -> Result<Self, QueryError> {
         match (&request.value, &request.tag, &request.topic, &request.name) {
-            (Some(value), None, None, None) => Ok(Self::from_value(strip_key(trim_and_check_length("value", value)?))),
+            (Some(value), None, None, None) => {
+                Ok(Self::from_value(&read_value(trim_and_check_length("value", value)?)))
+            }
             (None, Some(tag), None, None) => Ok(Self::Tag(trim_and_check_length("tag", tag)?.to_owned())),
             (None, None, Some(topic), None) => {
                 Topic::parse(trim_and_check_length("topic", topic)?).map(Self::Topic).ok_or_else(|| {

@@ -8,6 +8,7 @@ use cresset_cli::period::{self, Period};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Query, ScanDirection, SearchTerm, TimelineQuery};
 use cresset_interop::alert::SECTORS;
+use cresset_interop::observable::Observable;
 use cresset_interop::short_name;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{HubId, UnixSeconds};
@@ -15,10 +16,11 @@ use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::text::CONDITIONS_MAX;
+use super::text::{CONDITIONS_MAX, build_value_condition};
 use crate::error::QueryError;
 use crate::export::ResultExportFormat;
 use crate::lookup::detect_type_and_search_terms;
+use crate::pasted::read_value;
 use crate::reference::ReferenceCatalogue;
 
 /// Default number of hits per page.
@@ -141,7 +143,7 @@ impl SearchRequest {
 
     /// Parses the groups of terms that must all match. Each value and topic is a group, while any one sector is enough.
     fn parse_term_groups(&self, catalogue: &ReferenceCatalogue) -> Result<Vec<Vec<SearchTerm>>, QueryError> {
-        let mut groups = parse_entries("values", &self.values, |value| Ok(detect_type_and_search_terms(value).1))?;
+        let mut groups = parse_entries("values", &self.values, |value| Ok(list_value_terms(value)))?;
         groups.extend(parse_entries("topics", &self.topics, |text| {
             parse_topic(text).map(|topic| catalogue.build_search_terms(&topic))
         })?);
@@ -158,6 +160,15 @@ impl SearchRequest {
             Some(limit @ 1..=HITS_MAX) => Ok(limit),
             Some(limit) => Err(QueryError::unexpected_value("limit", &limit.to_string(), format!("1 to {HITS_MAX}"))),
         }
+    }
+}
+
+/// The terms of a value or tag. A value with a port also finds its host.
+fn list_value_terms(typed: &str) -> Vec<SearchTerm> {
+    let value = read_value(typed);
+    match Observable::read(&value) {
+        Observable::Service(..) => build_value_condition(&value).to_search_terms(None),
+        _ => detect_type_and_search_terms(&value).1,
     }
 }
 

@@ -11,19 +11,24 @@ use cresset_hub::access::{
     VisibleObject,
 };
 use cresset_hub::catalog::PREFIX_CHARS_INDEXED;
+use cresset_interop::observable::SearchValue;
 use cresset_provenance::StoreError;
 
 use super::cursor::MatchMode;
 use super::page::ObjectSearchHit;
 use super::request::SearchRequest;
 use super::snippet::Snippet;
-use super::text::{self, SearchTextCondition};
+use super::text::{self, CONDITIONS_MAX, SearchTextCondition, TEXT_BYTES_MAX};
 use crate::error::{AnalysisError, QueryError};
+use crate::pasted::find_typed_values;
 use crate::reference::{ReferenceCatalogue, ReferenceStore};
+use crate::resolve::resolve_values;
 use crate::row::ObjectRow;
 
 /// Maximum number of candidate objects examined to decide whether a prefix search would match.
 const SIMILAR_MAX: usize = 200;
+/// Objects that decide by which host or parent domain a value is known.
+const RESOLVED_OBJECTS_MAX: usize = 100;
 
 /// A parsed request, and the reader that runs it.
 pub(crate) struct ObjectScan<'s, 'a> {
@@ -45,12 +50,16 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         reader: &Reader<'a>,
         request: &'s SearchRequest,
     ) -> Result<Self, AnalysisError> {
+        let catalogue = ReferenceStore::new(context).load_catalogue()?;
+        let mut conditions = parse_values_or_words(context, reader, &request.text)?;
+        text::add_names_of_several_words(&mut conditions, |name| catalogue.find_entity_by_name(name).is_some());
+
         Ok(Self {
             context,
             reader: reader.clone(),
             request,
-            conditions: text::parse_search_text(&request.text)?,
-            catalogue: ReferenceStore::new(context).load_catalogue()?,
+            conditions,
+            catalogue,
             skipped_catalogues: RefCell::default(),
         })
     }
@@ -212,4 +221,29 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
         }
         terms
     }
+}
+
+/// Parses the search text. A value or a pasted line finds any of its values, and the host or parent domain by which each is known.
+fn parse_values_or_words(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    typed: &str,
+) -> Result<Vec<Vec<SearchTextCondition>>, AnalysisError> {
+    let values = if typed.len() <= TEXT_BYTES_MAX { find_typed_values(typed) } else { Vec::new() };
+    if values.is_empty() || typed.ends_with('*') {
+        return Ok(text::parse_search_text(typed)?);
+    }
+    if values.len() > CONDITIONS_MAX {
+        return Err(QueryError::new(
+            "text",
+            format!("it has more than {CONDITIONS_MAX} values; look up a list instead"),
+        )
+        .into());
+    }
+
+    let resolutions = resolve_values(context, reader, &values, RESOLVED_OBJECTS_MAX)?;
+    let wider = resolutions.into_iter().filter_map(|resolution| resolution.matched);
+    let wider =
+        wider.map(|matched| SearchTextCondition::Fixed(vec![SearchTerm::Value(SearchValue::read(&matched.value))]));
+    Ok(vec![values.iter().map(|value| text::build_value_condition(value)).chain(wider).collect()])
 }

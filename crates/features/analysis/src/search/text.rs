@@ -8,6 +8,7 @@ use cresset_interop::words::Phrase;
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::error::QueryError;
+use crate::pasted::{read_value, strip_port};
 
 /// Maximum number of words, phrases and values in the search text, and of entries in each list field.
 pub const CONDITIONS_MAX: usize = 64;
@@ -17,6 +18,8 @@ pub const TEXT_BYTES_MAX: usize = 8 << 10;
 /// Includes the typographic quotes that word processors insert.
 const QUOTES: [char; 4] = ['"', '“', '”', '„'];
 const OR: &str = "OR";
+/// Words in a row that are tried as the name of an actor or malware.
+const NAME_WORDS_MAX: usize = 4;
 
 /// A byte offset in the text, and what is wrong there.
 type SyntaxError = (usize, String);
@@ -28,6 +31,8 @@ pub(super) enum SearchTextCondition {
     Plain(Phrase),
     /// Alternative terms, any of which may match.
     Fixed(Vec<SearchTerm>),
+    /// The name that a word forms with its neighbours. Only the catalogues have terms for it.
+    Name(String),
 }
 
 impl SearchTextCondition {
@@ -37,6 +42,7 @@ impl SearchTextCondition {
         let phrase = match self {
             Self::Plain(phrase) => phrase,
             Self::Fixed(terms) => return terms.clone(),
+            Self::Name(_) => return Vec::new(),
         };
         let words = part_chars.map_or_else(|| phrase.clone(), |chars| phrase.to_prefix(chars));
         let part = (phrase.words().count() == 1).then(|| HeadlineQuery::Words(phrase.clone()));
@@ -46,6 +52,9 @@ impl SearchTextCondition {
 
     /// Its words, if they may be the whole name of an actor or malware.
     pub(super) fn to_entity_name(&self) -> Option<String> {
+        if let Self::Name(name) = self {
+            return Some(name.clone());
+        }
         self.to_search_terms(None).iter().find_map(|term| match term {
             SearchTerm::Words(phrase) if !phrase.is_prefix() => Some(Vec::from_iter(phrase.words()).join(" ")),
             _ => None,
@@ -66,6 +75,42 @@ pub(super) fn parse_search_text(text: &str) -> Result<Vec<Vec<SearchTextConditio
         let position = text.char_indices().take_while(|(start, _)| *start < at).count() + 1;
         QueryError { field: "text", position: Some(position), reason }
     })
+}
+
+/// The condition for a value, which also finds its host under any other port or none.
+pub(super) fn build_value_condition(value: &str) -> SearchTextCondition {
+    let observable = Observable::read(value);
+    let mut terms = vec![SearchTerm::Value(SearchValue::read(value))];
+    match observable {
+        // By value only. That also finds mentions in text, and as words these would be just common numbers.
+        Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) | Observable::Text(_) => {}
+        Observable::Service(..) => {
+            terms.push(SearchTerm::Value(SearchValue::read(&strip_port(observable).to_string())))
+        }
+        // Both ways: `Node.js`, for example, is both a domain and a product name.
+        _ => terms.extend(Phrase::of(value).map(SearchTerm::Words)),
+    }
+    SearchTextCondition::Fixed(terms)
+}
+
+/// Lets each run of words that `is_name` accepts also match as that name, as if it were in quotes.
+pub(super) fn add_names_of_several_words(groups: &mut [Vec<SearchTextCondition>], is_name: impl Fn(&str) -> bool) {
+    let words = Vec::from_iter(groups.iter().map(|group| match group.as_slice() {
+        [condition] => condition.to_entity_name(),
+        _ => None,
+    }));
+
+    for length in 2..=NAME_WORDS_MAX {
+        for (start, run) in words.windows(length).enumerate() {
+            let Some(run) = run.iter().cloned().collect::<Option<Vec<_>>>() else { continue };
+            let name = run.join(" ");
+            if is_name(&name) {
+                for group in groups.iter_mut().skip(start).take(length) {
+                    group.push(SearchTextCondition::Name(name.clone()));
+                }
+            }
+        }
+    }
 }
 
 /// Cuts the text at spaces outside quotes. Each part comes with its byte offset.
@@ -206,10 +251,9 @@ fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondit
     }
 
     // Refuse a `*` inside ordinary text. In a value such as a URL, it is just a character.
-    let observable = Observable::read(bare);
-    if matches!(observable, Observable::Text(_))
-        && let Some(at) = find_inner_asterisk(part)
-    {
+    let value = read_value(bare);
+    let is_text = matches!(Observable::read(&value), Observable::Text(_));
+    if is_text && let Some(at) = find_inner_asterisk(part) {
         return Err((at, "`*` can only end a word, as in `ransom*`; remove it here".to_owned()));
     }
 
@@ -217,25 +261,18 @@ fn parse_phrase_condition(part: &str, phrase: Phrase) -> Result<SearchTextCondit
         // `usize::MAX` keeps the prefix at the length that the user typed.
         return Ok(SearchTextCondition::Fixed(vec![SearchTerm::Words(phrase.to_prefix(usize::MAX))]));
     }
-    Ok(build_word_or_value_condition(part, phrase, &observable))
-}
+    if !is_text {
+        return Ok(build_value_condition(&value));
+    }
 
-/// Chooses the index terms for a `part` without a final `*`. An ordinary, unquoted word stays `Plain`, so that it can
-/// be retried as a prefix.
-fn build_word_or_value_condition(part: &str, phrase: Phrase, observable: &Observable) -> SearchTextCondition {
-    let value_term = || SearchTerm::Value(SearchValue::read(part.trim_matches(QUOTES)));
+    // An ordinary, unquoted word can be retried as a prefix.
     let is_plain = !part.contains(QUOTES)
         && find_last_word_if_prefixable(&phrase).is_some_and(|word| word.chars().all(char::is_alphabetic));
-
-    let terms = match observable {
-        Observable::Text(_) if is_plain => return SearchTextCondition::Plain(phrase),
-        Observable::Text(_) => vec![SearchTerm::Words(phrase)],
-        // Search by value only. That also finds mentions in text, and as words these would be just common numbers.
-        Observable::Address(_) | Observable::Network(_) | Observable::Digest(_) => vec![value_term()],
-        // Search both ways: `Node.js`, for example, is both a domain and a product name.
-        _ => vec![value_term(), SearchTerm::Words(phrase)],
-    };
-    SearchTextCondition::Fixed(terms)
+    Ok(if is_plain {
+        SearchTextCondition::Plain(phrase)
+    } else {
+        SearchTextCondition::Fixed(vec![SearchTerm::Words(phrase)])
+    })
 }
 
 /// Returns the last word of `phrase`, if it is long enough to be searched for as a prefix.

@@ -91,6 +91,12 @@ async fn every_alias_finds_an_actors_reports_and_a_shared_alias_offers_both() {
         assert_eq!(found(&hub, &key, topic).await, expected, "{topic}");
     }
 
+    for text in ["wading ursa", "\"wading ursa\""] {
+        let hits = numbers(&page(&hub, &key, &json!({ "text": text, "sort": "oldest" })).await);
+        assert_eq!(hits, [1, 2, 3], "{text}");
+    }
+    assert_eq!(numbers(&page(&hub, &key, &json!({ "text": "only grey heron", "sort": "relevance" })).await), [3]);
+
     let request = json!({ "topic": "actor:Sedge" });
     let heron = profile(&hub, &key, request.clone()).await;
     assert_eq!((&heron["name"], &heron["entity"]["id"]), (&json!("APT91"), &json!("G9001")));

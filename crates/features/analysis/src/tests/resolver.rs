@@ -204,3 +204,46 @@ fn a_failed_look_up_ends_a_log_with_an_error() {
     let report = check_log(Box::new(b"a.example".as_slice()), &mut |_| Err("the hub is away".to_owned()));
     assert_eq!((report.error.as_deref(), report.checked_values), (Some("the hub is away"), 0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_box_lists_look_ups_and_saved_searches_read_the_same_forms() {
+    let (hub, _) = start().await;
+    let key = hub.account(AccountKind::Person, &[]);
+    let forms = [
+        "45.66.79.1:443",
+        "outside:45.66.79.1/443",
+        "45.66.79.1.443",
+        "45.66.79.1#53",
+        "45.66.79.1(443)",
+        "dstip=45.66.79.1",
+        "DST=45.66.79.1 DPT=443",
+        "- 45.66.79.1",
+        "45.66.79.1,ip,second stage",
+        "1. www.linnet-pay[.]org",
+        "hxxps://linnet-pay[.]org/a",
+    ];
+    for form in forms {
+        ask(&hub, &key, "/search/saved", json!({ "search": { "text": form } })).await;
+    }
+    hub.hub.pass(2);
+    let indicator = |kind: &str, value: &str| json!({ "type": kind, "value": value, "to_ids": true });
+    let attributes = [("ip-dst", "45.66.79.1"), ("domain", "linnet-pay.org"), ("filename", "pay slip.exe")];
+    publish(&hub, 3, "Linnet", &["tlp:green"], json!(attributes.map(|(kind, value)| indicator(kind, value)))).await;
+
+    let saved = hub.get(&key, "/search/saved").await.json()["searches"].take();
+    assert_eq!(saved.as_array().unwrap().len(), forms.len());
+    for search in saved.as_array().unwrap() {
+        assert_eq!(search["new_hits"][0]["object"]["title"], "Linnet", "{search}");
+    }
+    for form in forms {
+        let hits = ask(&hub, &key, "/search/objects", json!({ "text": form })).await["hits"].take();
+        let rows = ask(&hub, &key, "/search/values", json!({ "text": form })).await["values"].take();
+        let profile = ask(&hub, &key, "/search/profile", json!({ "value": form })).await;
+        assert_eq!([&hits, &rows].map(|list| list.as_array().unwrap().len()), [1, 1], "{form}");
+        assert_eq!([&rows[0]["verdict"], &profile["verdict"]], ["active", "active"], "{form}");
+    }
+
+    // A line that is a value itself keeps its row.
+    let rows = ask(&hub, &key, "/search/values", json!({ "text": "pay slip.exe" })).await["values"].take();
+    assert_eq!([&rows[1]["value"], &rows[1]["verdict"]], ["pay slip.exe", "active"]);
+}

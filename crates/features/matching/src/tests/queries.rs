@@ -22,6 +22,10 @@ async fn values_match_in_any_spelling_and_by_their_parts() {
         (view.values[4].verdict, view.size, view.hubs.len(), view.hubs[0].matches),
         (Verdict::NoMatch, 16, 1, 4)
     );
+    for logged in ["203.0.113.7:443", "DST=203.0.113.7 DPT=443", "- 203.0.113.7#53"] {
+        let view = net.ask(&[logged]).await;
+        assert!(matched(&view) == ["203.0.113.7"] && view.values.len() == 1, "{logged}");
+    }
     assert_eq!(summary(&net.ask(&["other.example"]).await), (Verdict::NoMatch, HolderState::NoMatch, None));
 }
 

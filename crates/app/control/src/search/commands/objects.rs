@@ -2,6 +2,7 @@
 
 use cresset_analysis::control::OBJECTS_ROUTE;
 use cresset_analysis::export::ResultExportFormat;
+use cresset_analysis::lookup::RED_NOT_SEARCHED;
 use cresset_analysis::search::{ObjectSearchHit, SearchPage, SearchRequest};
 use cresset_api::client::ControlClient;
 use cresset_api::reading::AccountScopedRequest;
@@ -73,8 +74,7 @@ fn print_page(page: &SearchPage, arguments: &SearchArguments, output: Output) {
 
 fn render_page(page: &SearchPage) -> String {
     if page.hits.is_empty() {
-        return "No object matches. TLP:RED is not searched here; cleared persons can search it in the console.\n"
-            .to_owned();
+        return format!("No object matches. {RED_NOT_SEARCHED}\n");
     }
     let rows: String = page.hits.iter().map(render_hit).collect();
     format!("{}{}{rows}{}", describe_search_fallback(page), render_heading(), render_paging_hints(page))

@@ -2,7 +2,7 @@
 
 use cresset_analysis::control::VALUES_ROUTE;
 use cresset_analysis::export::ResultExportFormat;
-use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable};
+use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable, RED_NOT_SEARCHED};
 use cresset_api::client::ControlClient;
 use cresset_api::output::pluralise_count;
 use cresset_api::reading::AccountScopedRequest;
@@ -31,6 +31,9 @@ pub(super) fn show_value_lookup_table(
         Output::TEXT.print(&table, LookupTable::to_csv);
     } else {
         output.print(&table, render_table);
+    }
+    if !output.json && !table.values.iter().all(LookupRow::is_known) {
+        eprintln!("{RED_NOT_SEARCHED}");
     }
     Ok(report_search_outcome(table.values.iter().any(LookupRow::is_known), table.incomplete))
 }
