@@ -244,10 +244,8 @@ def check_console(hub: Hub, subjects: list[Subject], findings: Findings) -> None
         if shape not in visited:
             visited.add(shape)
             text = client.fetch("GET", origin + target)
-            # The page about a value repeats it, even if nothing is known.
-            shown = re.sub(r"canaryexercise\W+example", "", text) if target.startswith("/about/") else text
             audience = "withdrawal pages" if target.startswith("/withdrawals") else "staff"
-            findings.inspect("page " + re.sub(r"[\w-]{32,}", "ID", urlsplit(target).path), audience, shown, target)
+            findings.inspect("page " + re.sub(r"[\w-]{32,}", "ID", urlsplit(target).path), audience, text, target)
             waiting += map(html.unescape, re.findall(r'<a [^>]*href="(/[^"#]*)', text))
     for page in ("/search", "/objects/ID", "/about/ID", "/alerts", "/attachments"):
         findings.expect_control(f"page {page}")

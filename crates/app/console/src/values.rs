@@ -1,8 +1,8 @@
 //! The actions on selected values: report them as seen, take them to a case or an event, or export them.
 //!
-//! Indicator tables and the results of look-ups all post here. No action reads TLP:RED.
+//! Indicator tables and the results of look-ups all post here. Only a sighting, which never leaves the hub then, is taken on TLP:RED.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use axum::Router;
 use axum::http::{HeaderMap, header};
@@ -10,10 +10,12 @@ use axum::response::{IntoResponse, Redirect};
 use axum::routing::post;
 use cresset_analysis::export::{ResultExportFormat, select_output_target};
 use cresset_analysis::lookup::{LookupRequest, look_up_values};
-use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorList, ListedIndicator, find_indicators};
+use cresset_analysis::pages::indicators::{
+    IndicatorFilter, IndicatorList, ListedIndicator, TICKED_REPORT_PREFIX, find_indicators, find_indicators_by_object,
+};
+use cresset_analysis::sightings::store_console_sightings;
 use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::error::ServiceError;
-use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_ui::text::{defang, format_count_with_noun};
@@ -33,6 +35,9 @@ const AMBER_PAP: &str = "Their source has PAP:AMBER, as stated or by default, so
 struct Selection {
     values: Vec<String>,
     objects: Vec<ObjectUuid>,
+    /// Whether `objects` are reports that were ticked one by one.
+    has_ticked_reports: bool,
+    includes_red: bool,
 }
 
 pub(crate) fn routes() -> Router {
@@ -71,28 +76,42 @@ fn find_return_path(fields: &FormFields, headers: &HeaderMap) -> String {
 impl Selection {
     fn from_form(fields: &FormFields) -> Result<Self, PageError> {
         let mut known = HashSet::new();
-        let lines = fields.pairs().filter(|(name, _)| *name == "values").flat_map(|(_, text)| text.lines());
-        let distinct = lines.map(str::trim).filter(|value| !value.is_empty() && known.insert(*value));
-        let values = Vec::from_iter(distinct.take(VALUES_MAX + 1).map(str::to_owned));
+        let includes_red = fields.has("action", "seen") && !fields.text("red_values").is_empty();
+        let boxes = fields.pairs().filter(|(name, _)| *name == "values" || (includes_red && *name == "red_values"));
+        let lines = boxes.flat_map(|(_, text)| text.lines()).map(str::trim);
+        let distinct = lines.filter(|line| !line.is_empty() && known.insert(*line)).take(VALUES_MAX + OBJECTS_MAX + 1);
+        let (reports, values): (Vec<&str>, Vec<&str>) =
+            distinct.partition(|line| line.starts_with(TICKED_REPORT_PREFIX));
+        let values = Vec::from_iter(values.into_iter().map(str::to_owned));
         if values.len() > VALUES_MAX || values.iter().any(|value| value.len() > VALUE_BYTES_MAX) {
             let message = format!("Select at most {VALUES_MAX} values, each of at most {VALUE_BYTES_MAX} bytes.");
             return Err(PageError::bad_request(message));
         }
 
-        let objects = fields.text("objects").split_whitespace().take(OBJECTS_MAX).map(parse_object_id);
-        Ok(Self { values, objects: objects.collect::<Result<_, _>>()? })
+        let ticked = reports.iter().filter_map(|line| line.strip_prefix(TICKED_REPORT_PREFIX));
+        let objects = fields.text("objects").split_whitespace().chain(ticked).take(OBJECTS_MAX).map(parse_object_id);
+        Ok(Self {
+            values,
+            objects: objects.collect::<Result<_, _>>()?,
+            has_ticked_reports: !reports.is_empty(),
+            includes_red,
+        })
     }
 
-    /// Finds the indicator for each value, for an action that only operators may take.
-    async fn look_up_for_operator(&self, viewer: &Viewer) -> Result<Vec<Option<ListedIndicator>>, PageError> {
+    /// Finds the indicators for each value, the best last, for an action that only operators may take.
+    async fn look_up_for_operator(&self, viewer: &Viewer) -> Result<Vec<Vec<ListedIndicator>>, PageError> {
         viewer.require_operator()?;
         if self.values.is_empty() {
             return Err(nothing_selected_error());
         }
 
         let context = viewer.context().clone();
-        let Self { values, objects } = self.clone();
-        viewer.read(move |reader| Ok(find_indicators(&context, reader, &objects, &values)?)).await
+        let Self { values, objects, includes_red, .. } = self.clone();
+        let found = viewer.read(move |reader| {
+            let reader = if includes_red { reader.with_red() } else { reader.clone() };
+            Ok(find_indicators_by_object(&context, &reader, &objects, &values)?)
+        });
+        found.await
     }
 }
 
@@ -103,7 +122,11 @@ fn nothing_selected_error() -> PageError {
 /// Exports the selected indicators, or without a selection all that the table's filter accepts.
 ///
 /// The rows come from the reader for CSV and never from the form, so policy decides on each of them.
-async fn export_as_csv(viewer: &Viewer, Selection { values, objects }: Selection, fields: &FormFields) -> PageResult {
+async fn export_as_csv(
+    viewer: &Viewer,
+    Selection { values, objects, .. }: Selection,
+    fields: &FormFields,
+) -> PageResult {
     if values.is_empty() && objects.is_empty() {
         return Err(nothing_selected_error());
     }
@@ -111,40 +134,41 @@ async fn export_as_csv(viewer: &Viewer, Selection { values, objects }: Selection
     let filter = IndicatorFilter::from_request(viewer, fields)?;
     let context = viewer.context().clone();
     let export = viewer.read_for_output(select_output_target(Some(ResultExportFormat::Csv)), move |reader| {
-        let list = if values.is_empty() {
+        let mut list = if values.is_empty() {
             IndicatorList::load(&context, reader, objects, filter)?
         } else {
             let found = find_indicators(&context, reader, &objects, &values)?;
             IndicatorList::from_entries(found.into_iter().flatten().collect())
         };
+        list.prefer_reports_for_detection(&context, reader)?;
         list.download_as_csv(&context, reader)
     });
     export.await
 }
 
-/// Reports one sighting for each indicator, and returns to the page with the values that got none.
+/// Reports a sighting of each value on each of its reports, and returns to the page with the values that got none.
 async fn report_sightings(viewer: &Viewer, selection: &Selection, path: &str) -> PageResult {
-    let found = selection.look_up_for_operator(viewer).await?;
-    let found = Vec::from_iter(found.into_iter().map(|entry| entry.filter(|entry| entry.takes_sightings)));
-    let skipped = selection.values.iter().zip(&found).filter(|(_, entry)| entry.is_none());
-    let skipped = Vec::from_iter(skipped.map(|(value, _)| defang(value)));
-
-    let context = viewer.context().clone();
-    let principal = viewer.account.principal();
-    let seen = context.hub.now();
-    let to_sighting = |entry: &ListedIndicator| {
-        let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-        let sighting =
-            Sighting { uuid, event: entry.object(), attribute: entry.indicator.uuid, seen, kind: SightingKind::Seen };
-        (sighting, "console".to_owned())
+    let takes_sighting = |entry: &&ListedIndicator| {
+        entry.takes_sightings && (!selection.has_ticked_reports || selection.objects.contains(&entry.object()))
     };
-    let list = IndicatorList::from_entries(found.into_iter().flatten().collect());
-    let sightings = Vec::from_iter(list.entries().iter().map(to_sighting));
 
-    let selected = sightings.len();
-    let store = move || Ok(context.sightings.store_unless_repeated(&principal, sightings)?.len());
-    let stored = viewer.run_blocking_for_page(store).await?;
-    viewer.redirect_with_notice(path, &describe_sightings(stored, selected - stored, &skipped))
+    // Two spellings of a value have the same targets.
+    let mut sighted = BTreeSet::new();
+    let mut skipped = Vec::new();
+    for (value, found) in selection.values.iter().zip(selection.look_up_for_operator(viewer).await?) {
+        let targets = BTreeSet::from_iter(
+            found.iter().filter(takes_sighting).map(|entry| (entry.object(), entry.indicator.uuid)),
+        );
+        if targets.is_empty() {
+            skipped.push(defang(value));
+        } else {
+            sighted.insert(targets);
+        }
+    }
+
+    let new = store_console_sightings(viewer, sighted.iter().flatten().copied().collect()).await?;
+    let stored = sighted.iter().filter(|targets| targets.iter().any(|target| new.contains(target))).count();
+    viewer.redirect_with_notice(path, &describe_sightings(stored, sighted.len() - stored, &skipped))
 }
 
 fn describe_sightings(stored: usize, repeated: usize, skipped: &[String]) -> Notice {
@@ -159,7 +183,7 @@ fn describe_sightings(stored: usize, repeated: usize, skipped: &[String]) -> Not
         let count = format_count_with_noun(skipped.len(), "value");
         let named = skipped.get(..NAMED_MAX).unwrap_or(skipped).join(", ");
         let rest = if skipped.len() > NAMED_MAX { " and others" } else { "" };
-        lines.push(format!("For {count}, no indicator outside TLP:RED takes a sighting: {named}{rest}."));
+        lines.push(format!("For {count}, no indicator takes a sighting: {named}{rest}."));
     }
 
     let heading = format!("Recorded {}", format_count_with_noun(stored, "sighting"));
@@ -168,7 +192,7 @@ fn describe_sightings(stored: usize, repeated: usize, skipped: &[String]) -> Not
 
 /// Opens the editor of an event, or the form for an addition to a case. The values take their labels with them.
 async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &FormFields) -> PageResult {
-    let found = selection.look_up_for_operator(viewer).await?;
+    let found = Vec::from_iter(selection.look_up_for_operator(viewer).await?.into_iter().map(|mut all| all.pop()));
     let text_tlp = Tlp::ALL.into_iter().find(|tlp| fields.has("text_label", tlp) && found.iter().any(Option::is_none));
     let confined =
         find_confined_values(viewer, selection, &found, text_tlp.is_some(), fields.has("action", "case")).await?;

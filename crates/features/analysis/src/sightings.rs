@@ -1,9 +1,12 @@
-//! Reports that values were seen, each on its newest report.
+//! Reports that values were seen, on each of their reports.
+
+use std::collections::HashSet;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_interop::sightings::{Sighting, SightingKind};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_ui::{PageError, Viewer};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{AnalysisError, QueryError};
@@ -21,7 +24,7 @@ pub(crate) struct SightingRequest {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SightingResponse {
-    /// The number of sightings that were stored.
+    /// The number of values that got a sighting.
     pub(crate) reported: usize,
     /// The values that no attribute can take a sighting of, such as an address in a listed network.
     pub(crate) skipped: Vec<String>,
@@ -39,19 +42,42 @@ pub(crate) fn report_sightings(
     }
 
     let resolutions = resolve_values(context, reader, &request.values, OBJECTS_MAX)?;
+    let now = context.hub.now();
     let mut sightings = Vec::new();
-    let mut skipped = Vec::new();
+    let mut response = SightingResponse::default();
     for (value, resolution) in request.values.into_iter().zip(resolutions) {
-        let Some((event, attribute)) = resolution.find_sighting_target() else {
-            skipped.push(value);
+        let targets = resolution.list_sighting_targets();
+        if targets.is_empty() {
+            response.skipped.push(value);
             continue;
-        };
+        }
 
-        let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-        let sighting = Sighting { uuid, event, attribute, seen: context.hub.now(), kind: SightingKind::Seen };
-        sightings.push((sighting, source.to_owned()));
+        response.reported += 1;
+        sightings.extend(build_sightings(targets, now, source));
     }
 
-    let reported = context.sightings.store_reported(reader.principal(), sightings)?.len();
-    Ok(SightingResponse { reported, skipped })
+    context.sightings.store_reported(reader.principal(), sightings)?;
+    Ok(response)
+}
+
+/// Stores a sighting on each object and attribute, and returns those on which the viewer had not just reported one.
+pub async fn store_console_sightings(
+    viewer: &Viewer,
+    targets: Vec<(ObjectUuid, ObjectUuid)>,
+) -> Result<HashSet<(ObjectUuid, ObjectUuid)>, PageError> {
+    let context = viewer.context().clone();
+    let principal = viewer.account.principal();
+    let sightings = build_sightings(targets, context.hub.now(), "console");
+
+    let store = move || Ok(context.sightings.store_unless_repeated(&principal, sightings)?);
+    let stored = viewer.run_blocking_for_page(store).await?;
+    Ok(stored.iter().map(|reported| (reported.sighting.event, reported.sighting.attribute)).collect())
+}
+
+fn build_sightings(targets: Vec<(ObjectUuid, ObjectUuid)>, seen: UnixSeconds, source: &str) -> Vec<(Sighting, String)> {
+    let to_sighting = |(event, attribute)| {
+        let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+        (Sighting { uuid, event, attribute, seen, kind: SightingKind::Seen }, source.to_owned())
+    };
+    HashSet::<(ObjectUuid, ObjectUuid)>::from_iter(targets).into_iter().map(to_sighting).collect()
 }

@@ -35,7 +35,7 @@ pub(crate) use false_positives::canonical_values;
 pub use reported::{ReportedSighting, SightingAuthority, SightingReporter};
 pub(crate) use summary::to_u32_seconds;
 pub use summary::{AttributeSightings, LatestSightingTimes};
-pub use visible::VisibleSighting;
+pub use visible::{REPEAT_WINDOW_S, VisibleSighting};
 
 /// The objects that have a false-positive or expiry sighting by an account, and the position in the store's sighting changes up to which
 /// that is known.

@@ -13,7 +13,7 @@ use crate::access::{ObjectHandle, Principal, Reader};
 /// Sightings that are examined when one is looked up by a UUID prefix.
 const SAME_PREFIX_MAX: usize = 16;
 /// For this long, a person who reports the same attribute again means the same sighting.
-const REPEAT_WINDOW_S: u64 = 600;
+pub const REPEAT_WINDOW_S: u64 = 600;
 
 /// A sighting that a principal may see.
 #[derive(Clone, Debug)]

@@ -151,7 +151,7 @@ document.addEventListener("click", (event) => {
   const button = event.target instanceof Element && event.target.closest("button");
   if (!button || !button.form || !button.matches("[data-copy-values], [data-needs-values]")) return;
   const ticked = valueBoxes(button.form).filter((box) => box.checked);
-  const values = [...new Set(ticked.flatMap((box) => box.value.split(/\r?\n/)))].filter(Boolean);
+  const values = [...new Set(ticked.flatMap((box) => box.value.split(/\r?\n/)))].filter((line) => line && !line.startsWith("report#"));
   if (values.length === 0) {
     event.preventDefault();
     tell(button, "Tick at least one value.");

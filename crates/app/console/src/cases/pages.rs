@@ -88,7 +88,7 @@ pub(super) async fn show_case_including_tlp_red(
     Path(path): Path<Vec<String>>,
     form: Form,
 ) -> PageResult {
-    serve_case(alerts, viewer, &path, form.fields, RedContent::Opened).await
+    serve_case(alerts, viewer.with_private_links(), &path, form.fields, RedContent::Opened).await
 }
 
 pub(super) async fn show_notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
@@ -101,7 +101,7 @@ pub(super) async fn show_notes_including_tlp_red(
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    serve_notes(alerts, viewer, &id, RedContent::Opened).await
+    serve_notes(alerts, viewer.with_private_links(), &id, RedContent::Opened).await
 }
 
 async fn serve_case(

@@ -129,7 +129,7 @@ pub(super) async fn show_parts_including_tlp_red(
 async fn serve_object_page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult {
     let started = Instant::now();
     let id = parse_object_id(uuid)?;
-    let person = viewer.clone();
+    let person = if request.opens_red { viewer.clone().with_private_links() } else { viewer.clone() };
     let read = viewer.read(move |reader| render_object_or_redirect(&person, reader, &id, request));
     let Some(response) = read.await? else {
         // The response time must not distinguish a hidden object from an absent one.

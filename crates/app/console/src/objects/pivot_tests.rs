@@ -110,3 +110,87 @@ async fn a_page_has_the_authors_date_and_neither_converters_tags_nor_edges_by_te
     let graph = page.split_once(r#"<figure class="graph">"#).unwrap().1.split_once("</figure>").unwrap().0;
     assert!(graph.contains("Wave 2") && !graph.contains("T1566"), "{graph}");
 }
+
+/// The value of the first attribute after `marker` that begins with `start`.
+fn find_attribute<'p>(page: &'p str, marker: &str, start: &str) -> &'p str {
+    let rest = page.split_once(marker).unwrap_or_else(|| panic!("no {marker} in {page}")).1;
+    rest[rest.find(start).unwrap()..].split('"').next().unwrap()
+}
+
+async fn search(browser: &Browser, fields: &[(&str, &str)]) -> String {
+    browser.get(browser.post("/search", fields).await.header("location")).await.text()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_from_red_reveals_nothing_to_a_colleague_and_works_for_its_reader() {
+    let hub = TestGateway::start().await;
+    let cleared = sign_in(&hub, &[TestPermission::Publishes, TestPermission::Cleared]);
+    let colleague = sign_in(&hub, &[]);
+    publish(&hub, 1, "Secret wave", "tlp:red").await;
+
+    let object = cleared.post(&format!("/objects/{}/indicators", uuid(1)), &[("open", "yes")]).await.text();
+    let found = search(&cleared, &[("text", "lure.example"), ("red", "yes")]).await;
+    for link in [find_attribute(&object, "class=\"pivot\"", "/about/"), find_attribute(&found, "verdict", "/about/")] {
+        let page = cleared.get(link).await.text();
+        assert!(page.contains("Active indicator") && page.contains("Secret wave"), "{page}");
+        assert_eq!(colleague.get(link).await.status, StatusCode::NOT_FOUND);
+        assert_eq!(
+            colleague.get(find_attribute(&page, "class=\"mono\"", "/about/")).await.status,
+            StatusCode::NOT_FOUND
+        );
+    }
+
+    // A link that every colleague can open names only what they may see.
+    let pivots = ConsoleSite::new(&hub.context, None, Layout::default()).pivots;
+    let actor = Pivot::Topic("actor:<b>Heron".into());
+    for pivot in
+        [Pivot::Value("lure.example".into()), actor, Pivot::Name("Secret wave".into()), Pivot::Tag("lure".into())]
+    {
+        for tab in ["", "/indicators", "/layer"] {
+            let page = colleague.get(&(pivots.encode_url(&pivot) + tab)).await.text();
+            assert!(!["lure", "Heron", "Secret"].iter().any(|word| page.contains(word)), "{page}");
+        }
+    }
+
+    // Only a sighting takes the values of a ticked TLP:RED report.
+    let list = search(&cleared, &[("values", "lure.example"), ("red", "yes")]).await;
+    let ticked = ("red_values", find_attribute(&list, "name=\"red_values\"", "lure"));
+    let back = ("back", find_attribute(&list, "name=\"back\"", "/search"));
+    assert_eq!(cleared.post("/values/act", &[("action", "event"), ticked]).await.status, StatusCode::BAD_REQUEST);
+    let reply = cleared.post("/values/act", &[("action", "seen"), ticked, back]).await;
+    let page = cleared.get(reply.header("location")).await.text();
+    assert!(page.contains("Recorded 1 sighting") && page.contains("Secret wave"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_ticked_report_gets_the_sighting_and_it_counts_once() {
+    let hub = TestGateway::start().await;
+    let operator = sign_in(&hub, &[TestPermission::Publishes]);
+    for number in 1..=3 {
+        publish(&hub, number, "Wave", "tlp:green").await;
+        hub.hub.pass(2);
+    }
+    let list = search(&operator, &[("values", "lure.example")]).await;
+    let boxes = [1, 2].map(|number| format!("lure.example\nreport#{}", uuid(number)));
+    assert!(boxes.iter().all(|value| list.contains(value)), "{list}");
+
+    let sighted =
+        || Vec::from_iter(hub.context.sightings.list_sighted_objects().unwrap().iter().map(|id| id.hyphenated()));
+    let reply = operator.post("/values/act", &[("action", "seen"), ("values", &boxes[0]), ("values", &boxes[1])]).await;
+    assert!(operator.get(reply.header("location")).await.text().contains("Recorded 1 sighting<"));
+    assert_eq!(sighted(), [uuid(1), uuid(2)]);
+
+    let key = hub.account(AccountKind::Person, &[]);
+    let mut hub = hub;
+    hub.mount(std::sync::Arc::new(cresset_analysis::AnalysisGateway::new(&hub.context)));
+    let path = format!("{}/sighting", find_attribute(&list, "class=\"pivot\"", "/about/"));
+    for (later_s, count) in [(60, 1), (700, 2)] {
+        hub.hub.pass(later_s);
+        operator.post(&path, &[]).await;
+        assert_eq!(hub.context.sightings.list_sighted_objects().unwrap().len(), 3);
+        for subject in [json!({ "value": "lure.example" }), json!({ "topic": "actor:<b>Heron" })] {
+            let profile = hub.post(&key, "/search/profile", "application/json", subject.to_string()).await.json();
+            assert_eq!(profile["sightings"][0]["seen"], count, "{subject}");
+        }
+    }
+}

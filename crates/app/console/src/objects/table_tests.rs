@@ -174,3 +174,19 @@ async fn an_alert_takes_the_address_of_a_report() {
     let reply = operator.post("/alerts/new", &form).await;
     assert!(operator.get(reply.header("location")).await.text().contains(&format!(r#"href="/objects/{EVENT}""#)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_is_exported_for_detection_if_any_report_marks_it() {
+    let hub = start_with_report().await;
+    let newer = "5f1c2d8e-0d3c-4a3d-9f5e-000000000002";
+    let attributes = ["lure.bad.example", "other.bad.example"]
+        .map(|value| json!({ "type": "domain", "value": value, "to_ids": false }));
+    let event = json!({ "Event": { "uuid": newer, "info": "Recap", "Tag": [{ "name": "tlp:green" }], "Attribute": attributes } });
+    hub.publish(cresset_interop::misp::MISP_MEDIA_TYPE, event.to_string()).await;
+
+    for objects in [format!("{newer}\n{EVENT}"), newer.to_owned()] {
+        let csv = browser(&hub, &[]).post(ACT, &[("action", "csv"), ("objects", &objects)]).await.text();
+        assert!(csv.contains("lure.bad.example,domain,yes") && csv.contains("other.bad.example,domain,no"), "{csv}");
+        assert_eq!(csv.matches("lure.bad.example").count(), 1);
+    }
+}

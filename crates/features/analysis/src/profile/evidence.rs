@@ -1,13 +1,13 @@
 //! Collects the sightings of a profile's subject, and what reports say about it.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
-use cresset_hub::sightings::{SightingReporter, VisibleSighting};
+use cresset_hub::sightings::{REPEAT_WINDOW_S, SightingReporter, VisibleSighting};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::{Observable, SearchValue};
-use cresset_interop::sightings::SightingKind;
+use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
@@ -18,8 +18,8 @@ use crate::resolve::shorten_comment;
 
 #[derive(Default)]
 pub(super) struct ProfileEvidence {
-    /// Keyed by (from another hub, country), so that this hub sorts first.
-    sightings: BTreeMap<(bool, Option<String>), SightingTally>,
+    /// Each sighting, after its value. For the profile of a value, that is empty.
+    sightings: Vec<(String, VisibleSighting)>,
     /// The first comment on the value in each object, by the object's UUID.
     pub(super) comments: BTreeMap<String, String>,
 }
@@ -35,6 +35,7 @@ impl ProfileEvidence {
         object: &AuthorisedView,
     ) -> Result<(), StoreError> {
         let mut sightings = context.sightings.list_visible(reader, object.handle())?;
+        let mut values = HashMap::new();
 
         // For a value, only the indicators that contain it count. For a tag or topic, the whole object does.
         if let ProfileSubject::Value { sought, .. } = subject {
@@ -45,43 +46,72 @@ impl ProfileEvidence {
 
             let comment = matching.iter().find_map(|indicator| indicator.comment.as_deref());
             self.comments.extend(comment.map(|text| (object.handle().object.uuid.hyphenated(), shorten_comment(text))));
+        } else if !sightings.is_empty() {
+            values.extend(indicators(schema, object.view()).map(|indicator| (indicator.uuid, indicator.value)));
         }
 
-        for sighting in &sightings {
-            self.add_sighting_to_tally(context, sighting);
+        for visible in sightings {
+            self.sightings
+                .push((values.get(&visible.reported.sighting.attribute).cloned().unwrap_or_default(), visible));
         }
         Ok(())
     }
 
-    fn add_sighting_to_tally(
-        &mut self,
-        context: &GatewayContext,
-        VisibleSighting { reported, is_attributable }: &VisibleSighting,
-    ) {
-        let hub = match &reported.reporter {
-            SightingReporter::Account { .. } => Some(context.hub.id()),
-            SightingReporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
-        };
-        let tally = self.get_or_insert_sighting_tally(context, hub);
+    /// Counts the sightings by hub, this one first.
+    ///
+    /// A sighting of a value is recorded on each of its reports. So those of one reporter on different reports count once if they
+    /// are close in time, and so does one that a report's hub has passed on without naming its reporter.
+    pub(super) fn tally_sightings(&mut self, context: &GatewayContext) -> Vec<SightingTally> {
+        self.sightings
+            .sort_by_key(|(_, visible)| (find_hub(context, visible).is_none(), visible.reported.sighting.seen));
 
-        match reported.sighting.kind {
-            SightingKind::Seen => tally.seen += 1,
-            SightingKind::FalsePositive => tally.false_positives += 1,
-            SightingKind::Expired => tally.expired += 1,
+        let mut tallies = BTreeMap::new();
+        let mut named = HashSet::new();
+        let mut latest = HashMap::new();
+        for (value, visible) in &self.sightings {
+            let hub = find_hub(context, visible);
+            let Sighting { event, seen, kind, .. } = visible.reported.sighting;
+            if hub.is_some() {
+                named.insert((value, kind.number(), seen.0));
+            } else if named.contains(&(value, kind.number(), seen.0)) {
+                continue;
+            }
+
+            let account = match visible.reported.reporter {
+                SightingReporter::Account { account, .. } => Some(account),
+                SightingReporter::Hub { .. } => None,
+            };
+            let (since, events): &mut (u64, HashSet<ObjectUuid>) =
+                latest.entry((value, kind.number(), hub, account)).or_default();
+            if !events.is_empty() && seen.0.abs_diff(*since) <= REPEAT_WINDOW_S && events.insert(event) {
+                continue;
+            }
+            (*since, *events) = (seen.0, HashSet::from([event]));
+
+            let country =
+                hub.and_then(|hub| context.hub.membership().roster.hub(&hub).map(|hub| hub.country.to_string()));
+            let this_hub = hub == Some(context.hub.id());
+            let empty = SightingTally { country: country.clone(), this_hub, ..SightingTally::default() };
+            let tally = tallies.entry((!this_hub, country)).or_insert(empty);
+            match kind {
+                SightingKind::Seen => tally.seen += 1,
+                SightingKind::FalsePositive => tally.false_positives += 1,
+                SightingKind::Expired => tally.expired += 1,
+            }
+            tally.last = tally.last.max(seen.min(visible.reported.stored).0);
         }
-        tally.last = tally.last.max(reported.sighting.seen.min(reported.stored).0);
+        tallies.into_values().collect()
     }
+}
 
-    /// Returns the tally for the sightings of `hub`, which is `None` for an unnamed reporter.
-    fn get_or_insert_sighting_tally(&mut self, context: &GatewayContext, hub: Option<HubId>) -> &mut SightingTally {
-        let country = hub.and_then(|hub| context.hub.membership().roster.hub(&hub).map(|hub| hub.country.to_string()));
-        let this_hub = hub == Some(context.hub.id());
-        let key = (!this_hub, country.clone());
-        self.sightings.entry(key).or_insert_with(|| SightingTally { country, this_hub, ..SightingTally::default() })
-    }
-
-    pub(super) fn list_sighting_tallies(&self) -> Vec<SightingTally> {
-        self.sightings.values().cloned().collect()
+/// The hub that reported a sighting; `None` if it is not named.
+fn find_hub(
+    context: &GatewayContext,
+    VisibleSighting { reported, is_attributable }: &VisibleSighting,
+) -> Option<HubId> {
+    match &reported.reporter {
+        SightingReporter::Account { .. } => Some(context.hub.id()),
+        SightingReporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
     }
 }
 

@@ -58,9 +58,9 @@ pub struct SubjectProfile {
     pub seen_with_values: Vec<Mention>,
     /// The matching objects, the last to arrive first.
     pub objects: Vec<ObjectRow>,
-    /// The object and the attribute on which to record a sighting of the value.
+    /// Each object and attribute on which to record a sighting of the value.
     #[serde(skip)]
-    pub sighting_target: Option<(ObjectUuid, ObjectUuid)>,
+    pub sighting_targets: Vec<(ObjectUuid, ObjectUuid)>,
 }
 
 /// The extent of a profile, which covers only the newest matching objects.

@@ -61,10 +61,10 @@ impl Resolution {
         holders.filter(move |holder| seen.insert(holder.object.visible.handle.object.uuid))
     }
 
-    /// The object and the attribute on which to record a sighting: its newest report that can take one.
-    pub(crate) fn find_sighting_target(&self) -> Option<(ObjectUuid, ObjectUuid)> {
+    /// The objects and attributes on which to record a sighting: each report that can take one, so that its hub learns of it.
+    pub(crate) fn list_sighting_targets(&self) -> Vec<(ObjectUuid, ObjectUuid)> {
         let target = |holder: &Holder| Some((holder.object.visible.handle.object.uuid, holder.attribute?));
-        self.finding.as_ref()?.holders.iter().find_map(target)
+        self.list_holders().filter_map(target).collect()
     }
 }
 

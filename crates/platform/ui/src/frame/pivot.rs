@@ -1,7 +1,8 @@
 //! Links to the page of a value, a tag or a topic.
 //!
 //! Search terms must not appear in URLs, which browsers and proxies record, so links contain them encrypted with a hub key. A link
-//! grants no access: the page uses the permissions of whoever opens it.
+//! grants no access: the page uses the permissions of whoever opens it. A page names what its link stands for, so the links of a
+//! page that shows TLP:RED are private: only the session that they were made for can decrypt them.
 
 use std::sync::Arc;
 
@@ -32,7 +33,13 @@ pub enum Pivot {
 
 /// Encrypts and decrypts a hub's pivot links. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct PivotLinkCodec(Option<Arc<LessSafeKey>>);
+pub struct PivotLinkCodec {
+    key: Option<Arc<LessSafeKey>>,
+    /// What binds a private link to its session.
+    session: String,
+    /// Whether new links are private.
+    pub(super) is_private: bool,
+}
 
 impl PivotLinkCodec {
     /// Loads the hub's key, generating it on first use. If it cannot be stored, links work only until the process exits.
@@ -53,7 +60,18 @@ impl PivotLinkCodec {
     }
 
     fn with_secret(secret: &[u8]) -> Self {
-        Self(UnboundKey::new(&AES_256_GCM_SIV, secret).ok().map(|key| Arc::new(LessSafeKey::new(key))))
+        let key = UnboundKey::new(&AES_256_GCM_SIV, secret).ok().map(|key| Arc::new(LessSafeKey::new(key)));
+        Self { key, session: String::new(), is_private: false }
+    }
+
+    /// Returns a copy that also reads the private links of a session.
+    pub(super) fn for_session(&self, session: String) -> Self {
+        Self { session, ..self.clone() }
+    }
+
+    /// Whether a token is that of a private link of this session.
+    pub fn is_private_token(&self, token: &str) -> bool {
+        !self.session.is_empty() && self.decrypt_for(&self.session, token).is_some()
     }
 
     /// Returns the stable URL path of a pivot's page, or `/search` if its text is too long.
@@ -99,14 +117,19 @@ impl PivotLinkCodec {
         let mut bytes = vec![kind];
         bytes.extend_from_slice(text.as_bytes());
         bytes.resize(bytes.len().next_multiple_of(PADDING), 0);
-        self.0.as_ref()?.seal_in_place_append_tag(fixed_nonce(), Aad::empty(), &mut bytes).ok()?;
+        let session = if self.is_private { self.session.as_str() } else { "" };
+        self.key.as_ref()?.seal_in_place_append_tag(fixed_nonce(), Aad::from(session), &mut bytes).ok()?;
         Some(BASE64URL_NOPAD.encode(&bytes))
     }
 
     fn decrypt(&self, token: &str) -> Option<(u8, String)> {
+        self.decrypt_for("", token).or_else(|| self.decrypt_for(&self.session, token))
+    }
+
+    fn decrypt_for(&self, session: &str, token: &str) -> Option<(u8, String)> {
         let mut sealed = BASE64URL_NOPAD.decode(token.as_bytes()).ok()?;
         let (kind, text) =
-            self.0.as_ref()?.open_in_place(fixed_nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;
+            self.key.as_ref()?.open_in_place(fixed_nonce(), Aad::from(session), &mut sealed).ok()?.split_first()?;
         Some((*kind, str::from_utf8(text).ok()?.trim_end_matches('\0').to_owned()))
     }
 }

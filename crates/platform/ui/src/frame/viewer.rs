@@ -27,6 +27,7 @@ pub struct Viewer {
     pub sign_in: SignIn,
     pub(crate) site: Arc<ConsoleSite>,
     pub(crate) session: SessionSecret,
+    pub(crate) pivots: PivotLinkCodec,
     /// The notice that the request's address names.
     pub(crate) notice: Option<Arc<Notice>>,
 }
@@ -62,7 +63,18 @@ impl Viewer {
 
     /// The link builder, for code that has no [`Page`] yet.
     pub fn pivot_link_codec(&self) -> &PivotLinkCodec {
-        &self.site.pivots
+        &self.pivots
+    }
+
+    /// For a page that may show TLP:RED: its links then work only in this session, and lead to pages with TLP:RED.
+    pub fn with_private_links(mut self) -> Self {
+        self.pivots.is_private = true;
+        self
+    }
+
+    /// Whether this is a page that may show TLP:RED.
+    pub fn has_private_links(&self) -> bool {
+        self.pivots.is_private
     }
 
     /// Whether this person may change anything.
@@ -120,7 +132,16 @@ impl Viewer {
         let look_up = move || {
             let found = site.sessions.resolve_or_expire_secret(SecretPurpose::Session, &session)?;
             let Some((account, sign_in)) = found else { return Ok(None) };
-            Ok(Role::from_account(&account).map(|role| Self { account, role, sign_in, site, session, notice: None }))
+            let pivots = site.pivots.for_session(session.derive_for_label("links"));
+            Ok(Role::from_account(&account).map(|role| Self {
+                account,
+                role,
+                sign_in,
+                site,
+                session,
+                pivots,
+                notice: None,
+            }))
         };
         cresset_tasks::spawn_blocking(look_up).await?
     }

@@ -1,6 +1,6 @@
 //! The distinct indicators of some objects, as a table or as CSV.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use cresset_gateway::GatewayContext;
@@ -41,7 +41,7 @@ pub struct ListedIndicator {
 /// Indicators of several objects, each value once.
 #[derive(Default)]
 pub struct IndicatorList {
-    entries: Vec<ListedIndicator>,
+    pub(super) entries: Vec<ListedIndicator>,
     objects: Vec<ObjectUuid>,
     filter: IndicatorFilter,
     is_cut: bool,
@@ -140,22 +140,27 @@ fn is_listable(indicator: &Indicator) -> bool {
 }
 
 impl IndicatorList {
-    /// Reads the indicators that the filter accepts. A value in several of the objects is credited to the first. Blocks.
+    /// Reads the indicators that the filter accepts. A value in several of the objects is credited to the first that marks it for
+    /// detection, or else to the first. Blocks.
     pub fn load(
         context: &GatewayContext,
         reader: &Reader<'_>,
         objects: Vec<ObjectUuid>,
         filter: IndicatorFilter,
     ) -> Result<Self, StoreError> {
-        let mut entries = Vec::new();
-        let mut known = HashSet::new();
+        let mut entries = Vec::<ListedIndicator>::new();
+        let mut positions = HashMap::new();
         for id in &objects {
             let Some(object) = reader.get(id)? else { continue };
-            let is_new = |entry: &ListedIndicator| {
-                filter.accepts(&entry.indicator) && known.insert(entry.indicator.value.clone())
-            };
-            let room = INDICATORS_MAX + 1 - entries.len();
-            entries.extend(ListedIndicator::iter_in_object(context, &object).filter(is_new).take(room));
+            let listed = ListedIndicator::iter_in_object(context, &object);
+            for entry in listed.filter(|entry| filter.accepts(&entry.indicator)) {
+                let position = *positions.entry(entry.indicator.value.clone()).or_insert(entries.len());
+                match entries.get_mut(position) {
+                    Some(first) if entry.indicator.to_detect && !first.indicator.to_detect => *first = entry,
+                    Some(_) => {}
+                    None => entries.push(entry),
+                }
+            }
             if entries.len() > INDICATORS_MAX {
                 break;
             }
@@ -171,11 +176,6 @@ impl IndicatorList {
         let mut known = HashSet::new();
         entries.retain(|entry| known.insert((entry.object(), entry.indicator.uuid)));
         Self { entries, ..Self::default() }
-    }
-
-    /// The indicators.
-    pub fn entries(&self) -> &[ListedIndicator] {
-        &self.entries
     }
 
     /// Builds the page of the table that `request` asks for. `further` rows come first, unless the list has their value.

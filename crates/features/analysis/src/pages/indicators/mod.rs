@@ -7,5 +7,5 @@ mod table;
 
 pub use filter::IndicatorFilter;
 pub use list::{IndicatorList, ListedIndicator, find_citations};
-pub use selection::find_indicators;
+pub use selection::{TICKED_REPORT_PREFIX, find_indicators, find_indicators_by_object};
 pub use table::{IndicatorTable, IndicatorTableRow, ROWS_PER_PAGE};

@@ -1,6 +1,6 @@
 //! Finds the indicators that selected values stand for.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader, SearchTerm};
@@ -8,8 +8,11 @@ use cresset_interop::observable::{Observable, SearchValue};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::list::ListedIndicator;
+use super::list::{IndicatorList, ListedIndicator};
+use crate::pasted::strip_port;
 
+/// In a selection of values, a line with this and a UUID names the report in which they were ticked.
+pub const TICKED_REPORT_PREFIX: &str = "report#";
 /// Objects that are compared for a value which the given objects lack.
 const OBJECTS_PER_VALUE: usize = 20;
 
@@ -23,21 +26,32 @@ struct ValueIndex<'v> {
     by_observable: BTreeMap<Observable, Vec<usize>>,
 }
 
-/// Finds one indicator for each of the distinct `values`, in `objects` or else in any that the reader sees. Blocks.
-///
-/// Only the value itself matches, with or without a port. A network or a parent domain would credit a sighting to more than was seen.
+/// Like [`find_indicators_by_object`], but keeps only the best indicator for each value.
 pub fn find_indicators(
     context: &GatewayContext,
     reader: &Reader<'_>,
     objects: &[ObjectUuid],
     values: &[String],
 ) -> Result<Vec<Option<ListedIndicator>>, StoreError> {
+    Ok(find_indicators_by_object(context, reader, objects, values)?.into_iter().map(|mut all| all.pop()).collect())
+}
+
+/// Finds the indicators for each of the distinct `values`, in `objects` or else in any that the reader sees: one of each object,
+/// the best last. Blocks.
+///
+/// Only the value itself matches, with or without a port. A network or a parent domain would credit a sighting to more than was seen.
+pub fn find_indicators_by_object(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    objects: &[ObjectUuid],
+    values: &[String],
+) -> Result<Vec<Vec<ListedIndicator>>, StoreError> {
     let index = ValueIndex::new(values.iter().map(String::as_str));
-    let mut found = BTreeMap::new();
+    let mut found = BTreeMap::<usize, Vec<Candidate>>::new();
     for id in objects {
         let Some(object) = reader.get(id)? else { continue };
         for (position, candidate) in index.find_in_object(context, &object) {
-            keep_better(&mut found, position, candidate);
+            found.entry(position).or_default().push(candidate);
         }
     }
 
@@ -52,12 +66,42 @@ pub fn find_indicators(
             Ok(if is_report { Vec::from_iter(index.find_in_object(context, &object)) } else { Vec::new() })
         })?;
         for ((position, _), candidates) in missing.iter().zip(matches) {
-            for candidate in candidates.results {
-                keep_better(&mut found, *position, candidate);
-            }
+            found.insert(*position, candidates.results);
         }
     }
-    Ok((0..values.len()).map(|position| found.remove(&position).map(|(_, entry)| entry)).collect())
+
+    let take_sorted = |position| {
+        let mut candidates = found.remove(&position).unwrap_or_default();
+        candidates.reverse();
+        candidates.sort_by_key(|(rank, _)| *rank);
+        Vec::from_iter(candidates.into_iter().map(|(_, entry)| entry))
+    };
+    Ok((0..values.len()).map(take_sorted).collect())
+}
+
+impl IndicatorList {
+    /// Where a value is only context, takes the report that marks it for detection instead, if the reader sees one. Blocks.
+    pub fn prefer_reports_for_detection(
+        &mut self,
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+    ) -> Result<(), StoreError> {
+        let entries = Vec::from_iter(self.entries.iter_mut().filter(|entry| !entry.indicator.to_detect));
+        let values = Vec::from_iter(entries.iter().map(|entry| entry.indicator.value.clone()));
+
+        for (entry, all) in entries.into_iter().zip(find_indicators_by_object(context, reader, &[], &values)?) {
+            if let Some(mut detected) = all.into_iter().rfind(|other| other.indicator.to_detect) {
+                // The row still tells that the value is among those of the first report.
+                detected.indicator.marking.tlp = detected.indicator.marking.tlp.max(entry.indicator.marking.tlp);
+                *entry = detected;
+            }
+        }
+
+        let mut known = HashSet::new();
+        self.entries
+            .retain(|entry| known.insert((entry.object(), entry.indicator.uuid, entry.indicator.value.clone())));
+        Ok(())
+    }
 }
 
 impl<'v> ValueIndex<'v> {
@@ -99,11 +143,4 @@ fn build_search_terms(value: &str) -> Vec<SearchTerm> {
         terms.push(SearchTerm::Value(SearchValue::read(&Observable::from(host).to_string())));
     }
     terms
-}
-
-fn strip_port(observable: Observable) -> Observable {
-    match observable {
-        Observable::Service(host, _) => Observable::from(host),
-        other => other,
-    }
 }

@@ -5,7 +5,6 @@ use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::error::ServiceError;
-use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text::{defang, format_count_with_noun, format_number, format_timestamp};
@@ -17,13 +16,17 @@ use tokio::time::Instant;
 
 use super::entity::{EntityLink, TechniqueMatrix, build_entity_links, build_matrices, group_related_entity_links};
 use super::link::PivotLink;
+use crate::error::AnalysisError;
 use crate::export::{ResultExportFormat, select_output_target};
 use crate::layer::{LayerRequest, build_attack_navigator_layer};
 use crate::pages::indicators::{IndicatorFilter, IndicatorList, IndicatorTable};
 use crate::pages::navigation::SEARCH;
-use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, SightingTally, SubjectProfile, build_profile};
+use crate::profile::{
+    DayTally, EntityProfile, OBJECTS_MAX, ProfileRequest, SightingTally, SubjectProfile, build_profile,
+};
 use crate::reference::{Entity, EntityAlias, ReferenceCatalogue, ReferenceStore, format_topic};
 use crate::saved::SavedSearches;
+use crate::sightings::store_console_sightings;
 
 /// Minimum and maximum number of columns in the timeline chart.
 const COLUMNS_MIN: u64 = 14;
@@ -46,17 +49,25 @@ struct ProfilePage {
     is_sighted: bool,
     /// Whether the viewer has saved a search for the entity.
     is_watched: bool,
+    includes_red: bool,
     tab: Tab,
     /// `None` for a value, whose page is short.
     tabs: Option<PageTabs>,
     indicators: Option<IndicatorTable>,
 }
 
+/// The page of a link whose subject the viewer may not learn.
+#[derive(Template)]
+#[template(path = "pivot/unknown.html")]
+struct UnknownPage {
+    page: Page,
+}
+
 /// Renders the profile of the value, tag or topic that `token` encodes.
 pub(super) async fn show_profile(viewer: Viewer, Path(path): Path<Vec<String>>, query: FormFields) -> PageResult {
     let started = Instant::now();
     let (token, tab) = Tab::parse_path(&path)?;
-    let pivot = decode_pivot(&viewer, token)?;
+    let (viewer, pivot) = decode_pivot(viewer, token)?;
 
     // An entity has one page, under its preferred name, to which its aliases lead.
     let redirect = |topic: String| {
@@ -71,12 +82,24 @@ pub(super) async fn show_profile(viewer: Viewer, Path(path): Path<Vec<String>>, 
     // Pad the response time, which would otherwise reveal that hidden objects matched.
     pad_search_latency(started).await;
 
+    if !viewer.has_private_links() && !is_known_to_viewer(&profile) {
+        return render(&UnknownPage { page: viewer.new_page(SEARCH, "Not known") });
+    }
+
     // Reports may show that a name is an entity, although no catalogue knows it.
     if let (Pivot::Name(_), Some(entity)) = (&pivot, &profile.entity) {
         return redirect(entity.topic.clone());
     }
 
     render_profile(&viewer, token, tab, &query, profile).await
+}
+
+/// Whether a visible object or a catalogue has the subject. Otherwise its link may come from an object that is hidden.
+fn is_known_to_viewer(profile: &SubjectProfile) -> bool {
+    let is_named = |entity: &EntityProfile| {
+        !(entity.catalogues.is_empty() && entity.candidates.is_empty() && entity.mentioned_in.is_empty())
+    };
+    profile.coverage.objects > 0 || !profile.exploited.is_empty() || profile.entity.as_ref().is_some_and(is_named)
 }
 
 /// Renders a loaded profile, with its newest reports first.
@@ -123,6 +146,7 @@ async fn render_profile(
         matrices: entity.map(|entity| build_matrices(&page, entity)).unwrap_or_default(),
         is_sighted: query.has("sighted", "yes"),
         is_watched,
+        includes_red: viewer.has_private_links(),
         page,
         profile,
     })
@@ -157,11 +181,15 @@ async fn load_indicators(
 
 pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
     let started = Instant::now();
-    let Pivot::Topic(topic) = decode_pivot(&viewer, &token)? else { return Err(PageError::not_found()) };
+    let (viewer, Pivot::Topic(topic)) = decode_pivot(viewer, &token)? else { return Err(PageError::not_found()) };
     let request = LayerRequest { topic, domain: Some(query.raw("domain").to_owned()).filter(|name| !name.is_empty()) };
     let context = viewer.context().clone();
     let found = viewer.read_for_output(select_output_target(Some(ResultExportFormat::Json)), move |reader| {
-        Ok(build_attack_navigator_layer(&context, reader, &request).map_err(ServiceError::from)?)
+        build_attack_navigator_layer(&context, reader, &request).map_err(|error| match error {
+            // Its message would name the topic.
+            AnalysisError::Query(_) => PageError::not_found(),
+            error => ServiceError::from(error).into(),
+        })
     });
     let found = found.await;
     pad_search_latency(started).await;
@@ -171,26 +199,22 @@ pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, qu
 /// Records that the value was seen now.
 pub(super) async fn report_sighting(viewer: Viewer, Path(token): Path<String>, _: Form) -> PageResult {
     viewer.require_operator()?;
-    let (event, attribute) = load_profile(&viewer, decode_pivot(&viewer, &token)?, Some(0))
-        .await?
-        .sighting_target
-        .ok_or_else(PageError::not_found)?;
-    let context = viewer.context().clone();
-    let principal = viewer.account.principal();
-    let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-    let sighting = Sighting { uuid, event, attribute, seen: context.hub.now(), kind: SightingKind::Seen };
-    viewer
-        .run_blocking_for_page(move || {
-            Ok(context.sightings.store_unless_repeated(&principal, vec![(sighting, "console".to_owned())])?)
-        })
-        .await?;
+    let (viewer, pivot) = decode_pivot(viewer, &token)?;
+    let targets = load_profile(&viewer, pivot, Some(0)).await?.sighting_targets;
+    if targets.is_empty() {
+        return Err(PageError::not_found());
+    }
+
+    store_console_sightings(&viewer, targets).await?;
     Ok(Redirect::to(&format!("/about/{token}?sighted=yes")).into_response())
 }
 
-fn decode_pivot(viewer: &Viewer, token: &str) -> Result<Pivot, PageError> {
-    let unknown =
-        || PageError::not_found().with_hint("The link is incomplete, or from another hub. Search for the value.");
-    viewer.pivot_link_codec().decrypt_token(token).ok_or_else(unknown)
+/// Decrypts a link. A private one leads to a page with TLP:RED, whose links are private too.
+fn decode_pivot(viewer: Viewer, token: &str) -> Result<(Viewer, Pivot), PageError> {
+    let hint = "The link is incomplete, or from another hub or session. Search for the value.";
+    let codec = viewer.pivot_link_codec();
+    let pivot = codec.decrypt_token(token).ok_or_else(|| PageError::not_found().with_hint(hint))?;
+    Ok((if codec.is_private_token(token) { viewer.with_private_links() } else { viewer }, pivot))
 }
 
 /// The entity that a catalogue knows the pivot as, unless the pivot is that entity's own address already.
@@ -233,7 +257,12 @@ async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Re
         Pivot::Name(name) => request.name = Some(name),
     }
     let context = viewer.context().clone();
-    viewer.read(move |reader| Ok(build_profile(&context, reader, &request).map_err(ServiceError::from)?)).await
+    let includes_red = viewer.has_private_links();
+    let profile = viewer.read(move |reader| {
+        let reader = if includes_red { reader.with_red() } else { reader.clone() };
+        Ok(build_profile(&context, &reader, &request).map_err(ServiceError::from)?)
+    });
+    profile.await
 }
 
 impl ProfilePage {

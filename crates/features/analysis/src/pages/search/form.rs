@@ -35,9 +35,9 @@ pub(super) fn parse_export_format(form: &FormFields) -> Option<ResultExportForma
     formats.into_iter().find_map(|(name, format)| form.has("export", name).then_some(format))
 }
 
-/// Whether a result gets an address. A file needs none, and TLP:RED opens only on request, never by following a link.
-pub(super) fn may_have_address(form: &FormFields) -> bool {
-    parse_export_format(form).is_none() && !form.has("red", "yes")
+/// Makes the address and the links of a result private if it may show TLP:RED.
+pub(super) fn restrict_links(viewer: Viewer, form: &FormFields) -> Viewer {
+    if form.has("red", "yes") { viewer.with_private_links() } else { viewer }
 }
 
 /// Runs a query as the viewer, including TLP:RED only if the form requests it. An invalid query is the inner error.

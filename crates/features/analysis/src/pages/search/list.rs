@@ -14,10 +14,11 @@ use cresset_ui::text::{format_count_with_noun, format_number};
 use cresset_ui::{DraftStore, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
 use super::excerpts::ExcerptCache;
-use super::form::{add_field_error, build_export_response, may_have_address, parse_export_format, run_query};
+use super::form::{add_field_error, build_export_response, parse_export_format, restrict_links, run_query};
 use crate::groups::{ReportGroup, group_by_report};
 use crate::logs::{LogOccurrence, LogReport};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable, look_up_values};
+use crate::pages::indicators::TICKED_REPORT_PREFIX;
 use crate::pages::navigation::SEARCH;
 
 /// Rows of the table of all values.
@@ -75,7 +76,8 @@ pub(super) async fn show_log_report(
     let counts = Vec::from_iter(report.occurrences.iter().map(|found| format!("{} {}", found.lines, found.first_line)));
     form = form.with_value("values", values.join("\n")).with_value("counts", counts.join("\n"));
     form = form.with_value("extent", report.describe_extent());
-    form = form.with_value("failure", report.error.unwrap_or_default());
+    form = form.with_value("absence", report.describe_absence());
+    form = form.with_value("failure", report.error.clone().or_else(|| report.describe_unread()).unwrap_or_default());
     if report.known.incomplete {
         form = form.with_value("incomplete", "yes");
     }
@@ -98,14 +100,14 @@ pub(super) async fn show_stored_list(
     let stored = viewer.run_blocking_for_page(move || Ok(drafts.load(&account, &stored_id)?)).await?;
     let expired = || PageError::not_found().with_hint("A list is kept for a day, and only for the person who sent it.");
 
-    let form = stored.filter(may_have_address).ok_or_else(expired)?.with_value("show", query.text("show"));
+    let form = stored.ok_or_else(expired)?.with_value("show", query.text("show"));
     let excerpts = cache.get(&id);
     render_list(viewer, form, Some(id), excerpts).await
 }
 
 /// Returns the id of the list's address. Without one, as on a full disk, the result answers the form directly.
 async fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>, PageError> {
-    if !may_have_address(form) || form.raw("values").len() > LIST_BYTES_MAX {
+    if parse_export_format(form).is_some() || form.raw("values").len() > LIST_BYTES_MAX {
         return Ok(None);
     }
 
@@ -117,7 +119,9 @@ async fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>
 
     let store = move || {
         // Turning a page sends the same list again.
-        let is_same = |earlier: FormFields| earlier.raw("values").lines().eq(fields.raw("values").lines());
+        let is_same = |earlier: FormFields| {
+            earlier.raw("red") == fields.raw("red") && earlier.raw("values").lines().eq(fields.raw("values").lines())
+        };
         if drafts.load(&account, &earlier_id)?.is_some_and(is_same) {
             return Ok(Some(earlier_id));
         }
@@ -130,6 +134,7 @@ async fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>
 }
 
 async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, excerpts: Arc<[String]>) -> PageResult {
+    let viewer = restrict_links(viewer, &form);
     let is_log = !form.text("extent").is_empty();
     let table = if is_log && form.text("values").is_empty() {
         Some(LookupTable::default())
@@ -192,8 +197,7 @@ impl ListPage<'_> {
         }
 
         let hits = match results.hits {
-            0 if self.form.text("failure").is_empty() => "No hit".to_owned(),
-            0 => "No hit before the error".to_owned(),
+            0 => self.form.optional_text("absence").unwrap_or_else(|| "No hit".to_owned()),
             hits => format_count_with_noun(hits, "hit"),
         };
         match results.known.saturating_sub(results.hits) {
@@ -206,14 +210,15 @@ impl ListPage<'_> {
         self.occurrences.get(&row.value)
     }
 
-    /// No action takes TLP:RED along.
-    fn is_selectable(&self, group: &ReportGroup<'_>) -> bool {
-        group.object.tlp != Tlp::Red
+    /// The name of a group's check box. Only a sighting, which stays at this hub, takes the values of a TLP:RED report.
+    fn name_check_box(&self, group: &ReportGroup<'_>) -> &'static str {
+        if group.object.tlp == Tlp::Red { "red_values" } else { "values" }
     }
 
-    /// The values that a group's check box selects.
+    /// What a group's check box selects: its values, and a last line that names its report.
     fn join_values(&self, group: &ReportGroup<'_>) -> String {
-        Vec::from_iter(group.values.iter().map(|value| value.row.matched_value())).join("\n")
+        let values = Vec::from_iter(group.values.iter().map(|value| value.row.matched_value())).join("\n");
+        format!("{values}\n{TICKED_REPORT_PREFIX}{}", group.object.uuid)
     }
 
     /// Says why a group is set apart.

@@ -20,7 +20,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cresset_ui::{Form, FormFields, PageError, PageResult, Viewer};
 
-use self::form::may_have_address;
+use self::form::{parse_export_format, restrict_links};
 pub use self::saved::SavedSearchCards;
 
 pub(crate) fn routes() -> Router {
@@ -40,16 +40,20 @@ async fn handle_search_form(viewer: Viewer, Form { fields, .. }: Form) -> PageRe
         return list::handle_pasted_list(viewer, fields).await;
     }
 
+    let viewer = restrict_links(viewer, &fields);
     let filled = fields.pairs().filter(|(name, value)| *name != "token" && !value.is_empty());
     let token = viewer.pivot_link_codec().encrypt_query(filled);
     match token {
-        Some(token) if may_have_address(&fields) => Ok(Redirect::to(&format!("/search/for/{token}")).into_response()),
+        Some(token) if parse_export_format(&fields).is_none() => {
+            Ok(Redirect::to(&format!("/search/for/{token}")).into_response())
+        }
         _ => text_search::handle_search(viewer, fields).await,
     }
 }
 
 async fn show_search(viewer: Viewer, Path(token): Path<String>) -> PageResult {
-    let unknown = || PageError::not_found().with_hint("The link is incomplete, or from another hub. Search again.");
+    let unknown =
+        || PageError::not_found().with_hint("The link is incomplete, or from another hub or session. Search again.");
     let query = viewer.pivot_link_codec().decrypt_query(&token).ok_or_else(unknown)?;
     text_search::handle_search(viewer, FormFields::decode(query.as_bytes())).await
 }

@@ -50,7 +50,7 @@ async fn upload(browser: &Browser, token: &str, log: &[u8]) -> TestResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_result_has_an_address_without_its_terms_unless_it_may_show_red() {
+async fn a_result_has_an_address_without_its_terms_which_is_private_if_it_may_show_red() {
     let (hub, browser) = start().await;
     let colleague = Browser::for_feature(&hub, Arc::new(AnalysisGateway::new(&hub.context)), &[]);
     for (field, colleagues_status) in [("text", StatusCode::OK), ("values", StatusCode::NOT_FOUND)] {
@@ -59,7 +59,10 @@ async fn a_result_has_an_address_without_its_terms_unless_it_may_show_red() {
         let html = browser.get(address).await.text();
         assert!(!address.contains("heron") && html.contains("its host is known") && html.contains("wave 03"), "{html}");
         assert_eq!(colleague.get(address).await.status, colleagues_status);
-        assert_eq!(browser.post("/search", &[(field, "heron"), ("red", "yes")]).await.status, StatusCode::OK);
+
+        let reply = browser.post("/search", &[(field, "heron"), ("red", "yes")]).await;
+        assert_eq!(browser.get(reply.header("location")).await.status, StatusCode::OK);
+        assert_eq!(colleague.get(reply.header("location")).await.status, StatusCode::NOT_FOUND);
     }
 }
 
@@ -76,6 +79,8 @@ async fn an_uploaded_log_gives_its_hits_by_report() {
 
     assert!(upload(&browser, &browser.token, b"other.heron-mail.org").await.text().contains("No hit<"));
     assert!(upload(&browser, &browser.token, b"PK\x03\x04....").await.text().contains("not checked to its end"));
+    let database = upload(&browser, &browser.token, b"SQLite format 3\0\x10other.heron-mail.org").await.text();
+    assert!(database.contains("Not fully searched") && !database.contains("No hit") && !database.contains("No report"));
     assert_eq!(upload(&browser, "other", log).await.status, StatusCode::FORBIDDEN);
 }
 

@@ -17,9 +17,9 @@ use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_st
 use super::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
 use crate::error::AnalysisError;
 use crate::export::ResultExportFormat;
-use crate::lookup::{LookupRequest, LookupTable, is_plain_text_value, look_up_values};
+use crate::lookup::{LookupRequest, LookupTable, look_up_values};
 use crate::pages::navigation::SEARCH;
-use crate::pasted::strip_key;
+use crate::pasted::find_typed_values;
 use crate::resolve::find_named_topics;
 use crate::search::{HITS_MAX, SearchPage, SearchRequest, search};
 
@@ -62,7 +62,7 @@ struct TextSearchPage {
 
 struct TextSearchResults {
     found: SearchPage,
-    /// Has one row if the search text is a single value.
+    /// Has rows if the search text is a value or a pasted line.
     value: LookupTable,
     /// The topics that the search text names, under their preferred names.
     topics: Vec<Topic>,
@@ -79,6 +79,7 @@ pub(super) async fn show_search_start_page(viewer: Viewer) -> PageResult {
 /// This handles the search box of the web console. `viewer` is the signed-in user, and only what that user may see
 /// is searched.
 pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageResult {
+    let viewer = restrict_links(viewer, &form);
     let export_format = parse_export_format(&form);
     let request = SearchRequest {
         // An export is not limited to the rows of one page.
@@ -158,25 +159,17 @@ impl TextSearchResults {
         reader: &Reader<'_>,
         request: &SearchRequest,
     ) -> Result<Self, AnalysisError> {
-        let text = strip_key(&request.text);
-        let is_value = !text.is_empty() && !is_plain_text_value(text);
+        let found = search(context, reader, request)?;
+        let values = find_typed_values(&request.text);
+        let is_value = !values.is_empty();
         let mut value = LookupTable::default();
         if is_value {
-            let lookup = LookupRequest { values: vec![text.to_owned()], ..LookupRequest::default() };
-            value = look_up_values(context, reader, &lookup)?;
-        }
-
-        // A value that is known by its host or parent domain finds the objects of that.
-        let mut found = search(context, reader, &SearchRequest { text: text.to_owned(), ..request.clone() })?;
-        if found.hits.is_empty()
-            && let Some(matched) = value.values.first().and_then(|row| row.matched.as_ref())
-        {
-            found = search(context, reader, &SearchRequest { text: matched.value.clone(), ..request.clone() })?;
+            value = look_up_values(context, reader, &LookupRequest { values, ..LookupRequest::default() })?;
         }
         let mut results = Self { found, value, topics: Vec::new(), name: None };
 
         // Exports and later pages, which have a cursor, need only the hits.
-        if is_value || text.is_empty() || request.export.is_some() || request.cursor.is_some() {
+        if is_value || request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
             return Ok(results);
         }
 
