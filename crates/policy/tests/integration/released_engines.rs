@@ -14,6 +14,7 @@ use cresset_policy::replay::{BundleSet, ReplayResult, engine_versions, replay};
 use cresset_policy::{DecisionInput, Engine, HubPrincipal, Layer, MarkingClass, PolicyBundle, Principal};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use minicbor::bytes::ByteVec;
+use sha2::{Digest, Sha256};
 
 const TABLES: usize = 40;
 const CLASSES_PER_TABLE: usize = 16;
@@ -38,6 +39,22 @@ fn the_current_engine_is_replayable_and_no_released_one_was_dropped() {
     assert_eq!(engine_versions().last(), Some(ENGINE_VERSION));
     let files = std::fs::read_dir(file_of("").parent().unwrap()).unwrap().map(|entry| entry.unwrap().path());
     assert_eq!(files.collect::<BTreeSet<_>>(), engine_versions().map(file_of).collect());
+}
+
+#[test]
+fn the_baseline_and_its_schema_are_never_edited() {
+    let baseline = PolicyBundle::baseline();
+    for (file, text, digest) in [
+        ("baseline.cedar", baseline.policies, "9eb3350f6fe962df4090738c171c255f12dcea4e2fae65474efa45977f6ba5ce"),
+        ("schema.cedarschema", baseline.schema, "31d2e7fa9f93362ba5c6c5933865d706787ed525b666fab80ca006e3e1ea81c6"),
+    ] {
+        assert_eq!(
+            data_encoding::HEXLOWER.encode(&Sha256::digest(text)),
+            digest,
+            "any edit of {file}, even of a comment, makes every old log unreplayable: releases record its digest, and \
+             the engine accepts only the built-in baseline. Undo the edit, and put the restriction into the hub's code"
+        );
+    }
 }
 
 #[test]
