@@ -117,6 +117,7 @@ impl Features {
         let notifier = Arc::new(Notifier::new(&context, alerts.clone(), Arc::new(conditions), &config.notify)?);
 
         // The status service was created before these features, so tell it about them now.
+        status.accounts.register(&context.accounts);
         status.block_lists.register(&block_lists);
         status.transfers.register(&transfers);
         status.csaf_key.register(csaf.provider_key());

@@ -248,7 +248,10 @@ fn telemetry(at: &PolicyExamplesScenario<'_>) -> Result<()> {
 }
 
 fn notifications(at: &PolicyExamplesScenario<'_>) -> Result<()> {
-    at.serves(&at.receive(&[GREEN, r#"cresset:information="victim-notification""#])?, [true, false, false])
+    let event = at.receive(&[GREEN, r#"cresset:information="victim-notification""#])?;
+    // Without this asset, the constituent would not get the notification under any rule.
+    at.hub.run_cli(&["account", "assets", "grid.example", "--domain", &event.value], &[0])?;
+    at.serves(&event, [true, false, false])
 }
 
 /// The value reaches the block list, and not before another Member State has confirmed its leaf.

@@ -170,6 +170,7 @@ impl ControlServices {
             // The status reports on nearly every part of the hub.
             status: StatusService {
                 missed: services.missed.clone(),
+                accounts: Arc::default(),
                 store: store(),
                 lease: services.backend.lease().cloned(),
                 log: log(),

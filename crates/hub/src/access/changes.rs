@@ -219,7 +219,7 @@ impl Reader<'_> {
     fn digest_policy_inputs(&self) -> String {
         let roster = self.access.log.membership.snapshot().roster.digest();
         let mut inputs = codec::encode(&(self.decider.engine.bundles(), roster, &self.decider.client, self.surface()));
-        inputs.extend(self.principal().assets.iter().flat_map(|assets| assets.digest()));
+        inputs.extend(self.principal().victim_scope().into_iter().flat_map(|assets| assets.digest()));
         inputs.extend(self.decider.output.is_assistant().then_some(1_u8));
         inputs.extend(self.decider.includes_red.then_some(2_u8));
         HEXLOWER.encode(domain::NATIVE.digest(&[&inputs]).get(..8).unwrap_or_default())

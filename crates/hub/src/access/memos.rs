@@ -49,7 +49,7 @@ impl Reader<'_> {
     ) -> Result<Option<Arc<T>>, StoreError> {
         // A cached summary is enough, unless the draft's values must be compared with the principal's assets.
         if let Some(profile) = self.access.cache.get(handle)
-            && self.principal().assets.is_none()
+            && self.principal().victim_scope().is_none()
         {
             let Some(grant) = self.decide_visibility(handle, profile, None)?.grant() else { return Ok(None) };
             return self.derive_cached_under_grant(handle, &grant, load, make);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_policy::{Client, ExportSurface, MarkingClass};
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{IdentifierRole, Pap, Tlp};
 
 use super::lanes::ReadLane;
 
@@ -42,8 +42,8 @@ impl OutputTarget {
     /// A page, command or response for staff that marks exercises.
     pub const INTERACTIVE: Self = Self::for_staff(ExportSurface::Misp, CarriedMarkings::Exercise);
 
-    /// For an AI assistant, and thus its model provider: like [outside](Self::for_third_party), but nothing above TLP:AMBER and no raw
-    /// telemetry. Policy must permit both the account's ordinary read and the export to an assistant.
+    /// For an AI assistant, and thus its model provider: like [outside](Self::for_third_party), but nothing above TLP:AMBER or
+    /// PAP:AMBER, no victims and no raw telemetry. Policy must permit both the account's ordinary read and the export to an assistant.
     pub const ASSISTANT: Self = Self { destination: OutputDestination::Assistant, ..Self::INTERACTIVE };
 
     /// For staff of this hub's organisation, who may read embargoed data.
@@ -103,12 +103,15 @@ impl OutputTarget {
             OutputDestination::Staff => true,
             OutputDestination::Machine => class.tlp < Tlp::Red,
             OutputDestination::Outside => keeps_embargo,
-            OutputDestination::Assistant => keeps_embargo && class.tlp <= Tlp::Amber && !is_internal,
+            OutputDestination::Assistant => {
+                let is_personal = class.identifier_role > IdentifierRole::Attacker;
+                keeps_embargo && class.tlp <= Tlp::Amber && class.pap < Pap::Red && !is_internal && !is_personal
+            }
         };
         may_go_there && !(class.exercise && self.marks == CarriedMarkings::None)
     }
 
-    /// Whether the output may include raw telemetry that is not known to concern the client's assets.
+    /// Whether the output may include raw telemetry or a notification that is not known to concern the client's assets.
     pub(super) const fn admits_all_telemetry(self, client: &Client) -> bool {
         client.kind.is_own() && !self.is_assistant()
     }

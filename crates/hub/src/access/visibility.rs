@@ -61,16 +61,16 @@ impl Reader<'_> {
         grant: ReadGrant,
         draft: Option<&VerifiedView>,
     ) -> Result<Visibility, StoreError> {
-        // Other organisations and assistants get raw telemetry only if it concerns their assets.
-        let needs_own_victim =
-            grant.kind() == ObjectKind::Telemetry && !self.output().admits_all_telemetry(&self.decider.client);
+        // Other organisations and assistants get raw telemetry and notifications only if they concern their assets.
+        let is_about_victims = matches!(grant.kind(), ObjectKind::Telemetry | ObjectKind::VictimNotification);
+        let needs_own_victim = is_about_victims && !self.output().admits_all_telemetry(&self.decider.client);
 
-        let assets = match self.principal().assets.as_deref() {
+        let assets = match self.principal().victim_scope() {
             Some(assets) if grant.may_show_victims() => assets,
             // Telemetry that cannot be matched against assets, such as a packet capture, is treated as outside them.
             _ if needs_own_victim => return Ok(Visibility::Hidden),
 
-            // The reader has no assets, or no victim is shown, so there is nothing to narrow.
+            // The reader is of our own organisation, or no victim is shown, so there is nothing to narrow.
             _ => return Ok(Visibility::Visible(grant)),
         };
 

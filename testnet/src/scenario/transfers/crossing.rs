@@ -35,7 +35,7 @@ const RECEIVING_BRIDGE_RULE: &str = r#"@id("no-advertising")
 @words("the north takes nothing that was collected for advertising")
 forbid (principal, action == Action::"admit", resource) when { resource.purposes.contains("advertising") };
 "#;
-/// Without this rule, a need-to-know account would export victims over the air gap.
+/// Without this rule, an account whose assets cover a victim would export it over the air gap.
 const AUSTRIAN_RULE: &str = r#"@id("no-victims-to-machines")
 @words("identifies a victim: never exported")
 forbid (principal, action == Action::"export", resource) when { resource.role == "victim" };

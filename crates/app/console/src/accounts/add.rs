@@ -116,7 +116,7 @@ fn has_account(viewer: &Viewer, organisation: &str, name: &str) -> bool {
     accounts.all().any(|account| account.name == name && account.organisation.name == organisation)
 }
 
-/// Adds the account with its email and assets, or rolls back: without assets, a constituent would see data about all victims.
+/// Adds the account with its email and assets, or not at all.
 fn add_account_with_assets(
     admin: &AccountAdmin,
     user: u32,

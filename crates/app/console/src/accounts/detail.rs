@@ -182,14 +182,10 @@ fn authorise_action(operator: &Account, account: &Account, action: &str) -> Resu
     Ok(())
 }
 
-/// Parses the asset fields. Removing the last asset needs a confirmation, because victim data is then no longer filtered.
+/// Parses the asset fields. Empty ones remove all assets.
 fn parse_asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
     let assets = assets::parse_assets(form);
-    let is_empty = assets == AssetLists::default();
-    if is_empty && form.is_valid() && account.assets.is_some() && !form.has("clear", "yes") {
-        form.add_error("clear", "without assets, the organisation sees all permitted victim data; tick to confirm");
-    }
-    let order = if is_empty { AssetChange::Clear } else { AssetChange::Replace };
+    let order = if assets == AssetLists::default() { AssetChange::Clear } else { AssetChange::Replace };
     AssetRequest { order, account: account.id.to_string(), assets }
 }
 

@@ -57,7 +57,11 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
     assert!(operator.post("/accounts", &[("search", "198.51.100.7")]).await.text().contains(&path));
     assert!(!operator.post("/accounts", &[("search", "203.0.113.7")]).await.text().contains(&path));
 
-    assert_eq!(operator.post(&path, &[("action", "assets")]).await.status, StatusCode::UNPROCESSABLE_ENTITY);
+    operator.post(&path, &[("action", "assets")]).await;
+    assert!(
+        grid().needs_assets()
+            && operator.get(&path).await.text().contains("Without assets, this account sees no victims")
+    );
     operator.post(&path, &[("action", "assets"), ("domains", "grid.example")]).await;
     let domains = vec!["grid.example".to_owned()];
     assert_eq!(AssetLists::from_assets(grid().assets.as_deref()), AssetLists { domains, ..AssetLists::default() });

@@ -52,7 +52,7 @@ use cresset_provenance::queues::Queue;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::monitors::{BlockListMonitor, CsafKeyMonitor, TransferMonitor};
+use self::monitors::{AccountMonitor, BlockListMonitor, CsafKeyMonitor, TransferMonitor};
 use self::types::{
     CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
 };
@@ -93,6 +93,7 @@ pub struct StatusService {
     pub listening: Arc<Mutex<Vec<SocketAddr>>>,
     pub timestamps: Arc<targets::TimestampStatus>,
     pub targets: Arc<targets::ConnectorRegistry>,
+    pub accounts: Arc<AccountMonitor>,
     pub block_lists: Arc<BlockListMonitor>,
     pub transfers: Arc<TransferMonitor>,
     pub csaf_key: Arc<CsafKeyMonitor>,

@@ -1,4 +1,4 @@
-//! What status and metrics report about block lists, transfers and the CSAF provider's key.
+//! What status and metrics report about accounts, block lists, transfers and the CSAF provider's key.
 
 use std::sync::{Arc, Weak};
 
@@ -6,8 +6,40 @@ use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_csaf::ProviderKey;
 use cresset_feeds::control::{GROWTH_REMEDY, format_growth_warning};
 use cresset_feeds::{BlockLists, SourceStatus};
+use cresset_gateway::accounts::Accounts;
+use cresset_hub::text::escape_untrusted;
 use cresset_transfer::{TransferService, TransferStatus};
 use parking_lot::Mutex;
+
+/// How many accounts a warning names.
+const ACCOUNTS_NAMED_MAX: usize = 20;
+
+/// The accounts of a running hub. The reference is weak, because they keep the database open.
+#[derive(Default)]
+pub struct AccountMonitor(Mutex<Weak<Accounts>>);
+
+impl AccountMonitor {
+    /// Reports on these accounts for as long as they live.
+    pub fn register(&self, accounts: &Arc<Accounts>) {
+        *self.0.lock() = Arc::downgrade(accounts);
+    }
+
+    /// Names the constituents that cannot see their own victims.
+    pub(super) fn describe_missing_assets(&self) -> Option<String> {
+        let accounts = self.0.lock().upgrade()?.snapshot();
+        let mut lacking = accounts.all().filter(|account| account.needs_assets());
+        let named = lacking.by_ref().take(ACCOUNTS_NAMED_MAX);
+        let mut names = Vec::from_iter(named.map(|account| escape_untrusted(&account.name).to_string()));
+        names.extend(lacking.next().map(|_| "and others".to_owned()));
+        if names.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "accounts with a need to know and no assets see no victims: {}; register theirs with `cresset account assets`",
+            names.join(", ")
+        ))
+    }
+}
 
 /// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
 #[derive(Default)]

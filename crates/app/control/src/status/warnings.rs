@@ -61,6 +61,7 @@ impl StatusService {
         operator_warnings.extend(self.withdrawals.collect_backlog_warnings());
         operator_warnings.extend(self.block_lists.list_growth_warnings());
         operator_warnings.extend(self.reviews.describe_overdue_reviews());
+        operator_warnings.extend(self.accounts.describe_missing_assets());
 
         self.collect_warnings(now, Some(operator_warnings))
     }

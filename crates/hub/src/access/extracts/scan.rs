@@ -258,6 +258,13 @@ impl Reader<'_> {
             return Ok(None);
         }
 
+        // Which parts are about victims depends on the values, in which the objects of a group differ.
+        if self.principal().victim_scope().is_some()
+            && self.decider.decide_grant(&handle, profile.clone()).is_some_and(|grant| grant.may_show_victims())
+        {
+            return Ok(None);
+        }
+
         let Some(grant) = self.decide_visibility(&handle, profile, None)?.grant() else {
             return Ok(Some(GroupDecision::Hidden));
         };

@@ -311,6 +311,11 @@ impl Account {
         self.id == AccountId::from_connector_name(&self.name)
     }
 
+    /// Whether it may see its own victims, but has no assets by which to tell them.
+    pub fn needs_assets(&self) -> bool {
+        self.is_constituent() && self.need_to_know && self.assets.is_none() && self.is_enabled()
+    }
+
     /// Whether the account belongs to an organisation that the hub serves.
     pub fn is_constituent(&self) -> bool {
         self.kind == ClientKind::Constituent

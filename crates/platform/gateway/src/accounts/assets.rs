@@ -22,7 +22,7 @@ pub enum AssetChange {
     Remove,
     /// Replace all assets with the given ones.
     Replace,
-    /// Remove all assets, so that the organisation sees all victim data that policy allows. The request must list no assets.
+    /// Remove all assets, so that the organisation sees no victims. The request must list no assets.
     Clear,
 }
 
@@ -78,9 +78,6 @@ impl AccountAdmin {
 }
 
 /// Returns an organisation's assets (networks, domains and products) after applying `change` with the `given` ones.
-///
-/// Assets limit which victims' data the organisation sees. An empty set lifts that limit, so only an explicit
-/// [`AssetChange::Clear`] may produce it.
 fn apply_asset_change(
     old: Option<&Assets>,
     change: AssetChange,
@@ -88,27 +85,19 @@ fn apply_asset_change(
 ) -> Result<Assets, AccountError> {
     let existing = old.map(Assets::entries).unwrap_or_default().iter().cloned();
 
-    let assets: Assets = match change {
+    match change {
         // Clearing takes no list, and every other change needs one.
-        AssetChange::Clear if given.is_empty() => return Ok(Assets::default()),
-        AssetChange::Clear => return Err(AccountError::invalid("a request to clear the assets must not list any")),
-        _ if given.is_empty() => return Err(AccountError::invalid("no network, domain or product is given")),
-        AssetChange::Add => existing.chain(given).collect(),
-        AssetChange::Replace => given.into_iter().collect(),
+        AssetChange::Clear if given.is_empty() => Ok(Assets::default()),
+        AssetChange::Clear => Err(AccountError::invalid("a request to clear the assets must not list any")),
+        _ if given.is_empty() => Err(AccountError::invalid("no network, domain or product is given")),
+        AssetChange::Add => Ok(existing.chain(given).collect()),
+        AssetChange::Replace => Ok(given.into_iter().collect()),
         AssetChange::Remove => {
             // Fail on an asset that is not registered, so that a typing error does not pass for a removal.
             check_assets_are_registered(old, &given)?;
-            existing.filter(|asset| !given.contains(asset)).collect()
+            Ok(existing.filter(|asset| !given.contains(asset)).collect())
         }
-    };
-
-    // Removing the last asset would widen the organisation's access instead of narrowing it.
-    if assets.is_empty() {
-        return Err(AccountError::invalid(
-            "without assets the organisation would see every victim: if you want that, use --clear",
-        ));
     }
-    Ok(assets)
 }
 
 /// Fails unless all `given` assets are among the `registered` ones.

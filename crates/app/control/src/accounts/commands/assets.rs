@@ -36,7 +36,7 @@ pub struct AssetsArguments {
     /// Keep only the given assets.
     #[arg(long, requires = "entries")]
     replace: bool,
-    /// Remove all assets. A constituent with a need to know then sees all victim data.
+    /// Remove all assets. The organisation then sees no victims.
     #[arg(long, conflicts_with_all = ["entries", "remove", "replace"])]
     clear: bool,
 }
@@ -94,7 +94,7 @@ fn render_assets(answer: &OrganisationAssets) -> String {
     let count = answer.assets.entries().count();
     let sees = match (answer.need_to_know, count) {
         (false, _) => "This account sees no victims, because it has no need to know.",
-        (true, 0) => "This account sees all victim data that policy allows.",
+        (true, 0) => "This account sees no victims until you register its assets.",
         (true, _) => "This account sees victim data only for these assets.",
     };
     let name = escape_untrusted(&answer.organisation);

@@ -288,6 +288,12 @@ fn render_account_change(confirmation: &str, answer: &AccountList) -> String {
             "\n  {key}\n\nThis key is valid until {end}. It is shown once: the hub stores only its hash.\n"
         ));
     }
+    if account.kind == AccountKind::Constituent && account.need_to_know && account.assets.is_none() {
+        let id = &account.id;
+        text.push_str(&format!(
+            "\nIt sees no victims until you register its assets with `cresset account assets {id}`.\n"
+        ));
+    }
     text
 }
 

@@ -161,7 +161,7 @@ fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
     }
     if report.without_assets > 0 {
         let count = pluralise_count(report.without_assets, "account");
-        lines.push(format!("warning: {count} with a need to know and without assets will see every victim"));
+        lines.push(format!("warning: {count} with a need to know and without assets will see no victims"));
     }
 
     lines.join("\n")

@@ -47,7 +47,7 @@ pub struct ImportReport {
     pub unchanged: usize,
     /// How many accounts get a new key.
     pub keys: usize,
-    /// How many enabled accounts of the table have a need to know and no assets, and so see every victim.
+    /// How many enabled accounts of the table have a need to know and no assets, and so see no victims.
     pub without_assets: usize,
     /// The created and updated accounts, in table order.
     pub accounts: Vec<ImportedAccount>,

@@ -388,12 +388,12 @@ impl<'a> AccountImporter<'a> {
     }
 }
 
-/// Counts an account's new key, and whether it sees victim data without assets to limit it.
+/// Counts an account's new key, and whether it lacks assets.
 fn count_key_and_missing_assets(report: &mut ImportReport, account: &Account, listed: &ImportedAccountState) {
     if listed.key.is_some() {
         report.keys += 1;
     }
-    if account.need_to_know && account.assets.is_none() && account.is_enabled() {
+    if account.needs_assets() {
         report.without_assets += 1;
     }
 }

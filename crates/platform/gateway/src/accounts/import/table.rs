@@ -84,7 +84,7 @@ impl AccountImportTable {
 /// Maps each heading of a spreadsheet to the account field that it names, or to `None` if the column is skipped.
 /// `ignored` is a comma-separated list of headings to skip.
 ///
-/// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see every victim.
+/// Rejects unknown columns, because ignoring a misspelt `networks` would create accounts that see none of their victims.
 fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<CsvColumn>>, AccountError> {
     // Headings are compared in a normalised form, so that small differences in spelling do not matter.
     let ignored: Vec<String> = ignored.split(',').map(heading_key).filter(|key| !key.is_empty()).collect();

@@ -47,7 +47,6 @@ async fn assets_are_added_and_removed_and_a_bad_request_changes_nothing() {
     for (refused, reason) in [
         (change("Grid", AssetChange::Add, &["192.0.2.0/24", "10.0.0.0/8"]), "network 2: `10.0.0.0/8` has private"),
         (change("Grid", AssetChange::Remove, &["198.51.100.7"]), "is not registered"),
-        (change("Grid", AssetChange::Remove, &["198.51.100.0/24"]), "would see every victim"),
         (change("Grid", AssetChange::Replace, &[]), "no network, domain or product"),
         (change("CERT", AssetChange::Add, &["192.0.2.0/24"]), "only constituents"),
     ] {

@@ -92,7 +92,7 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
             Arc::downgrade(&request),
         )
     };
-    assert_eq!(addresses(&reader("Provider")), [ATTACKER, GRID, BANK]);
+    assert_eq!(addresses(&reader("Provider")), [ATTACKER], "no assets, no victims");
     assert_eq!(addresses(&reader("Grid")), [ATTACKER, GRID]);
     assert_eq!(addresses(&reader("Bank").with_current_policy()), [ATTACKER, BANK]);
     assert_eq!(addresses(&reader("Town")), [ATTACKER]);
@@ -108,7 +108,7 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
     assert_ne!(grant("Grid").digest(), digest);
     assert!(reader("Grid").find_changes_since(Some(&checkpoint)).unwrap().1.is_none());
     hub.set_assets("Grid", &[]);
-    assert_eq!(addresses(&reader("Grid")), [ATTACKER, GRID, BANK]);
+    assert_eq!(addresses(&reader("Grid")), [ATTACKER]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,7 +125,7 @@ async fn another_hubs_notification_is_narrowed_too() {
             Arc::downgrade(&request),
         ))
     };
-    assert_eq!([seen("Provider"), seen("Grid"), seen("Town")], [vec![GRID, BANK], vec![GRID], Vec::new()]);
+    assert_eq!([seen("Provider"), seen("Grid"), seen("Town")], [Vec::new(), vec![GRID], Vec::new()]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,6 +210,29 @@ async fn an_assistant_gets_nothing_that_is_for_the_own_organisation_only() {
         )),
         [true, false, false]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_assistant_gets_no_victims_and_no_pap_red() {
+    let bystander = "cresset:identifier=\"bystander\"";
+    let parts = |tag| [(ATTACKER, "c2"), (GRID, tag), (BANK, "PAP:RED")];
+    for (media_type, document, expected) in [
+        (MISP_MEDIA_TYPE, tagged_event("phishing", &parts("cresset:identifier=\"victim\"")), &[ATTACKER][..]),
+        (MISP_MEDIA_TYPE, tagged_event("PAP:AMBER", &parts(bystander)), &[ATTACKER]),
+        (MISP_MEDIA_TYPE, tagged_event("PAP:RED", &parts("c2")), &[]),
+        (INTELMQ_MEDIA_TYPE, batch(Some("LU")), &[]),
+    ] {
+        let hub = TestGateway::start().await;
+        let request = Arc::new(());
+        hub.account_of("CERT", AccountKind::Organisation, &[]);
+        hub.publish(media_type, document).await;
+        let reader =
+            |output| hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request));
+
+        assert!(addresses(&reader(OutputTarget::INTERACTIVE)).ends_with(&[GRID, BANK]));
+        assert_eq!(addresses(&reader(OutputTarget::ASSISTANT)), expected);
+        assert_eq!(addresses(&reader(OutputTarget::ASSISTANT).ignoring_pap()), expected);
+    }
 }
 
 /// A TLP:GREEN event with an extra tag, and one tag on each address.
