@@ -122,7 +122,7 @@ class Fixture:
                 self.hub.run("case", "add", name, "--object", subject.names["alert"], "--text", f"See canary{subject.canary}")
 
     def attachment(self, canary: str, *options: str) -> None:
-        added = self.hub.run("attachment", "add", self.write(f"canary{canary}.bin", f"canary{canary}"), *options)
+        added = self.hub.run("attachment", "add", self.write(f"canary{canary}.bin", f"canary{canary}"), "--title", f"canary{canary}", *options)
         name = added["objects"][0]["uuid"]
         self.subjects.append(Subject(canary, {"uuid": name, "attachment": name}))
 
@@ -130,7 +130,8 @@ class Fixture:
         yara = f'rule canary{canary} {{ strings: $a = "marker" condition: $a }}\n'
         sigma = f"title: canary{canary}\nlogsource: {{product: linux}}\ndetection: {{a: [marker], condition: a}}\n"
         for file in (self.write(f"canary{canary}.yar", yara), self.write(f"canary{canary}.yml", sigma)):
-            self.subjects.append(Subject(canary, {"rules": self.hub.run("publish", file, *options)["objects"][0]["uuid"]}))
+            published = self.hub.run("publish", file, "--title", file.name, *options)
+            self.subjects.append(Subject(canary, {"rules": published["objects"][0]["uuid"]}))
 
     def write(self, name: str, text: str) -> Path:
         (self.folder / name).write_text(text)

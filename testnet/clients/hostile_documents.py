@@ -85,10 +85,12 @@ def send_list(hub: Hub, name: str, file: bytes) -> tuple[int, str]:
 
 
 def publish(hub: Hub, value: str, attachment: bytes | None = None) -> str:
-    attributes = [{"uuid": str(uuid.uuid4()), "type": "domain", "category": "Network activity", "value": value}]
+    attributes: list[dict[str, object]] = [{"uuid": str(uuid.uuid4()), "type": "domain", "category": "Network activity", "value": value}]
     if attachment:
         data = base64.b64encode(attachment).decode()
-        attributes.append({"uuid": str(uuid.uuid4()), "type": "attachment", "category": "External analysis", "value": "report.pdf", "data": data})
+        # Without a role, a mailbox in the file would hold it at its origin.
+        report = {"type": "attachment", "category": "External analysis", "value": "report.pdf", "Tag": [{"name": 'cresset:identifier="attacker"'}]}
+        attributes.append({"uuid": str(uuid.uuid4()), "data": data, **report})
     event = {"uuid": str(uuid.uuid4()), "info": "Report", "timestamp": "1790000000", "distribution": "3", "Tag": [{"name": "tlp:green"}], "Attribute": attributes}
     file = hub.directory / f"{event['uuid']}.json"
     file.write_text(json.dumps({"Event": event}))

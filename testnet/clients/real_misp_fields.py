@@ -81,7 +81,7 @@ class FieldCheck(Route):
         in_object = [self.attribute(name, object_relation="domain") for name in ("in-object", "also-in-object")]
         reference = {"referenced_uuid": self.uuid("stays"), "relationship_type": "related-to", "comment": "seen with"}
         template = {"template_uuid": DOMAIN_IP_TEMPLATE, "template_version": 9, "meta-category": "network"}
-        data = base64.b64encode(bytes(range(256)) * 64).decode()
+        data = base64.b64encode(b"MZ\0" + bytes(range(256)) * 64).decode()
         event = self.add_event(
             "main",
             ["tlp:green", "PAP:GREEN", cluster["tag_name"]],
@@ -140,7 +140,7 @@ class FieldCheck(Route):
         self.a.call("tags/attachTagToObject", {"uuid": event, "tag": "tlp:red"})
 
         def is_empty(copy: Json) -> bool:
-            texts = (f"{self.run}.example.org", f"sync check {self.run}", "# Loader", "notes.bin", '"data": "A')
+            texts = (f"{self.run}.example.org", f"sync check {self.run}", "# Loader", "notes.bin", '"data": "TVoA')
             return not any(text in json.dumps(copy) for text in texts)
 
         self.publish(event, "an event that turns TLP:RED is emptied", is_empty)

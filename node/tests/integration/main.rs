@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod carried_files;
 mod cli;
 mod detectors;
 mod parser;

@@ -60,7 +60,7 @@ impl DecodedForms {
 
     fn add_text_of_file(&mut self, file: &[u8]) {
         let deadline = PARSE_DEADLINE.get();
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) && extract::is_archive_document_or_mail(file) {
+        if deadline.is_some_and(|deadline| Instant::now() >= deadline) && extract::needs_parser_process(file) {
             self.is_incomplete = true;
             return;
         }
@@ -76,8 +76,7 @@ impl DecodedForms {
 
 /// Whether a search of this unit needs the parser process, and so may take long.
 pub(crate) fn has_embedded_document(unit: &Unit) -> bool {
-    let is_document =
-        |text: &str| find_embedded_file(text).is_some_and(|file| extract::is_archive_document_or_mail(&file));
+    let is_document = |text: &str| find_embedded_file(text).is_some_and(|file| extract::needs_parser_process(&file));
     unit.attributes.iter().filter_map(text).any(|text| is_document(&text))
 }
 

@@ -4,7 +4,7 @@ use crate::file_intake::list::{self, ColumnChoice, ImportedList, ListFileKind, L
 use crate::file_intake::unsupported::{AS_FILE, refuse_unsupported_file_types};
 use crate::formats::extract::{self, CodePage, LegacyText};
 use crate::formats::feed::FeedOptions;
-use crate::formats::files::{FILE_BYTES_MAX, FileKind, guess_rule_kind};
+use crate::formats::files::{FILE_BYTES_MAX, FileKind, guess_rule_kind, withhold_title};
 use crate::formats::format::Format;
 use crate::formats::intake::{FileSample, IntakeError, decode, is_blank_or_json_or_xml};
 use crate::formats::misp::{self, MispFormat};
@@ -13,6 +13,8 @@ use crate::values::json;
 
 /// The `--format` name for indicator lists, which are converted to MISP events.
 const LIST: &str = "list";
+/// The title of a list whose publisher gives none.
+const LIST_TITLE: &str = "Indicator list";
 const TITLE_CHARS_MAX: usize = 1_000;
 const NO_LIST: &str = "it is text, but neither rules nor a list of indicators";
 
@@ -23,7 +25,7 @@ pub struct FileImportOptions<'a> {
     pub format: Option<&'a str>,
     /// The title of a list, a rule file or a signed file.
     pub title: Option<&'a str>,
-    /// The file name, which is the default title.
+    /// The file's name. It is read for restrictions, and stays at this hub.
     pub file_name: Option<&'a str>,
 }
 
@@ -158,7 +160,7 @@ impl Formats {
             DetectedFile::Unwrapped(format, text) => {
                 refuse_list_options(format, list)?;
                 refuse_ambiguous_rule_encoding(format, &text)?;
-                Ok((wrap_document(format, text, title, about)?, None))
+                Ok((wrap_document(format, text, about)?, None))
             }
         }
     }
@@ -352,9 +354,9 @@ fn is_json_to_its_end(text: &[u8]) -> bool {
         .is_ok_and(|mut values| values.all(|value| value.is_ok()))
 }
 
-/// Returns the given title, or else the name of the feed or the file. Refuses a blank or overlong one.
+/// Returns the given title, or else the name of the feed. Refuses a blank or overlong one.
 fn choose_title<'a>(about: FileImportOptions<'a>, feed: Option<&'a FeedOptions>) -> Result<&'a str, IntakeError> {
-    let title = about.title.or(feed.map(|feed| feed.name.as_str())).or(about.file_name).unwrap_or("Untitled");
+    let title = about.title.or(feed.map(|feed| feed.name.as_str())).unwrap_or(LIST_TITLE);
     if title.trim().is_empty() || title.chars().count() > TITLE_CHARS_MAX {
         let cause = format!("the title must have 1 to {TITLE_CHARS_MAX} characters");
         return Err(IntakeError::new(cause, "change `--title`"));
@@ -388,13 +390,15 @@ fn refuse_ambiguous_rule_encoding(format: &dyn Format, text: &[u8]) -> Result<()
 fn wrap_document<'f>(
     format: &'f (dyn Format + Send + Sync),
     text: Vec<u8>,
-    title: &str,
     about: FileImportOptions<'_>,
 ) -> Result<ImportedDocument<'f>, IntakeError> {
     let is_signed_file = format.media_type() == FileKind::File.media_type() && text.len() <= FILE_BYTES_MAX;
     let list_text = if is_signed_file { Some(extract::read(&text).text()) } else { None };
 
-    let (document, is_wrapped) = format.wrap(text, title)?;
+    let (mut document, is_wrapped) = format.wrap(text, about.title.or(about.file_name).unwrap_or("Untitled"))?;
+    if is_wrapped && about.title.is_none() {
+        document = withhold_title(&document)?;
+    }
     if !is_wrapped && about.title.is_some() {
         let cause = format!("a document of the format `{}` has its own title", format.name());
         return Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"));

@@ -20,8 +20,8 @@ pub enum ExtractionError {
     #[error("it has a font that does not map to text")]
     #[n(2)]
     Font,
-    /// ZIP, gzip and the like.
-    #[error("it is an archive")]
+    /// 7z, RAR and the like.
+    #[error("it is an archive of a kind that is not opened")]
     #[n(3)]
     Archive,
     /// An attachment, a macro or an embedded object.

@@ -272,8 +272,8 @@ pub enum Warning {
         /// Its title, control characters escaped.
         rule: String,
     },
-    /// A possible restriction in a column or metadata property of a file that is shared unchanged.
-    #[error("a column or property of the file may restrict it or name victims: held for review")]
+    /// A possible restriction in a file's name, or in a column or property of a file that is shared unchanged.
+    #[error("the name, a column or property of the file may restrict it or name victims: held for review")]
     UnclearSignInFile,
     /// A file to be shared unchanged could not be scanned for labels.
     #[error("the file was not inspected for labels, because {reason}: {}", match is_accepted {

@@ -111,7 +111,7 @@ fn what_cannot_be_read_says_why() {
         (b"-----BEGIN PGP MESSAGE-----\n".to_vec(), ExtractionError::Encrypted),
         (pdf("/Scan Do", ""), ExtractionError::Image),
         (package(&[types, ("word/media/image1.png", "scan")]), ExtractionError::Image),
-        (package(&[("notes.txt", "Steps")]), ExtractionError::Archive),
+        (b"7z\xbc\xaf\x27\x1c\0\x04".to_vec(), ExtractionError::Archive),
         (docx("word/embeddings/oleObject1.bin", "\0\0"), ExtractionError::Embedded),
         (b"Content-Transfer-Encoding: BASE64\n\nVExQ".to_vec(), ExtractionError::Embedded),
         (b"\xd0\xcf\x11\xe0\0\0".to_vec(), ExtractionError::Binary),

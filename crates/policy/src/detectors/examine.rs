@@ -6,13 +6,17 @@ use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::Schema;
 
+use super::field::FileTexts;
 use super::known_roles::KnownRoles;
 use super::repeats::RestrictedValues;
 use super::restriction::Restriction;
 use super::role_detector::RoleDetector;
 use super::role_tags::RoleTags;
 use super::split::{MarkedUnit, UnitSplitter};
-use super::{DetectorError, Detectors, RepeatedValue, RepeatedValueReport, coarser, object_kind, refuse_classified};
+use super::{
+    DetectorError, Detectors, RepeatedValue, RepeatedValueReport, coarser, object_kind, refuse_classified,
+    refuse_classified_files,
+};
 
 impl Detectors {
     /// Scans a newly parsed object for sensitive content, and tightens the restrictions (markings) of its units, the
@@ -27,8 +31,22 @@ impl Detectors {
         schema: &dyn Schema,
         object: &mut CtiObject,
     ) -> Result<RepeatedValueReport, DetectorError> {
+        self.examine_with_files(schema, object, &FileTexts::new())
+    }
+
+    /// Like [`Self::examine_in`], and judges each field that carries one of the `files` by the text in it too.
+    ///
+    /// # Errors
+    /// As [`Self::examine_in`].
+    pub fn examine_with_files(
+        &self,
+        schema: &dyn Schema,
+        object: &mut CtiObject,
+        files: &FileTexts,
+    ) -> Result<RepeatedValueReport, DetectorError> {
         // Officially classified material must not be shared at all.
         refuse_classified(&object.units)?;
+        refuse_classified_files(files)?;
         object.kind = object_kind::classify_object(schema, object, &self.sources);
 
         // A unit can depend on any other, so first gather what the whole object says about its values:
@@ -39,7 +57,7 @@ impl Detectors {
         let role_tags = RoleTags::from_units(schema, &object.units);
 
         // Rebuilding units is costly, so skip the leading ones that need no change.
-        let detector = RoleDetector { schema, internal: &self.internal, known: &known };
+        let detector = RoleDetector { schema, internal: &self.internal, known: &known, files };
         let dry_run = UnitSplitter::new(detector, &restricted, &role_tags);
         let unchanged = object
             .units
@@ -52,7 +70,7 @@ impl Detectors {
 
         // Now do it for real. `known` borrows the units, which are about to change, so it needs its own copy.
         let known = known.into_owned();
-        let detector = RoleDetector { schema, internal: &self.internal, known: &known };
+        let detector = RoleDetector { schema, internal: &self.internal, known: &known, files };
         let splitter = UnitSplitter::new(detector, &restricted, &role_tags);
         Ok(self.split_off_sensitive_fields(schema, object, unchanged, splitter))
     }

@@ -1,10 +1,14 @@
 //! Splits a unit into fields: groups of attributes that are released together.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
+
+/// The text of each file in an object, by the path of the field that carries it. The detectors parse no files themselves.
+pub type FileTexts = BTreeMap<Vec<PathStep>, String>;
 
 /// The attribute that holds the value of an indicator or proposal.
 pub(super) fn find_indicator_or_proposal_value<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {

@@ -37,6 +37,7 @@ use thiserror::Error;
 
 pub use crate::misp_defaults::{findings, stated_kind};
 pub use classified::ClassificationAuthority;
+pub use field::FileTexts;
 pub use findings::findings_in;
 pub use internal::{InternalAssetError, InternalAssets};
 pub use networks::{NetworkTable, NetworkTableError};
@@ -118,6 +119,13 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
         }
     }
     Ok(())
+}
+
+fn refuse_classified_files(files: &FileTexts) -> Result<(), DetectorError> {
+    match files.values().find_map(|text| classified::find_classification_authority(text)) {
+        Some(authority) => Err(DetectorError::classified_error(authority, "a file")),
+        None => Ok(()),
+    }
 }
 
 /// Maximum length of the location in an error.

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
-use super::field::{decode_scalar_text, find_indicator_or_proposal_value};
+use super::field::{FileTexts, decode_scalar_text, find_indicator_or_proposal_value};
 use super::ipv6;
 use super::known_roles::KnownRoles;
 use super::phrases::{Phrase, PhraseIndex};
@@ -213,6 +213,7 @@ impl RestrictedValues {
         schema: &dyn Schema,
         unit: &Unit,
         field: &[Attribute],
+        files: &FileTexts,
     ) -> Option<RestrictionSource> {
         if self.subjects.is_empty() && self.mentions.is_empty() && self.creator.is_empty() {
             return None;
@@ -227,12 +228,16 @@ impl RestrictedValues {
 
             // The scan yields the hash of each possible match. Look it up among the main values of restricted parts
             // (subjects), the values that they only mention, and the author's names.
-            self.scan_attribute(schema, unit, attribute, &mut |key| {
+            let mut inherit = |key: u64| {
                 let creator = if must_hide_creator { self.creator.get(&key) } else { None };
                 merge_if_stricter(&mut merged, self.subjects.get(&key), &unit.marking);
                 merge_if_stricter(&mut merged, self.mentions.get(&key), &unit.marking);
                 merge_if_stricter(&mut merged, creator, &unit.marking);
-            });
+            };
+            self.scan_attribute(schema, unit, attribute, &mut inherit);
+            if let Some(text) = files.get(&attribute.path) {
+                scan_text(&self.phrase_index, text, ANY_LENGTH, &mut inherit);
+            }
         }
 
         merged

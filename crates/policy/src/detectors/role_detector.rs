@@ -6,7 +6,7 @@ use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use super::field::decode_text;
+use super::field::{FileTexts, decode_text};
 use super::findings::infer_personal_data_from_type;
 use super::impersonal::{
     follows_author_credit, is_impersonal_mailbox, is_toll_free_or_helpdesk, is_written_for_public,
@@ -19,6 +19,7 @@ pub(super) struct RoleDetector<'a> {
     pub(super) schema: &'a dyn Schema,
     pub(super) internal: &'a InternalAssets,
     pub(super) known: &'a KnownRoles<'a>,
+    pub(super) files: &'a FileTexts,
 }
 
 /// What is known about the field in which identifiers are searched.
@@ -43,6 +44,13 @@ impl RoleDetector<'_> {
         attribute: &Attribute,
         subject: Option<&Attribute>,
     ) -> IdentifierRole {
+        // An encoded file may count as public only because Base64 gives false matches. Its text does not.
+        if let Some(text) = self.files.get(&attribute.path) {
+            let field = self.build_field_context(unit, attribute, None, text);
+            let roles = decode_variants(text).map(|reading| self.detect_role_in_text(&reading, &field));
+            return roles.max().unwrap_or_default();
+        }
+
         let Some(text) = decode_text(attribute) else { return IdentifierRole::Attacker };
         if text.len() < TEXT_BYTES_MIN || is_only_words(&text) {
             return IdentifierRole::Attacker;

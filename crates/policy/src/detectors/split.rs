@@ -128,7 +128,8 @@ impl<'a> UnitSplitter<'a> {
             attributes.iter().map(|attribute| self.role_detector.detect_role(unit, attribute, subject)).max();
 
         let mut finding = FieldFinding::default();
-        if let Some(source) = self.restricted.find_inherited_restriction(self.role_detector.schema, unit, attributes) {
+        let RoleDetector { schema, files, .. } = self.role_detector;
+        if let Some(source) = self.restricted.find_inherited_restriction(schema, unit, attributes, files) {
             let role = resolve_unknown_role(source.restriction.role, tagged_role);
             finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
             if !finding.restriction.is_empty() {

@@ -43,7 +43,7 @@ pub struct AddArguments {
     /// TLP label: clear, green, amber, amber+strict, red.
     #[arg(long, value_name = "TLP")]
     label: String,
-    /// A one-line description [default: the file's name].
+    /// A one-line description. The file's name stays at this hub.
     #[arg(long, value_name = "TEXT")]
     title: Option<String>,
     /// The alert or other object that the file belongs to.
@@ -317,9 +317,9 @@ fn build_upload_request(arguments: &AddArguments, metadata: &Metadata) -> Result
     Ok(NewUpload { description, size: metadata.len(), query, fingerprint, tus_metadata: None })
 }
 
-/// Builds the attachment's description from the command line. Its title defaults to the file's name.
+/// Builds the attachment's description from the command line. It does not have the file's name.
 fn describe_file(arguments: &AddArguments) -> Result<AttachmentDescription, CommandError> {
-    let name = arguments.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let name = AttachmentDescription::withhold_name(&arguments.file.file_name().unwrap_or_default().to_string_lossy());
     Ok(AttachmentDescription {
         title: arguments.title.clone().unwrap_or_else(|| name.clone()),
         name,

@@ -64,7 +64,7 @@ fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDesc
     let name = take_value(pairs, "filename").or(take_value(pairs, "name"));
     let media_type = take_value(pairs, "filetype").or(take_value(pairs, "type"));
     pairs.remove("relativePath");
-    let name = name.ok_or("Upload-Metadata needs `filename`.")?;
+    let name = AttachmentDescription::withhold_name(&name.ok_or("Upload-Metadata needs `filename`.")?);
 
     // Drop parameters such as `; charset=utf-8`.
     let media_type =

@@ -164,7 +164,7 @@ async fn content_is_a_download_with_ranges_and_is_never_compressed() {
     let whole = bench.call(key, "GET", &target, &[("accept-encoding", "gzip")], b"").await;
     assert!(whole.body == content && !whole.headers.contains_key("content-encoding"));
     assert_eq!(whole.header("content-type"), "application/octet-stream");
-    assert_eq!(whole.header("content-disposition"), "attachment; filename=\"TLP-AMBER_cable_2.html\"");
+    assert_eq!(whole.header("content-disposition"), "attachment; filename=\"TLP-AMBER_file.bin\"");
 
     // Across the end of the first chunk.
     let range = ("range", "bytes=1048570-1048580");

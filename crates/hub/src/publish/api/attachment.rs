@@ -190,7 +190,7 @@ fn check_key_reaches_a_hub(planned: &PlannedPublish) -> Result<(), ServiceError>
         let error =
             ServiceError::usage_error(format!("the attachment would be held for review: {}", question.rule.words));
         return Err(error.with_hint(
-            "remove addresses, personal names and wording that restricts sharing from its title, name and licence",
+            "remove addresses, personal names and wording that restricts sharing from its title and licence",
         ));
     }
 

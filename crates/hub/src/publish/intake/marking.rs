@@ -2,19 +2,19 @@
 
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_policy::Engine;
-use cresset_policy::detectors::RepeatedValue;
+use cresset_policy::detectors::{FileTexts, RepeatedValue};
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 
 use crate::publish::{PublishError, Publisher};
 use crate::review::RememberedAnswers;
 
-/// Applies the source's default label, and any restrictions that the object's text indicates.
+/// Applies the source's default label, and any restrictions that the object's text indicates. Returns the text of its files.
 pub(in crate::publish) fn apply_labels(
     engine: &Engine,
     format: &dyn Format,
     answers: &RememberedAnswers,
     parsed: &mut ParsedObject,
-) -> Result<(), PublishError> {
+) -> Result<FileTexts, PublishError> {
     engine.label(&mut parsed.object);
     answers.apply_text_restrictions(format, parsed).map_err(PublishError::Parse)
 }
@@ -26,8 +26,9 @@ pub(in crate::publish) fn apply_detectors(
     format: &dyn Format,
     answers: &RememberedAnswers,
     parsed: &mut ParsedObject,
+    files: &FileTexts,
 ) -> Result<(), PublishError> {
-    let mut repeats = service.detectors.examine_in(format.schema(), &mut parsed.object)?;
+    let mut repeats = service.detectors.examine_with_files(format.schema(), &mut parsed.object, files)?;
 
     // Copies of ATT&CK word its copyright notice differently. A unit that inherits only that still goes to everybody.
     let object = &parsed.object;

@@ -27,8 +27,8 @@ pub(in crate::publish) fn parse_and_mark(
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
     let with_answers = RememberedAnswers::load_and_assign_versions(&service.store, objects)?;
     let results = parallel::PUBLISH.map(with_answers, |(mut parsed, answers)| -> Result<_, PublishError> {
-        marking::apply_labels(engine, format, &answers, &mut parsed)?;
-        marking::apply_detectors(service, format, &answers, &mut parsed)?;
+        let files = marking::apply_labels(engine, format, &answers, &mut parsed)?;
+        marking::apply_detectors(service, format, &answers, &mut parsed, &files)?;
         Ok(parsed)
     });
 

@@ -5,12 +5,16 @@ use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
 
 use crate::formats::alert::{FieldErrors, Geometry, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
+use crate::formats::signs;
 use crate::values::vocabulary::vocabulary;
 
 /// Media type of manifests.
 pub const ATTACHMENT_MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
 /// Maximum size of an attachment's content.
 pub const ATTACHMENT_BYTES_MAX: u64 = 64 << 30;
+/// The endings that a withheld name keeps. Any other may be a part of the name.
+const EXTENSIONS: &str = "7z bin csv docx eml evtx gz img iso jp2 jpeg jpg json log mp4 nc pcap pcapng pdf png raw tar tif tiff \
+                          txt wav xlsx xz zip zst";
 /// Maximum length of a file name or media type.
 pub const NAME_BYTES_MAX: usize = 255;
 
@@ -67,6 +71,14 @@ pub struct AttachmentDescription {
 }
 
 impl AttachmentDescription {
+    /// The name that other hubs get in place of a file's own, which may name a victim. It keeps a label and a common ending.
+    pub fn withhold_name(name: &str) -> String {
+        let label = signs::in_text(name).tlp.map(|tlp| format!("{tlp} ")).unwrap_or_default();
+        let ending = name.rsplit_once('.').map(|(_, ending)| ending.to_ascii_lowercase()).unwrap_or_default();
+        let is_common = EXTENSIONS.split(' ').any(|common| common == ending);
+        format!("{label}file.{}", if is_common { &ending } else { "bin" })
+    }
+
     /// Validates a description before publishing.
     pub fn faults(&self) -> FieldErrors {
         let mut faults = self.validate_received();

@@ -7,9 +7,16 @@ use zip::{CompressionMethod, ZipArchive};
 use super::{ExtractionError, Result, spend_budget};
 
 /// Maximum members in an archive. A presentation has about four per slide.
-const MEMBERS_MAX: usize = 10_000;
+pub(super) const MEMBERS_MAX: usize = 10_000;
 /// Maximum decompressed size of a member.
-const MEMBER_BYTES_MAX: usize = 128 << 20;
+pub(super) const MEMBER_BYTES_MAX: usize = 128 << 20;
+const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
+
+/// Whether a member is one that file managers add to an archive.
+pub(crate) fn is_system_file(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    path.starts_with("__MACOSX/") || SYSTEM_FILES.contains(&name)
+}
 
 pub(crate) fn is_zip(file: &[u8]) -> bool {
     file.starts_with(b"PK\x03\x04")
@@ -86,7 +93,7 @@ impl<'f> Archive<'f> {
 }
 
 /// Reads a member of at most `limit` bytes, and charges what was read to `bytes_left`, even after an error.
-fn read_within_limit(member: impl Read, limit: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
+pub(super) fn read_within_limit(member: impl Read, limit: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
     // The stated size may be false. Reading one byte past the limit shows whether the member exceeds it.
     let mut bytes = Vec::new();
     let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);

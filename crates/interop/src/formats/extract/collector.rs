@@ -20,6 +20,9 @@ pub struct ExtractedText {
     /// Why some or all of it could not be read.
     #[n(1)]
     pub unread: Option<ExtractionError>,
+    /// The pieces that are printable runs of a picture or of compressed data, in ascending order.
+    #[n(2)]
+    pub(super) noise: Vec<usize>,
 }
 
 impl ExtractedText {
@@ -30,15 +33,25 @@ impl ExtractedText {
 
     /// All pieces as one text with an empty line between them, and properties as `name: value`.
     pub fn text(&self) -> String {
-        let mut text = String::new();
-        for piece in &self.pieces {
-            if let TextLocation::Property(name) = &piece.place {
-                text.extend([name, ": "]);
-            }
-            text.extend([&piece.text, "\n\n"]);
-        }
-        text
+        join_pieces(self.pieces.iter())
     }
+
+    /// Like [`Self::text`], without the runs of pictures and compressed data, which spell a mailbox by chance.
+    pub(crate) fn text_without_noise(&self) -> String {
+        let written = self.pieces.iter().enumerate().filter(|(index, _)| self.noise.binary_search(index).is_err());
+        join_pieces(written.map(|(_, piece)| piece))
+    }
+}
+
+fn join_pieces<'p>(pieces: impl Iterator<Item = &'p TextFragment>) -> String {
+    let mut text = String::new();
+    for piece in pieces {
+        if let TextLocation::Property(name) = &piece.place {
+            text.extend([name, ": "]);
+        }
+        text.extend([&piece.text, "\n\n"]);
+    }
+    text
 }
 
 /// A fragment of text from a file.
@@ -130,9 +143,11 @@ impl TextCollector {
         spend_budget(&mut self.inflated_left, bytes)
     }
 
-    /// Records that something was not read. The first reason is kept.
+    /// Records that something was not read. The first reason is kept, but a picture must not hide a graver one.
     pub(super) fn record_first_extraction_error(&mut self, reason: ExtractionError) {
-        self.found.unread.get_or_insert(reason);
+        if matches!(self.found.unread, None | Some(ExtractionError::Image)) {
+            self.found.unread = Some(reason);
+        }
     }
 }
 

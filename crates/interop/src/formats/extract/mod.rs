@@ -1,4 +1,4 @@
-//! Extracts text and metadata from PDF, Office Open XML, OpenDocument, mail and text files, to find labels and personal data.
+//! Extracts text and metadata from PDF, Office Open XML, OpenDocument, mail, archives and text files, to find labels and personal data.
 //!
 //! Extraction never fails: it returns what it found, and why the rest was unreadable. All parts of a file share one budget for
 //! decompressed bytes and one for text.
@@ -9,13 +9,14 @@ mod collector;
 mod grid;
 pub(crate) mod html;
 pub(crate) mod mail;
+mod members;
 mod office;
 mod pdf;
 mod text;
 mod xml;
 
 pub use crate::values::extraction_error::ExtractionError;
-pub(crate) use archive::{Archive, is_zip};
+pub(crate) use archive::{Archive, is_system_file, is_zip};
 pub use code_page::CodePage;
 pub(crate) use code_page::{CodePageGuess, LegacyText};
 pub(crate) use collector::INFLATED_BYTES_MAX;
@@ -27,14 +28,16 @@ pub use text::decode_text;
 pub(crate) use text::{declares_quoted_printable, decode_windows_1252, detect_encoded_content};
 pub(crate) use xml::unescaped_attributes;
 
+use crate::formats::intake::{is_gzip, is_tar};
 use crate::values::parser::ParserJob;
 
 pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
 
-/// Maximum nesting of embedded documents, such as a chart's workbook.
-const EMBEDDING_DEPTH_MAX: usize = 2;
+/// Maximum nesting of archives, mail and embedded documents, such as a chart's workbook.
+const EMBEDDING_DEPTH_MAX: usize = 8;
 
-const ARCHIVES: [&[u8]; 6] = [b"\x1f\x8b", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh", b"7z\xbc\xaf", b"Rar!"];
+/// The kinds of archive that are not opened.
+const ARCHIVES: [&[u8]; 5] = [b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh", b"7z\xbc\xaf", b"Rar!"];
 const IMAGES: [&[u8]; 5] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"II*\0", b"MM\0*"];
 
 /// Extracts text from any file. For an unknown format, returns the runs of printable characters.
@@ -42,15 +45,19 @@ pub fn read(file: &[u8]) -> ExtractedText {
     extract_text(INFLATED_BYTES_MAX, file).0
 }
 
-/// Whether a file is an archive, an office document, a PDF or a mail. Those go to the [parser process](crate::parser), and can take
-/// far longer than their size suggests.
+/// Whether a file is a ZIP archive, an office document, a PDF or a mail.
 pub fn is_archive_document_or_mail(file: &[u8]) -> bool {
     is_zip(file) || is_pdf(file) || mail::is_mail(file)
 }
 
+/// Whether [`read`] gives a file to the [parser process](crate::parser). It can then take far longer than its size suggests.
+pub fn needs_parser_process(file: &[u8]) -> bool {
+    is_archive_document_or_mail(file) || is_gzip(file) || is_tar(file)
+}
+
 /// Returns a file's text, and what is left of the budget for decompressed bytes.
 fn extract_text(inflated_left: usize, file: &[u8]) -> (ExtractedText, usize) {
-    if !is_archive_document_or_mail(file) {
+    if !needs_parser_process(file) {
         return extract_text_in_place(inflated_left, file);
     }
 
@@ -80,22 +87,25 @@ impl AttachmentExtractor {
     /// A compression ratio that ordinary documents do not reach.
     const RATIO: usize = 50;
 
-    /// Extracts the next file's text. Returns `None` if earlier files left too little budget, or if the parser process fails.
-    pub(crate) fn extract_text(&mut self, file: &[u8]) -> Option<String> {
-        if self.has_failed && is_archive_document_or_mail(file) {
-            return None;
+    /// Extracts the next file's text. It is unread if earlier files left too little budget.
+    pub(crate) fn extract_text(&mut self, file: &[u8]) -> ExtractedText {
+        if self.has_failed && needs_parser_process(file) {
+            return ExtractedText { unread: Some(ExtractionError::ParserFailed), ..ExtractedText::default() };
         }
 
         self.overdrawn = self.overdrawn.saturating_sub(file.len().saturating_mul(Self::RATIO));
         let allowed = INFLATED_BYTES_MAX - self.overdrawn;
-        let (found, left) = extract_text(allowed, file);
+        let (mut found, left) = extract_text(allowed, file);
         if found.unread.is_some_and(ExtractionError::is_parser_fault) {
             self.has_failed = true;
-            return None;
+            return found;
         }
 
         self.overdrawn += allowed.saturating_sub(left);
-        (left > 0 || allowed == INFLATED_BYTES_MAX).then(|| found.text())
+        if left == 0 {
+            found.unread = Some(ExtractionError::TooLarge);
+        }
+        found
     }
 }
 
@@ -136,7 +146,7 @@ pub(crate) fn extract_document_text(file: &[u8], inflated_left: &mut usize) -> R
             pdf::collect_document_text(sink, file)
         }
     };
-    let TextCollector { found: ExtractedText { mut pieces, unread }, body, .. } =
+    let TextCollector { found: ExtractedText { mut pieces, unread, .. }, body, .. } =
         TextCollector::collect_within_budget(inflated_left, read)?;
     if let Some(reason @ (ExtractionError::Damaged | ExtractionError::TooLarge)) = unread {
         return Err(reason);
@@ -147,10 +157,14 @@ pub(crate) fn extract_document_text(file: &[u8], inflated_left: &mut usize) -> R
 
 fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
     let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
-    let outcome = if pdf::is_pdf(file) {
+    let outcome = if is_zip(file) {
+        collect_package_text(sink, file)
+    } else if is_tar(file) {
+        members::collect_tar_text(sink, file)
+    } else if is_gzip(file) {
+        members::collect_gzip_text(sink, file)
+    } else if pdf::is_pdf(file) {
         pdf::collect_document_text(sink, file)
-    } else if is_zip(file) {
-        office::collect_document_text(sink, file, xml::CellHandling::Read)
     } else if let Some(text) = decode_text(file) {
         return text::collect_text_variants(sink, file, &text)
             .unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
@@ -167,11 +181,25 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
     }
 }
 
+/// Reads a ZIP file as an office document if it is one, and else as an archive.
+fn collect_package_text(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
+    let archive = Archive::open(file)?;
+    if archive.is_office_document() {
+        return office::collect_document_text(sink, file, xml::CellHandling::Read);
+    }
+    members::collect_zip_text(sink, archive)
+}
+
 /// Collects what is readable in a file that cannot be parsed for this reason.
 fn collect_printable_runs(sink: &mut TextCollector, file: &[u8], reason: ExtractionError) {
     sink.record_first_extraction_error(reason);
+    let first = sink.found.pieces.len();
     sink.push_within_budget(TextLocation::Body, &text::extract_printable_runs(file))
         .unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
+
+    if reason != ExtractionError::Binary {
+        sink.found.noise.extend(first..sink.found.pieces.len());
+    }
 }
 
 impl TextCollector {
@@ -184,6 +212,11 @@ impl TextCollector {
         self.depth += 1;
         collect_file_text(self, file);
         self.depth -= 1;
-        self.found.unread = before.or(self.found.unread.map(|_| ExtractionError::Embedded));
+
+        match std::mem::replace(&mut self.found.unread, before) {
+            Some(ExtractionError::Image) => self.record_first_extraction_error(ExtractionError::Image),
+            Some(_) => self.record_first_extraction_error(ExtractionError::Embedded),
+            None => {}
+        }
     }
 }

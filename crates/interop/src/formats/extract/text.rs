@@ -51,13 +51,15 @@ pub(super) fn collect_text_variants(sink: &mut TextCollector, file: &[u8], text:
         for message in mail::split_messages(file)? {
             collect_mail_text(sink, message)?;
         }
-    } else if looks_quoted_printable(text) {
+        return Ok(());
+    }
+
+    if looks_quoted_printable(text) {
         // The text may be a quoted-printable mail fragment without headers.
         let decode = |piece: &str| mail::decode_quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
         let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
         collect_text_and_alternative_decodings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
     }
-    // Labels in encoded content were read, but the personal data detectors cannot see it, so report it as unread.
     detect_encoded_content(text).map_or(Ok(()), Err)
 }
 

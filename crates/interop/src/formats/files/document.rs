@@ -53,6 +53,9 @@ pub(super) struct WrappedFile {
     pub(super) version: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) title: Option<String>,
+    /// The name of a file whose publisher gave no title. It identifies and may restrict the file, and is never shared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) file_name: Option<String>,
     /// The publisher's label for the whole file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) tlp: Option<String>,
@@ -145,6 +148,19 @@ pub fn accept_uninspected(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
         WrappedFile { not_inspected: true, ..document.map_err(not_a_file)?.0 }.append_json_line(&mut accepted);
     }
     Ok(accepted)
+}
+
+/// Keeps the title of a newly wrapped file at this hub, and gives other hubs one that says only what kind of file it is.
+pub(crate) fn withhold_title(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
+    let mut document: WrappedFile =
+        serde_json::from_slice(native).map_err(|error| invalid_wrapper_error(&error.to_string()))?;
+    let title = match document.kind {
+        FileKind::Sigma => "Sigma rules",
+        FileKind::Yara => "YARA rules",
+        FileKind::File => "File",
+    };
+    document.file_name = document.title.replace(title.to_owned());
+    Ok(document.to_json_line())
 }
 
 fn check_size(bytes: usize) -> Result<(), IntakeError> {

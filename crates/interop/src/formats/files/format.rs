@@ -235,15 +235,17 @@ fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), Corr
     Ok(())
 }
 
-/// Identifies a rule file by its title and first rule, so that edits become new versions, and other files by title and content.
+/// Identifies a rule file by its name and first rule, so that edits become new versions, and other files by name and content.
+/// The name is the publisher's title, or else that of the file.
 fn compute_identity_digest(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
     let parts = marked::lint_and_split_file(document)?;
     let content = match (document.kind, &document.text, &document.base64) {
         (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
         _ => parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
     };
-    let [title, content] = [document.title.as_ref(), content].map(|text| text.map_or(&[][..], |text| text.as_bytes()));
-    Ok(hash_length_prefixed_fields(&[document.kind.name().as_bytes(), title, content]))
+    let name = document.file_name.as_ref().or(document.title.as_ref());
+    let [name, content] = [name, content].map(|text| text.map_or(&[][..], |text| text.as_bytes()));
+    Ok(hash_length_prefixed_fields(&[document.kind.name().as_bytes(), name, content]))
 }
 
 fn parse_document_uuid(document: &WrappedFile) -> Option<ObjectUuid> {

@@ -6,9 +6,9 @@ use std::ops::Range;
 use cresset_protocol::object::marking::{HeldReason, Marking, MarkingError, Pap, Tlp};
 
 use super::document::{FileKind, WrappedFile};
-use super::inspect::find_restriction_signs;
 use super::part::{FilePart, PartKind, UnmetRequirement, index_dependents, require_valid_rule};
 use super::{sigma, yara};
+use crate::formats::extract;
 use crate::formats::format::Warning;
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
@@ -23,7 +23,7 @@ pub(super) struct MarkedFile {
     pub(super) container: StatedHandling,
     /// The labels of each part.
     pub(super) stated: Vec<StatedHandling>,
-    /// Whether a signed file needs review, because it is unreadable or has an ambiguous restriction hint.
+    /// Whether the file needs review, because it is unreadable or has an ambiguous restriction hint.
     pub(super) needs_review: bool,
     pub(super) warnings: Vec<Warning>,
 }
@@ -58,6 +58,10 @@ impl MarkedFile {
             _ => marked.record_opaque_file_restrictions(document),
         }
 
+        if let Some(name) = &document.file_name {
+            marked.apply_file_name(name, document.reviewed);
+        }
+
         marked.restrict_by_dependencies();
         marked.derive_container_label_from_rules();
         Ok(marked)
@@ -69,9 +73,20 @@ impl MarkedFile {
         stated.merge(&self.container).merge(&StatedHandling { held, ..StatedHandling::default() }).to_marking()
     }
 
+    /// Applies the restrictions in a file's name. It is in no unit, so no later scan sees it.
+    fn apply_file_name(&mut self, name: &str, is_reviewed: bool) {
+        let found = keep_only_restrictions(signs::in_text(name));
+        self.container = self.container.merge(&handling_from_signs("file name", &mut self.warnings, found));
+        if !is_reviewed && found.holds(strictest_tlp(&self.container)) {
+            self.warnings.push(Warning::UnclearSignInFile);
+            self.needs_review = true;
+        }
+    }
+
     fn record_opaque_file_restrictions(&mut self, document: &WrappedFile) {
-        let (found, unread) =
-            find_restriction_signs(&document.decode_file_bytes().unwrap_or_default(), document.text.is_some());
+        let extracted = extract::read(&document.decode_file_bytes().unwrap_or_default());
+        let found = signs::find_signs_in_file(&extracted, document.text.is_some());
+        let unread = extracted.unread;
         self.stated.push(handling_from_signs("file", &mut self.warnings, keep_only_restrictions(found)));
 
         let is_accepted = document.not_inspected || document.reviewed;

@@ -8,7 +8,6 @@ mod checked;
 mod dependencies;
 mod document;
 mod format;
-mod inspect;
 mod marked;
 mod part;
 mod repair;
@@ -19,6 +18,7 @@ mod yaml;
 mod yara;
 
 pub use checked::CheckedFile;
+pub(crate) use document::withhold_title;
 pub use document::{FILE_BYTES_MAX, FileKind, accept_uninspected};
 pub use format::FileFormat;
 pub(crate) use repair::guess_rule_kind;

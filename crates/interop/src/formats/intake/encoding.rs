@@ -57,8 +57,16 @@ fn detect_archive(bytes: &[u8]) -> Option<&'static str> {
     if let Some((_, name)) = ARCHIVES.iter().find(|(signature, _)| bytes.starts_with(signature)) {
         return Some(name);
     }
-    let is_tar = matches!(bytes.get(TAR_SIGNATURE), Some(b"ustar\0" | b"ustar ")) && bytes.get(99) == Some(&0);
-    is_tar.then_some("tar")
+    is_tar(bytes).then_some("tar")
+}
+
+/// The first member's name ends in a zero byte, which tells an archive from a text that mentions the signature.
+pub(crate) fn is_tar(bytes: &[u8]) -> bool {
+    matches!(bytes.get(TAR_SIGNATURE), Some(b"ustar\0" | b"ustar ")) && bytes.get(99) == Some(&0)
+}
+
+pub(crate) fn is_gzip(bytes: &[u8]) -> bool {
+    bytes.starts_with(GZIP)
 }
 
 fn gunzip(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, IntakeError> {

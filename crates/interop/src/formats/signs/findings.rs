@@ -6,18 +6,17 @@ use std::collections::HashMap;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
-use data_encoding::BASE64_MIME;
+use data_encoding::BASE64;
 
 use super::RestrictionSigns;
+use super::attached::AttachmentScanner;
 use super::names::{FieldKind, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::text::{has_only_restriction_words, in_text};
 use super::vocabulary::{ContextWord, belongs_to_word_class};
 use super::words::normalise_accents_and_lookalikes;
-use crate::formats::extract::AttachmentExtractor;
 use crate::formats::format::Format;
 use crate::values::fields;
 use crate::values::json::is_derived;
-use crate::values::observable::{self, Observable};
 
 /// Maximum number of cached key classifications. Ordinary documents have few distinct keys.
 const KEYS_MAX: usize = 4096;
@@ -130,7 +129,7 @@ pub(super) struct RestrictionScanner<'f> {
     keys: HashMap<String, KeyClassification>,
     /// For each position in a unit, the last short text there that had no hint. Neighbouring units repeat most texts.
     plain_texts: [String; REMEMBERED_FIELDS],
-    attachments: AttachmentScanner,
+    pub(super) attachments: AttachmentScanner,
 }
 
 impl Drop for RestrictionScanner<'_> {
@@ -203,7 +202,8 @@ impl<'f> RestrictionScanner<'f> {
         let mut by_key = key.find_signs(name, value);
         let by_sibling = find_signs_in_name_value_pair(unit, name, value);
         let by_text = self.find_signs_in_text(index, value);
-        if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_base64(value) {
+        let may_be_file = may_be_base64(value) || is_signed_file(unit, name);
+        if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_file {
             return ScannedField::default();
         }
 
@@ -220,7 +220,8 @@ impl<'f> RestrictionScanner<'f> {
         if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
             by_key = RestrictionSigns::default();
         }
-        let by_content = self.find_signs_in_content(unit, roles, value, by_text.and(by_sibling));
+        let by_file = self.find_signs_in_carried_file(unit, field, roles, name, value);
+        let by_content = self.keep_new_restrictions(unit, roles, by_file.unwrap_or(by_text.and(by_sibling)));
         let signs = by_key.and(by_content);
         let restriction =
             (!signs.is_empty()).then(|| FieldSigns::new(name, value, roles, signs, by_sibling, by_content));
@@ -284,21 +285,28 @@ impl<'f> RestrictionScanner<'f> {
             && (is_public || is_of_group && unit.uuid.is_none())
     }
 
-    /// The restrictions in a field's text or attached file that are stricter than its unit's marking.
-    fn find_signs_in_content(
+    /// The signs in the file that a field carries, which count in place of those in its `value`. `None` if it carries none.
+    fn find_signs_in_carried_file(
         &mut self,
         unit: &Unit,
+        field: &Attribute,
         roles: FieldRoles,
+        key: &str,
         value: &str,
-        mut signs: RestrictionSigns,
-    ) -> RestrictionSigns {
-        // An attached file is judged by the text in it.
-        if roles.has(FieldRoles::ATTACHMENT)
-            && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
-        {
-            signs = self.attachments.find_signs(&file);
+    ) -> Option<RestrictionSigns> {
+        let is_encoded = roles.has(FieldRoles::ATTACHMENT);
+        if !is_signed_file(unit, key) {
+            return is_encoded.then(|| self.attachments.find_signs_in_field(unit, field, value));
         }
 
+        let file = if is_encoded { BASE64.decode(value.as_bytes()).ok()? } else { value.into() };
+        let signs = self.attachments.find_signs_in_signed_file(field, &file);
+        // The parser of a text file has judged its decoded forms.
+        (is_encoded || signs.has_unread_file).then_some(signs)
+    }
+
+    /// Keeps those of a field's signs that are stricter than its unit's marking.
+    fn keep_new_restrictions(&self, unit: &Unit, roles: FieldRoles, mut signs: RestrictionSigns) -> RestrictionSigns {
         // "Confidential" in an attacker's file name or mail is part of the lure, not a restriction.
         if roles.has(FieldRoles::VALUE) && self.is_subject_or_file_name(unit) {
             signs = RestrictionSigns { suspected: None, victim: false, ..signs };
@@ -319,32 +327,6 @@ impl<'f> RestrictionScanner<'f> {
     }
 }
 
-/// Searches the attached files of one object for restrictions, within a budget that they share.
-#[derive(Default)]
-pub struct AttachmentScanner(AttachmentExtractor);
-
-impl AttachmentScanner {
-    /// The signs in the text of the next file.
-    pub fn find_signs(&mut self, file: &[u8]) -> RestrictionSigns {
-        match self.0.extract_text(file) {
-            Some(text) => in_text(&text),
-            // It was not read, so it could have any label.
-            None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
-        }
-    }
-
-    /// Like [`Self::find_signs`], for a file that is about to be encrypted. The later checks for victims and erased values
-    /// cannot read it, so any host or mailbox in its text counts as a possible victim.
-    pub fn find_signs_before_encryption(&mut self, file: &[u8]) -> RestrictionSigns {
-        let Some(text) = self.0.extract_text(file) else { return RestrictionSigns::from_suspected_tlp(Tlp::Red) };
-        let names_somebody = observable::in_text(&text.replace('=', " "))
-            .any(|value| matches!(value, Observable::Address(_) | Observable::Domain(_) | Observable::Mailbox(_)));
-
-        let signs = in_text(&text);
-        RestrictionSigns { victim: signs.victim || names_somebody, ..signs }
-    }
-}
-
 /// A tag or a bare label restricts the element that it is attached to. Any other hint restricts its own `element`.
 fn choose_restricted_element<'p>(unit: &Unit, element: &'p [PathStep], is_for_parent: bool) -> &'p [PathStep] {
     match element {
@@ -360,6 +342,11 @@ fn applies_to_whole_object(signs: RestrictionSigns, roles: FieldRoles, unit: &Un
     let is_document = roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);
     let is_precaution = roles.is_empty() || unit.marking.held.is_some();
     signs.is_about_document && (is_precaution || signs.tlp.is_some() && !is_document)
+}
+
+/// Whether the field `key` is the content of a file that is shared unchanged.
+fn is_signed_file(unit: &Unit, key: &str) -> bool {
+    unit.type_name == "file" && matches!(key, "text" | "base64")
 }
 
 /// A capital letter beyond `F` tells Base64 from hashes and UUIDs.
@@ -379,6 +366,7 @@ fn remove_restrictions_covered_by_marking(signs: RestrictionSigns, marking: &Mar
         pap: signs.pap.filter(|pap| *pap > marking.pap),
         chatham_house: signs.chatham_house && !marking.strip_attribution,
         victim: signs.victim,
+        has_unread_file: signs.has_unread_file && suspected.is_some(),
         is_about_document: signs.is_about_document && tlp.or(suspected).is_some(),
     }
 }

@@ -6,7 +6,9 @@
 //!
 //! A format reads its own label fields. [`restrict`] reads everything else, in every format.
 
+mod attached;
 mod context;
+mod file;
 mod findings;
 mod labels;
 mod names;
@@ -22,10 +24,11 @@ mod words;
 
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-pub use findings::AttachmentScanner;
+pub use attached::{AttachmentScanner, FileTexts};
+pub(crate) use file::find_signs_in_file;
 pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;
-pub use pass::{Fingerprint, SignVerdict, fingerprint, restrict};
+pub use pass::{Fingerprint, SignVerdict, fingerprint, restrict, restrict_and_read_files};
 pub(crate) use quotation::is_lure_text_column_header;
 pub use stated_pap::unit_states_pap_amber;
 pub use text::{by_line, in_cell, in_field, in_text};
@@ -55,6 +58,8 @@ pub struct RestrictionSigns {
     pub victim: bool,
     /// Whether a restriction refers to the whole document.
     pub is_about_document: bool,
+    /// Whether an attached file cannot be read, which is why TLP:RED is suspected.
+    pub has_unread_file: bool,
 }
 
 impl RestrictionSigns {
@@ -74,6 +79,7 @@ impl RestrictionSigns {
             chatham_house: self.chatham_house || other.chatham_house,
             victim: self.victim || other.victim,
             is_about_document: self.is_about_document || other.is_about_document,
+            has_unread_file: self.has_unread_file || other.has_unread_file,
         }
     }
 

@@ -10,6 +10,7 @@ use cresset_protocol::object::units::Units;
 use sha2::{Digest, Sha256};
 
 use super::RestrictionSigns;
+use super::attached::FileTexts;
 use super::findings::{RestrictionFinding, RestrictionScanner};
 use crate::formats::format::{Format, ParseError, ParsedObject, Warning};
 use crate::values::json::keys;
@@ -73,11 +74,23 @@ pub fn restrict(
     parsed: &mut ParsedObject,
     verdicts: &BTreeMap<Fingerprint, SignVerdict>,
 ) -> Result<(), ParseError> {
+    restrict_and_read_files(format, parsed, verdicts).map(drop)
+}
+
+/// Like [`restrict`], and returns the text of the object's files for the detectors.
+///
+/// # Errors
+/// As [`restrict`].
+pub fn restrict_and_read_files(
+    format: &dyn Format,
+    parsed: &mut ParsedObject,
+    verdicts: &BTreeMap<Fingerprint, SignVerdict>,
+) -> Result<FileTexts, ParseError> {
     let schema = format.schema();
     let mut pass = RestrictionPass::new(verdicts);
-    pass.scan_object(format, parsed);
+    let files = pass.scan_object(format, parsed);
     if pass.findings_by_element.is_empty() && pass.fields_to_split.is_empty() {
-        return Ok(());
+        return Ok(files);
     }
 
     // A hint can apply to units before its own, so markings change only once all are scanned.
@@ -89,7 +102,7 @@ pub fn restrict(
     }
 
     pass.report_warnings(&mut parsed.warnings);
-    Ok(())
+    Ok(files)
 }
 
 /// Why a field is split off into a separate unit.
@@ -129,8 +142,8 @@ impl<'v> RestrictionPass<'v> {
         }
     }
 
-    /// Collects the findings in each unit, and the fields that must be split off.
-    fn scan_object(&mut self, format: &dyn Format, parsed: &ParsedObject) {
+    /// Collects the findings in each unit, and the fields that must be split off. Returns the text of the files.
+    fn scan_object(&mut self, format: &dyn Format, parsed: &ParsedObject) -> FileTexts {
         let mut scanner = RestrictionScanner::new(format);
 
         // A victim notification is expected to name victims, and its recipients are already limited.
@@ -149,6 +162,7 @@ impl<'v> RestrictionPass<'v> {
                 self.fields_to_split.insert(number, split_fields);
             }
         }
+        std::mem::take(&mut scanner.attachments.texts)
     }
 
     /// Appends the warnings of this pass, and says which signs are open and how many are answered.
@@ -405,6 +419,7 @@ fn hash_into_enclosing_elements(schema: &dyn Schema, unit: &Unit, contents: &mut
 /// Describes the restriction hints without quoting the text, which may be restricted.
 fn describe_restriction_signs(signs: RestrictionSigns) -> String {
     match (signs.tlp, signs.pap) {
+        _ if signs.has_unread_file => "has a file that cannot be read, and so may have any label".to_owned(),
         _ if signs.holds(None) => "has words that may restrict sharing".to_owned(),
         (Some(tlp), _) if signs.victim && tlp > Tlp::Clear => format!("says {tlp} and seems to name a victim"),
         _ if signs.victim => "seems to name a victim".to_owned(),

@@ -148,8 +148,8 @@ fn mark_document(
     else {
         return Ok(None);
     };
-    marking::apply_labels(engine, &StixFormat, &answers, &mut marked)?;
-    context.examine(&mut marked, |object| marking::apply_detectors(service, &StixFormat, &answers, object))?;
+    let files = marking::apply_labels(engine, &StixFormat, &answers, &mut marked)?;
+    context.examine(&mut marked, |object| marking::apply_detectors(service, &StixFormat, &answers, object, &files))?;
 
     // Pass each restriction on to the parts that depend on the restricted one.
     context.restrict_dependents(document, &mut marked).map_err(PublishError::Parse)?;

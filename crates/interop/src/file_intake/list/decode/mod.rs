@@ -36,8 +36,6 @@ use hyperlinks::LinkChecker;
 /// Maximum number of attachments, messages and archive members in one file.
 const FILES_MAX: usize = 1_000;
 const DEPTH_MAX: usize = 8;
-/// What file managers add to an archive.
-const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 const RULE_ENDINGS: [&str; 5] = [".yar", ".yara", ".yml", ".yaml", ".rules"];
 /// Markers of n6, STIX or OpenIOC pasted into text. Reading those as lines would lose their markings and negations.
 const PASTED_RECORDS: [&str; 4] = ["\"restriction\":", "\"object_marking_refs\":", "STIX_Package>", "</IndicatorItem>"];
@@ -307,8 +305,7 @@ impl Decoder {
         for (index, name) in archive.names.clone().iter().enumerate() {
             // Names are not shared, but are scanned for restriction hints.
             let name = self.convert_to_utf8(name, "cp850".parse().ok());
-            let base_name = name.rsplit('/').next().unwrap_or_default();
-            if base_name.is_empty() || name.starts_with("__MACOSX/") || SYSTEM_FILES.contains(&base_name) {
+            if name.is_empty() || name.ends_with('/') || extract::is_system_file(&name) {
                 continue;
             }
             let file = match archive.decompress_member_within_budget(index, &mut self.inflated_left) {

@@ -1,19 +1,19 @@
-//! Searches a file that is shared unchanged for text that restricts sharing, such as `TLP:RED` or "confidential".
+//! Searches a file that is attached or shared unchanged for text that restricts sharing, such as `TLP:RED` or "confidential".
 
 use cresset_protocol::object::marking::Tlp;
 
-use crate::formats::extract::{self, ExtractionError, TextLocation};
-use crate::formats::signs::{self, RestrictionSigns};
+use super::RestrictionSigns;
+use super::names::field_kind;
+use super::text::{in_cell, in_field, in_text};
+use crate::formats::extract::{ExtractedText, TextFragment, TextLocation};
 
 const DELIMITERS: [char; 4] = ['\t', '|', ';', ','];
 const COLUMNS_MAX: usize = 256;
 const HEADING_BYTES_MAX: usize = 60;
 
-/// Returns the signs of restriction in a file, and why any part was unreadable. Ambiguous signs in running text are omitted, since
+/// Returns the signs of restriction in a file. Ambiguous signs in running text are omitted, since
 /// the hub scans every unit's text anyway. Those that only the file's structure or encoding reveals are kept.
-pub(super) fn find_restriction_signs(file: &[u8], is_text: bool) -> (RestrictionSigns, Option<ExtractionError>) {
-    let extracted = extract::read(file);
-
+pub(crate) fn find_signs_in_file(extracted: &ExtractedText, is_text: bool) -> RestrictionSigns {
     let mut found = RestrictionSigns::default();
     for (position, piece) in extracted.pieces.iter().enumerate() {
         // Later pieces of a text file are its decoded forms.
@@ -25,26 +25,26 @@ pub(super) fn find_restriction_signs(file: &[u8], is_text: bool) -> (Restriction
     if found.victim {
         found.suspected = found.suspected.max(Some(Tlp::Red));
     }
-    (found, extracted.unread)
+    found
 }
 
 /// Searches one piece of a file's text, in the way that suits its location.
-fn find_restrictions_in_fragment(piece: &extract::TextFragment, is_decoded: bool) -> RestrictionSigns {
+fn find_restrictions_in_fragment(piece: &TextFragment, is_decoded: bool) -> RestrictionSigns {
     match &piece.place {
         // Microsoft Purview's sensitivity label.
         TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
-            signs::in_field("classification", &piece.text)
+            in_field("classification", &piece.text)
         }
-        TextLocation::Property(name) => drop_suspected_and_victim_hints(signs::in_field(name, &piece.text)),
+        TextLocation::Property(name) => drop_suspected_and_victim_hints(in_field(name, &piece.text)),
         TextLocation::Margin => {
-            let lines = piece.text.lines().map(signs::in_cell).map(drop_suspected_and_victim_hints);
+            let lines = piece.text.lines().map(in_cell).map(drop_suspected_and_victim_hints);
             lines.fold(RestrictionSigns::default(), RestrictionSigns::and)
         }
 
         // The hub's own scan does not see decoded text.
-        TextLocation::Body if is_decoded => signs::in_text(&piece.text).and(find_restrictions_in_tables(&piece.text)),
+        TextLocation::Body if is_decoded => in_text(&piece.text).and(find_restrictions_in_tables(&piece.text)),
         TextLocation::Body | TextLocation::Comment => {
-            drop_suspected_and_victim_hints(signs::in_text(&piece.text)).and(find_restrictions_in_tables(&piece.text))
+            drop_suspected_and_victim_hints(in_text(&piece.text)).and(find_restrictions_in_tables(&piece.text))
         }
     }
 }
@@ -111,20 +111,20 @@ impl<'t> TableHeader<'t> {
     /// Adds the signs in a row's cells, each read under its heading.
     fn add_restrictions_from_row(&self, line: &'t str, found: RestrictionSigns) -> RestrictionSigns {
         self.pair_with_cells(split_cells(line, self.delimiter))
-            .map(|(heading, cell)| signs::in_field(heading, cell))
+            .map(|(heading, cell)| in_field(heading, cell))
             .fold(found, RestrictionSigns::and)
     }
 
     /// Reads each heading of this line with the next cell as its value.
     fn find_restrictions_in_adjacent_cells(&self, line: &'t str) -> RestrictionSigns {
         self.pair_with_cells(split_cells(line, self.delimiter).skip(1))
-            .map(|(name, value)| drop_suspected_and_victim_hints(signs::in_field(name, value)))
+            .map(|(name, value)| drop_suspected_and_victim_hints(in_field(name, value)))
             .fold(RestrictionSigns::default(), RestrictionSigns::and)
     }
 }
 
 fn is_handling_heading(cell: &str) -> bool {
-    cell.len() <= HEADING_BYTES_MAX && cell.starts_with(char::is_alphabetic) && signs::field_kind(cell).is_some()
+    cell.len() <= HEADING_BYTES_MAX && cell.starts_with(char::is_alphabetic) && field_kind(cell).is_some()
 }
 
 fn split_cells(line: &str, delimiter: char) -> impl Iterator<Item = &str> {
