@@ -255,35 +255,6 @@ pub struct PublishConfig {
     pub quality: QualityRequirements,
     /// Retention classes by name: how long every holder may keep what is published under one.
     pub retention: BTreeMap<String, RetentionPeriod>,
-    /// How to handle an indicator list with unrecognised text. By default, a person is asked and a script gets a warning.
-    pub unread_text: Option<UnreadTextAction>,
-}
-
-/// How to handle an indicator list with unrecognised text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum UnreadTextAction {
-    /// The publisher reads the text and decides.
-    Ask,
-    /// The list waits for a review.
-    Hold,
-    /// The list is published, and warnings name the lines.
-    Warn,
-}
-
-impl UnreadTextAction {
-    /// Whether the list waits for a review if nobody is there to ask.
-    pub fn needs_review_when_unattended(self) -> bool {
-        self != Self::Warn
-    }
-}
-
-impl std::str::FromStr for UnreadTextAction {
-    type Err = serde::de::value::Error;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Self::deserialize(serde::de::value::StrDeserializer::new(text))
-    }
 }
 
 /// A retention period in seconds, written like `90d` or `12h`.

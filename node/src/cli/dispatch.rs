@@ -64,7 +64,7 @@ pub(super) fn dispatch_command(command: &Command, config: &Path, output: Output)
         Command::Publish(arguments) => {
             let config = Config::load(config)?;
             let client = ControlClient::new(&config.api.socket);
-            publish::commands::run_publish_command(&client, arguments, config.hub.publish.unread_text, output)
+            publish::commands::run_publish_command(&client, arguments, output)
         }
         Command::Alert(command) => {
             cresset_alerts::commands::run_alert_command(&new_control_client(config)?, command, output)

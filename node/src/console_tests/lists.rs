@@ -1,7 +1,6 @@
 //! Lists with text that the hub does not understand, in the console and through the control API.
 
 use cresset_gateway::fixture::TestPermission::Publishes;
-use cresset_hub::config::UnreadTextAction;
 use cresset_hub::publish::request::PublishQuery;
 
 use super::browser::{Bench, OPERATOR};
@@ -23,13 +22,11 @@ async fn unread_text_is_shown_and_confirmed_before_a_release() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unread_text_is_held_as_configured_unless_the_request_says_otherwise() {
-    let bench = Bench::configured(|config| config.publish.unread_text = Some(UnreadTextAction::Hold)).await;
-    for (unread_text, leaves) in
-        [(None, false), (Some(UnreadTextAction::Ask), false), (Some(UnreadTextAction::Warn), true)]
-    {
-        let query = PublishQuery { unread_text, dry_run: true, ..PublishQuery::default() };
-        let answer = bench.hub.node.control.publishing.publish(OPERATOR, LIST.into(), query).await.unwrap();
-        assert_eq!(answer.objects[0].hubs.iter().any(|hub| !hub.released.is_empty()), leaves, "{unread_text:?}");
-    }
+async fn unread_text_waits_for_review_if_nobody_is_asked() {
+    let bench = Bench::start().await;
+    let publishing = &bench.hub.node.control.publishing;
+    let answer = publishing.publish(OPERATOR, LIST.into(), PublishQuery::default()).await.unwrap();
+    assert!(answer.objects[0].hubs.iter().all(|hub| hub.released.is_empty()));
+    assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains("waits for review")));
+    assert!(serde_json::from_str::<PublishQuery>(r#"{"asks_about_text":true}"#).is_err());
 }

@@ -162,8 +162,6 @@ pub struct Publisher {
     secrets: secrets::PublishSecrets,
     /// Publishes on hold.
     holds: HoldCoordinator,
-    /// `[publish] unread_text`.
-    unread_text: Option<crate::config::UnreadTextAction>,
     /// `[publish.retention]`.
     retention_classes: BTreeMap<String, RetentionPeriod>,
     /// Objects that are being published right now.
@@ -194,7 +192,6 @@ pub(crate) struct PublisherParts {
     pub(crate) checks: QualityChecks,
     pub(crate) benign: Arc<BenignValueService>,
     pub(crate) secrets: secrets::PublishSecrets,
-    pub(crate) unread_text: Option<crate::config::UnreadTextAction>,
     pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
 }
 
@@ -216,7 +213,6 @@ impl Publisher {
             checks: parts.checks,
             benign: parts.benign,
             secrets: parts.secrets,
-            unread_text: parts.unread_text,
             retention_classes: parts.retention_classes,
 
             // Locks, signals and caches start empty.
@@ -293,11 +289,6 @@ impl Publisher {
     /// Values that must not be blocked.
     pub fn benign(&self) -> &Arc<BenignValueService> {
         &self.benign
-    }
-
-    /// `[publish] unread_text`.
-    pub fn unread_text(&self) -> Option<crate::config::UnreadTextAction> {
-        self.unread_text
     }
 
     /// The format of a document for which this media type was stated.

@@ -2,10 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::UnreadTextAction;
 use crate::inputs::DerivationInputs;
 
-/// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&unread_text=&seen=&feed=&pap=&max_drop=&confirm_edition=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&seen=&feed=&pap=&max_drop=&confirm_edition=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
@@ -45,9 +44,9 @@ pub struct PublishQuery {
     /// Include the values in this hub's offer for private matching, and store the objects even if no other hub gets them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub matchable: bool,
-    /// For `publish_file`: what happens to a list with text that the hub does not understand. If absent, as configured.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unread_text: Option<UnreadTextAction>,
+    /// Whether the caller makes a person read a list's text that the hub does not understand. No request can set it.
+    #[serde(skip)]
+    pub asks_about_text: bool,
     /// For `publish_file`: the date for undated values in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,

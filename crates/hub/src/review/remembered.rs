@@ -61,11 +61,21 @@ impl RememberedAnswers {
         Ok(Self::load(store, feed)?.1.unwrap_or_default())
     }
 
-    /// Records that a feed has a new edition.
-    pub(crate) fn advance_feed(store: &Store, edition: &Edition, version: ObjectVersion) -> Result<(), StoreError> {
+    /// Records that a feed has a new edition. `confirmed` is the label under which its publisher has accepted its text.
+    pub(crate) fn advance_feed(
+        store: &Store,
+        edition: &Edition,
+        version: ObjectVersion,
+        confirmed: Option<Tlp>,
+    ) -> Result<(), StoreError> {
         let mut answers = Self::load(store, &edition.uuid)?;
         let before = answers.1.clone();
-        answers.1.get_or_insert_default().advance_to(edition, version);
+        let feed_answers = answers.1.get_or_insert_default();
+        feed_answers.advance_to(edition, version);
+        if let Some(label) = confirmed {
+            feed_answers.record_label(version, label);
+        }
+
         if answers.1 == before { Ok(()) } else { answers.save(store, &edition.uuid) }
     }
 
@@ -90,15 +100,15 @@ impl RememberedAnswers {
         Ok(objects.into_iter().zip(all).collect())
     }
 
-    /// Applies the restrictions indicated in an object's text, unless an answer dismisses them.
+    /// Applies the restrictions indicated in an object's text, unless an answer dismisses them. Returns the text of its files.
     pub(crate) fn apply_text_restrictions(
         &self,
         format: &dyn Format,
         parsed: &mut ParsedObject,
-    ) -> Result<(), ParseError> {
+    ) -> Result<signs::FileTexts, ParseError> {
         let verdict = |entry: &RememberedAnswer| entry.label.map_or(SignVerdict::FalseAlarm, SignVerdict::Label);
         let verdicts = self.0.iter().flat_map(|entry| entry.signs.iter().map(move |unit| (*unit, verdict(entry))));
-        signs::restrict(format, parsed, &verdicts.collect())
+        signs::restrict_and_read_files(format, parsed, &verdicts.collect())
     }
 
     /// Assigns the reviewed identifier roles to units whose role is unknown.

@@ -242,7 +242,6 @@ fn build_publisher(
         first_contact,
         detectors,
         checks,
-        unread_text: config.publish.unread_text,
         retention_classes: config.publish.retention.clone(),
         secrets: PublishSecrets::new(secret.secret_bytes()),
     })))

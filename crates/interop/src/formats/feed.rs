@@ -128,6 +128,12 @@ pub fn is_held_for_unclear_text(edition: &[u8]) -> bool {
     std::str::from_utf8(edition).is_ok_and(|edition| edition.contains(HELD_TAG))
 }
 
+/// An edition that [waits for its text](UnreadText::Waiting), as it would be without that text and a label from its publisher.
+pub fn without_hold_for_text(edition: &[u8]) -> Vec<u8> {
+    // The event's tags come before those of its values.
+    String::from_utf8_lossy(edition).replacen(HELD_TAG, r#"{"name":"tlp:clear"}"#, 1).into_bytes()
+}
+
 /// The UUID and comment of each value of an edition.
 pub fn list_comments(edition: &[u8]) -> Vec<(ObjectUuid, String)> {
     #[derive(Deserialize)]
@@ -177,6 +183,19 @@ pub struct FeedHeader {
     /// Digests of the lines that may restrict sharing. `None` if they are too many, or something else in the file may.
     #[serde(default)]
     pub unclear_lines: Option<BTreeSet<Fingerprint>>,
+    /// Whether it has text that is not understood, and no other reason to wait as a whole.
+    #[serde(default)]
+    pub has_only_unread_text: bool,
+}
+
+/// What has become of an edition's text that is not understood.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnreadText {
+    /// Its publisher has read it, and nothing in the edition waits for a label.
+    Confirmed,
+    /// The edition waits only because nobody has read it.
+    Waiting,
 }
 
 /// Whether a document is an imported edition that has no UUID yet.
@@ -246,6 +265,8 @@ pub struct Edition {
     pub has_label: bool,
     /// The strictest valid one of those tags.
     pub label: Option<Tlp>,
+    /// `None` without such text, if an earlier answer covers it, or if something else needs an answer too.
+    pub unread_text: Option<UnreadText>,
 }
 
 impl<'a> ListDocument<'a> {
@@ -319,12 +340,21 @@ impl<'a> ListDocument<'a> {
         document.push_str("]}}");
 
         // No value or comment can look like the tag, because its quotation marks would be escaped.
-        if let Some(label) = answers.and_then(|answers| answers.find_label(header.unclear_lines.as_ref()?)) {
+        let answer = answers.and_then(|answers| answers.find_label(header.unclear_lines.as_ref()?));
+        if let Some(label) = answer {
             document =
                 document.replace(HELD_TAG, &serde_json::json!({ "name": label.label().to_lowercase() }).to_string());
         }
 
-        Some(Edition { header, uuid, document: document.into_bytes(), values, excluded, has_label, label })
+        let unread_text = if !header.has_only_unread_text || answer.is_some() {
+            None
+        } else if tags.to_string().contains(HELD_TAG) {
+            Some(UnreadText::Waiting)
+        } else {
+            (!document.contains(HELD_TAG)).then_some(UnreadText::Confirmed)
+        };
+
+        Some(Edition { header, uuid, document: document.into_bytes(), values, excluded, has_label, label, unread_text })
     }
 }
 

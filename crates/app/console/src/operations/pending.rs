@@ -77,6 +77,11 @@ impl PlanInput {
     pub(crate) fn new(origin: PlanOrigin, document: Vec<u8>, query: PublishQuery) -> Self {
         Self { origin, document, query, may_widen: false, notes: Vec::new(), layout: None, form: None }
     }
+
+    /// Whether it is a list with text that only a person can judge.
+    pub(crate) fn has_unread_text(&self) -> bool {
+        self.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
+    }
 }
 
 impl PendingPlan {

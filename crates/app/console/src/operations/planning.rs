@@ -7,7 +7,7 @@ use cresset_api::plans::{PlanApprovalService, PlanQuery};
 use cresset_control::review::types::ReviewAnswerRequest;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, Visibility};
-use cresset_hub::config::{SecondPersonRule, UnreadTextAction};
+use cresset_hub::config::SecondPersonRule;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::PublishQuery;
@@ -168,7 +168,7 @@ impl ConsoleReleasePlanner {
             has_effect: plan.has_effect,
 
             // Whether the operator must confirm having read free text that the hub cannot interpret.
-            asks_about_text: self.needs_unparsed_text_confirmation(plan),
+            asks_about_text: plan.input.has_unread_text(),
             layout: plan.input.layout.clone(),
             objects,
         })
@@ -207,7 +207,7 @@ impl ConsoleReleasePlanner {
         let plan = self.find_confirmed_plan(reader, id, digest)?;
 
         // Free text may restrict sharing in words that only a person understands.
-        if self.needs_unparsed_text_confirmation(&plan) && !is_text_read {
+        if plan.input.has_unread_text() && !is_text_read {
             return Err(ServiceError::usage_error("the list has text that the hub does not understand")
                 .with_hint("read it and confirm that it allows this release, or discard the plan"));
         }
@@ -226,11 +226,6 @@ impl ConsoleReleasePlanner {
             self.plans.pending.add(plan)?;
         }
         result
-    }
-
-    fn needs_unparsed_text_confirmation(&self, plan: &PendingPlan) -> bool {
-        matches!(self.documents.publisher.unread_text(), None | Some(UnreadTextAction::Ask))
-            && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
 
     /// Loads the document to plan, with its publish options. A queued item is loaded only if the reader may see it.
@@ -263,8 +258,7 @@ impl ConsoleReleasePlanner {
         mut query: PublishQuery,
     ) -> Result<PlanInput, ServiceError> {
         // The plan page asks for confirmation, so the import need not hold the list for review.
-        let would_hold = self.documents.publisher.unread_text() == Some(UnreadTextAction::Ask);
-        query.unread_text = if would_hold { Some(UnreadTextAction::Warn) } else { None };
+        query.asks_about_text = true;
 
         let (document, notes, layout) = block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
         refuse_feed_header(&document).map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;

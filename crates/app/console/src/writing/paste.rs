@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::config::UnreadTextAction;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::ListLayout;
@@ -173,7 +172,7 @@ impl ImportedText {
             format: Some("list".to_owned()),
             title: Some("Pasted text".to_owned()),
             // The plan page asks for confirmation, so the import need not hold the list for review.
-            unread_text: (publisher.unread_text() == Some(UnreadTextAction::Ask)).then_some(UnreadTextAction::Warn),
+            asks_about_text: true,
             ..PublishQuery::default()
         };
         let (document, notes, layout) = publisher.import_with_layout(text.into_bytes(), &mut query).await?;

@@ -33,7 +33,7 @@ pub struct FileOptions {
     /// Read the files as this format: misp, stix, csaf, intelmq, list, sigma, yara, or file to share them unchanged [default: by content].
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<String>,
-    /// Title of a list, a rule file or a file shared unchanged [default: its file name].
+    /// Title of a list, a rule file or a file shared unchanged. The file's name stays at this hub.
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
     /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2 [default: detected].
@@ -235,7 +235,10 @@ impl ValidatedFiles {
     pub(crate) fn hold_lists_with_unrecognised_text(&mut self) {
         for document in self.files.iter_mut().filter(|document| document.has_unrecognised_text()) {
             document.is_held = true;
-            document.notes.push(UNREAD_TEXT_HELD.to_owned());
+            // Only the hub knows whether an earlier answer covers the text of a feed.
+            if self.options.feed.is_none() {
+                document.notes.push(UNREAD_TEXT_HELD.to_owned());
+            }
         }
     }
 

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_api::arguments::LaneArgument;
-use cresset_hub::config::UnreadTextAction;
 use cresset_hub::duration;
 
 use super::types::{CancelPublishRequest, ConfirmWithdrawalsRequest, ReassessRequest};
@@ -20,10 +19,6 @@ pub struct PublishArguments {
     pub file: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) options: FileOptions,
-    /// What to do if a list contains text that the hub does not understand: `ask` (holds if there is no terminal), `hold` it for
-    /// review, or `warn` and publish [default: as configured, else ask at a terminal and warn without one].
-    #[arg(long, value_name = "ask|hold|warn")]
-    pub(crate) unread_text: Option<UnreadTextAction>,
     /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
     #[arg(long, value_name = "TLP")]
     pub(crate) label: Option<String>,

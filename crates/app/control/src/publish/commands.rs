@@ -8,7 +8,6 @@ use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::publish::{FileOutcome, PublishText, choose_pending_or_ok_code, exit_code};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
-use cresset_hub::config::UnreadTextAction;
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::response::{HoldResponse, PublishResponse, PublishedObject, Reassessment};
 use cresset_policy::PolicySourceText;
@@ -25,13 +24,7 @@ use crate::policy::commands::check;
 /// A minimal valid document. If the hub rejects it too, the error lies in the options and not in a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
 
-/// `configured` is `[publish] unread_text`.
-pub fn run_publish_command(
-    client: &ControlClient,
-    arguments: &PublishArguments,
-    configured: Option<UnreadTextAction>,
-    output: Output,
-) -> CommandResult {
+pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments, output: Output) -> CommandResult {
     match &arguments.command {
         Some(PublishCommand::Waiting) => output.print_success(&client.get("/v1/holds")?, text::render_holds),
         Some(PublishCommand::Undo(request)) => {
@@ -45,7 +38,7 @@ pub fn run_publish_command(
             output.print(&result, text::render_reassessment);
             Ok(if result.failed.is_empty() { ExitCode::Ok } else { ExitCode::Failure })
         }
-        None => publish_files(client, arguments, configured, output),
+        None => publish_files(client, arguments, output),
     }
 }
 
@@ -66,12 +59,7 @@ struct PublishCommandReport {
 }
 
 /// Validates the files, sends them to the hub in batches, and prints the combined result.
-fn publish_files(
-    client: &ControlClient,
-    arguments: &PublishArguments,
-    configured: Option<UnreadTextAction>,
-    output: Output,
-) -> CommandResult {
+fn publish_files(client: &ControlClient, arguments: &PublishArguments, output: Output) -> CommandResult {
     let options = arguments.options.fetch_earlier_columns(client)?;
     let mut documents = ValidatedFiles::read_and_validate(&arguments.file, &options)?;
     let plan = arguments.plan.as_ref().map(|plan| files::read_file_or_stdin(plan, PLAN_FILE_BYTES_MAX)).transpose()?;
@@ -83,7 +71,7 @@ fn publish_files(
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
 
     let inputs = inputs::parse_derived_from(&arguments.derived_from)?;
-    if unread::decide_or_prompt_for_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
+    if unread::decide_or_prompt_for_hold(&documents.files, arguments) {
         documents.hold_lists_with_unrecognised_text();
     }
 

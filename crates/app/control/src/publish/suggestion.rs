@@ -31,9 +31,6 @@ pub(super) fn complete_suggested_command(suggested: &str, arguments: &PublishArg
 /// Formats the user's options that a suggested `cresset publish` command must repeat.
 fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
     let mut options = Vec::new();
-    if let Some(mode) = arguments.unread_text {
-        options.push(format!("--unread-text {mode:?}").to_lowercase());
-    }
     options.extend(format_options_missing_from_suggestion(suggested, arguments));
     for input in &arguments.derived_from {
         options.push(format!("--derived-from {}", quote_for_shell(input)));

@@ -2,27 +2,23 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use cresset_hub::config::UnreadTextAction;
 use cresset_hub::text::escape_untrusted;
 
+use super::arguments::PublishArguments;
 use crate::documents::ValidatedFile;
 
-/// Whether to hold lists with unrecognised text for review. A dry run only warns, and never prompts.
-pub(crate) fn decide_or_prompt_for_hold(
-    files: &[ValidatedFile],
-    mode: Option<UnreadTextAction>,
-    dry_run: bool,
-) -> bool {
-    let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
-    let agrees = || dry_run || prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
-    files.iter().any(ValidatedFile::has_unrecognised_text) && should_hold_unparsed_text(mode, is_terminal, agrees)
-}
-
-fn should_hold_unparsed_text(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
-    match mode {
-        None | Some(UnreadTextAction::Ask) if is_terminal => !agrees(),
-        mode => mode.is_some_and(UnreadTextAction::needs_review_when_unattended),
+/// Whether to hold lists with unrecognised text for review. Only a person at a terminal can prevent that.
+pub(crate) fn decide_or_prompt_for_hold(files: &[ValidatedFile], arguments: &PublishArguments) -> bool {
+    if !files.iter().any(ValidatedFile::has_unrecognised_text) {
+        return false;
     }
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return true;
+    }
+
+    // A dry run shows what a yes would release. It asks only if it saves a plan, which could be released as it is.
+    let is_preview = arguments.dry_run && arguments.plan_out.is_none();
+    !is_preview && !prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false)
 }
 
 fn prompt_to_publish(files: &[ValidatedFile], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
@@ -48,17 +44,6 @@ fn prompt_to_publish(files: &[ValidatedFile], input: &mut dyn BufRead, output: &
 mod tests {
     use super::*;
     use crate::documents::{FileOptions, ValidatedFiles};
-
-    #[test]
-    fn only_a_terminal_is_asked_and_a_script_is_warned_by_default() {
-        let modes = [None, Some(UnreadTextAction::Ask), Some(UnreadTextAction::Hold), Some(UnreadTextAction::Warn)];
-        assert_eq!(
-            modes.map(|mode| should_hold_unparsed_text(mode, false, || panic!("asked"))),
-            [false, true, true, false]
-        );
-        assert_eq!(modes.map(|mode| should_hold_unparsed_text(mode, true, || true)), [false, false, true, false]);
-        assert_eq!(modes.map(|mode| should_hold_unparsed_text(mode, true, || false)), [true, true, true, false]);
-    }
 
     #[test]
     fn one_question_covers_all_files_and_only_those_with_prose_are_held() {

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use axum::http::HeaderName;
 use cresset_gateway::connector::check_key_placeholder;
 use cresset_gateway::outbound_section;
-use cresset_hub::config::UnreadTextAction;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::feed::FeedOptions;
@@ -51,8 +50,6 @@ outbound_section! {
         pub columns: Vec<String>,
         /// The code page of a list that is not Unicode.
         pub encoding: Option<String>,
-        /// What happens to a list with text that the hub does not understand; as in `[publish]` if absent.
-        pub unread_text: Option<UnreadTextAction>,
         /// By how many per cent an edition may be shorter than the last.
         pub max_drop: Option<u8>,
         /// The retention class or period of each edition.
@@ -142,7 +139,6 @@ impl ListSourceConfig {
             to: Some(self.to.join(",")),
             columns: Some(self.columns.join("\n")),
             encoding: self.encoding.clone(),
-            unread_text: self.unread_text,
             max_drop: self.max_drop,
             retention: self.retention.clone(),
             ..PublishQuery::default()

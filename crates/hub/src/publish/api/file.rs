@@ -15,7 +15,6 @@ use cresset_protocol::object::marking::Marking;
 
 use super::feed::{FeedPublisher, find_similar_published_lists};
 use super::submit::split_off_prefix;
-use crate::config::UnreadTextAction;
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
 use crate::publish::intake::normalise::DOCUMENT_BYTES_MAX;
@@ -26,7 +25,7 @@ use crate::publish::{PublishError, Publisher};
 /// The warning for an indicator list that is held for review because it contains unrecognised text.
 pub const UNREAD_TEXT_HELD: &str = "the list waits for review, because text that is not understood may restrict it";
 
-/// Like [`Formats::import`], but also rejects a list with a classification mark in a line that is not imported.
+/// Like [`Formats::import`], but also rejects a list with a classification mark in a line that is not imported, or in its name.
 pub fn import<'f>(
     formats: &'f Formats,
     file: Vec<u8>,
@@ -43,7 +42,7 @@ pub fn import_with_options<'f>(
     options: &ListOptions,
 ) -> Result<DocumentWithLayout<'f>, IntakeError> {
     let (mut imported, layout) = formats.import_with_options(file, about, options, DOCUMENT_BYTES_MAX)?;
-    if let Some(text) = imported.list_text.take() {
+    for text in imported.list_text.take().into_iter().chain(about.file_name.map(str::to_owned)) {
         let field =
             Attribute { path: vec![PathStep::Key("text".into())], value: serde_json::Value::from(text).to_string() };
         let type_name = "list".to_owned();
@@ -160,19 +159,20 @@ impl Publisher {
             (document, layout) = dated.await?;
         }
 
-        // Text that the hub does not understand might forbid sharing. If the request, or else the configuration,
-        // asks for it, mark such a list for human review.
-        let holds_unread_text =
-            query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::needs_review_when_unattended);
-        if holds_unread_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
+        // Text that the hub does not understand might forbid sharing, so a person must read it.
+        let asks_about_text = std::mem::take(&mut query.asks_about_text);
+        if !asks_about_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
             document = self
                 .run_blocking_with_service(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?))
                 .await?;
-            notes.push(UNREAD_TEXT_HELD.to_owned());
+            // An earlier answer may cover the text of a feed, so its warning comes later.
+            if !is_imported_edition(&document) {
+                notes.push(UNREAD_TEXT_HELD.to_owned());
+            }
         }
 
         // Record that the publisher wants the file shared although the hub cannot scan it for labels, as with an
-        // archive.
+        // encrypted one.
         if accepts_uninspected {
             document = self
                 .run_blocking_with_service(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?))

@@ -2,6 +2,7 @@
 
 use super::entry::ListValue;
 use super::hint::{TypeHint, has_any_word, has_word, split_words, states_benign_verdict};
+use super::line::is_comment;
 use super::prose::split_key_value;
 
 /// Words for harmless values that feeds also use about themselves.
@@ -9,6 +10,14 @@ const UPKEEP: &str = "allowed allowlist allowlisted clean falsepositive falsepos
 const REQUESTS: &str = "contact feedback issue issues melden report reporting request requests send submit";
 const CLAIMS: &str = "applied avoid can contain contains could excluded excludes excluding expect few filtered free keep low \
                       may might minimal minimise minimize rate reduce removed risk use without zero";
+
+/// Words with which even a known feed would limit its audience.
+const AUDIENCE: &str = "embargo eyes internal keep members nda partners private restricted within";
+
+/// Whether a line of a known feed is a part of its usual banner, which needs no review.
+pub(super) fn is_usual_banner(line: &str) -> bool {
+    is_comment(line.trim_start()) && !has_any_word(&split_words(line), AUDIENCE)
+}
 
 /// Whether a line has a word for harmless values, but says where to report them or how the list is kept.
 pub(super) fn is_about_upkeep(line: &str) -> bool {

@@ -355,6 +355,9 @@ impl ListEventBuilder {
         self.drop_sightings_or_count_undated();
         let labels = self.resolve_list_labels();
         self.add_summary_notes(labels);
+        if let Some(header) = &mut self.feed {
+            header.has_only_unread_text = self.report.has_unread_text() && !labels.needs_review(ListLabels::default());
+        }
 
         let event = ListEventJson {
             feed: self.feed,

@@ -68,7 +68,7 @@ const DECODER_NOTES_MAX: usize = 20;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ListReadOptions<'a> {
     pub(crate) title: &'a str,
-    /// The file name, which is scanned for labels even if it is not the title.
+    /// The file name, which is scanned for labels.
     pub(crate) file_name: &'a str,
     pub(crate) columns: &'a [ColumnChoice],
     pub(crate) encoding: Option<CodePage>,
@@ -124,6 +124,11 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     } else {
         reader.reject_unmatched_column_choices()?;
         refuse_unknown_columns(&reader)?;
+    }
+
+    let has_known_name = options.feed.is_some_and(|feed| KnownFeeds::current().get(&feed.name).is_some());
+    if has_known_name || reader.event.report.known_feed.is_some() {
+        reader.event.report.forget_unread(banner::is_usual_banner);
     }
 
     complete_feed_header(&mut reader, &choices);

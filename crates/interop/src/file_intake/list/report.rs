@@ -124,6 +124,19 @@ impl ListReport {
         }
     }
 
+    /// Forgets the texts that need no person after all. Their warnings stay.
+    pub(super) fn forget_unread(&mut self, is_harmless: fn(&str) -> bool) {
+        // Nobody knows what the lines beyond the limit say.
+        if self.unread_omitted == 0 {
+            self.unread.retain(|line| !is_harmless(&line.text));
+            self.known_unread.retain(|text| !is_harmless(text));
+        }
+    }
+
+    pub(super) fn has_unread_text(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
     /// The texts that are not understood, unless there are too many to list.
     pub(super) fn list_all_unread(&self) -> Option<&HashSet<String>> {
         (self.unread_omitted == 0).then_some(&self.known_unread)

@@ -147,3 +147,43 @@ async fn a_lost_flag_needs_confirmation_and_a_refused_restriction_cancels_held_e
     assert!(error.message.contains("cancelled") && error.message.contains("withdrawn"), "{error}");
     assert_eq!(count_holds(), 0);
 }
+
+fn with_banner(day: u8, numbers: Range<usize>) -> String {
+    format!("# Made on {day} March by our sensors. Please keep this within your team.\n{}", list(numbers))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_prose_waits_beside_the_last_edition_unless_that_is_restricted_too() {
+    let bench = Bench::start().await;
+    let feed = uuid_of(&bench.publish(0..10).await);
+    for day in [1, 2] {
+        let waiting = bench.send(with_banner(day, 1..11), query()).await.unwrap();
+        assert!(waiting.release.is_none() && waiting.not_released.is_some());
+        assert_eq!((bench.blocked().await, bench.stored_editions(&feed)), (values(0..10), 1));
+    }
+    bench.expect_refusal(with_banner(3, 0..3), query(), "drops 7 of 10").await;
+
+    let red_row = with_banner(3, 1..11) + "host-1.example # TLP:RED\n";
+    bench.send(red_row, query()).await.unwrap();
+    assert!(!bench.blocked().await.contains("host-1.example"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prose_that_a_person_has_accepted_holds_no_later_edition() {
+    let bench = Bench::start().await;
+    bench.send(with_banner(1, 0..10), PublishQuery { asks_about_text: true, ..query() }).await.unwrap();
+    bench.send(with_banner(22, 1..11), query()).await.unwrap();
+    assert_eq!(bench.blocked().await, values(1..11));
+
+    bench.send(format!("# Tylko do wiadomości adresata.\n{}", with_banner(23, 2..12)), query()).await.unwrap();
+    assert_eq!(bench.blocked().await, values(1..11));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_banner_of_a_known_feed_needs_no_review_unless_it_limits_the_audience() {
+    let bench = Bench::start().await;
+    let known = || PublishQuery { feed: Some("blocklist-de".to_owned()), ..query() };
+    bench.send(format!("# For questions please write to us.\n{}", list(0..10)), known()).await.unwrap();
+    bench.send(with_banner(1, 1..11), known()).await.unwrap();
+    assert_eq!(bench.blocked().await, values(0..10));
+}

@@ -117,6 +117,11 @@ impl<'a> Comparison<'a> {
             || self.holds_released_values()
     }
 
+    /// Whether a value that other hubs have now waits for a label.
+    pub(super) fn holds_any_released_value(&self) -> bool {
+        self.list_changed_markings().any(|(_, now)| has_unclear_label(now))
+    }
+
     /// Whether words such as "do not share" now cover all shared values that are still listed. A cut-off row covers only itself.
     fn holds_released_values(&self) -> bool {
         let released = self.before.values.iter().filter(|(_, value)| value.is_released);

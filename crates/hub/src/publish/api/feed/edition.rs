@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::thread;
 
-use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition};
+use cresset_interop::feed::{EDITION_MEDIA_TYPE, Edition, UnreadText, without_hold_for_text};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
@@ -25,11 +25,12 @@ use crate::publish::api::submit::{PreparedPublish, PublishMode, ReleaseRequest, 
 use crate::publish::hold::queue;
 use crate::publish::intake::normalise::{self, ScreenedEdition};
 use crate::publish::intake::numbering::assigned_version_key;
-use crate::publish::plan::suppressed::schedule_outdated_withdrawal;
+use crate::publish::plan::suppressed::{open_review_cases, schedule_outdated_withdrawal};
 use crate::publish::release::dispatch::{DocumentPlans, hold_or_commit};
+use crate::publish::release::report::describe_planned_object;
 use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{FeedChange, PublishResponse};
-use crate::publish::{OwnershipClaim, PlannedPublish, Publisher};
+use crate::publish::{OwnershipClaim, PlannedPublish, Publisher, parse_and_plan};
 use crate::review::RememberedAnswers;
 
 /// By how many per cent an edition may be shorter without confirmation.
@@ -99,6 +100,10 @@ impl Submission {
         if edition.excluded > 0 {
             warnings
                 .push(format!("values that were erased for a data subject, and are left out: {}", edition.excluded));
+        }
+        if edition.unread_text == Some(UnreadText::Waiting) {
+            warnings
+                .push("the edition waits for review, because new text that is not understood may restrict it".into());
         }
         warnings.extend(warn_of_withdrawn_rows(service, sender, &withdrawn)?);
 
@@ -170,6 +175,9 @@ impl Submission {
 
         service.check_may_publish()?;
         let (draft, last_view) = self.plan_and_open_last(service, &request)?;
+        if self.can_wait_beside_last(service, &request, &draft.parameters)? {
+            return self.queue_for_review(service, &request, &draft);
+        }
         let change = self.judge(service, &draft.plans, last_view)?;
         let response = hold_or_commit(service, &request, draft)?;
 
@@ -180,6 +188,46 @@ impl Submission {
             })?;
         }
         Ok((response, change))
+    }
+
+    /// Whether the edition waits only for new text, and restricts nothing that other hubs have. Fails if it looks broken.
+    fn can_wait_beside_last(
+        &mut self,
+        service: &Publisher,
+        request: &ReleaseRequest,
+        parameters: &PublishParameters,
+    ) -> Result<bool, ServiceError> {
+        if self.edition.unread_text != Some(UnreadText::Waiting) || self.last.record.is_none() {
+            return Ok(false);
+        }
+
+        // The hold covers the labels of all rows, so compare the edition without it.
+        let plans = parse_and_plan(service, &without_hold_for_text(&request.native.bytes()), parameters)?;
+        let comparison = self.compare(service, &plans, self.last.open(service)?)?;
+        if comparison.is_stricter(self.has_stricter_options) || comparison.holds_any_released_value() {
+            return Ok(false);
+        }
+
+        let last_view = self.last.open(service)?;
+        self.judge(service, &plans, last_view)?;
+        Ok(true)
+    }
+
+    /// Opens the edition's review case without storing it, so that other hubs keep the last one.
+    fn queue_for_review(
+        &mut self,
+        service: &Publisher,
+        request: &ReleaseRequest,
+        draft: &DocumentPlans,
+    ) -> Result<(PublishResponse, FeedChange), ServiceError> {
+        open_review_cases(service, &request.native.bytes(), &draft.plans, &draft.parameters, request.publisher)?
+            .close(&service.review, &BTreeSet::new())?;
+        self.warnings.push("other hubs keep the last edition until the review is answered".to_owned());
+
+        let objects = draft.plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
+        let mut change = self.last.count_unchanged(service, &self.edition)?;
+        change.counts.held = self.edition.values.len();
+        Ok((PublishResponse { objects, plan: None, hold: None }, change))
     }
 
     /// Plans the edition, while a second thread decrypts the last one.
@@ -274,8 +322,11 @@ impl Submission {
     fn remember(&self, service: &Publisher, response: &PublishResponse) -> Result<(), ServiceError> {
         save_edition_file_flags(service, &self.edition)?;
         columns::save(service, self.sender, &self.last.columns, &self.edition)?;
+
+        let label = self.edition.label.or(parse_intake_options(self.query.label.as_deref(), None)?.label);
+        let confirmed = if self.edition.unread_text == Some(UnreadText::Confirmed) { label } else { None };
         for object in &response.objects {
-            RememberedAnswers::advance_feed(&service.store, &self.edition, ObjectVersion(object.version))?;
+            RememberedAnswers::advance_feed(&service.store, &self.edition, ObjectVersion(object.version), confirmed)?;
         }
         Ok(())
     }
