@@ -290,6 +290,6 @@ pub enum Warning {
     #[error("event has no usable `timestamp`: its version is set to 0")]
     NoVersion,
     /// An attachment, whose content is not inspected.
-    #[error("the content was not inspected for labels or personal data: it is shared as its publisher labelled it")]
+    #[error("the content was not inspected for personal data, and pictures and binary data not for labels")]
     ContentNotInspected,
 }

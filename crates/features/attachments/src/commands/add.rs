@@ -35,7 +35,7 @@ const GEOMETRY_BYTES_MAX: usize = 512 << 10;
 
 #[derive(Debug, Args)]
 pub struct AddArguments {
-    /// A file of at most 64 GiB. The hub does not inspect it.
+    /// A file of at most 64 GiB. The hub looks for labels only in text, documents and archives.
     file: PathBuf,
     /// The kind of content. Captures and sensor data go only to the hubs named with --to or --group.
     #[arg(long, value_parser = kind_parser())]

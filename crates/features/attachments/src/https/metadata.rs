@@ -24,7 +24,7 @@ pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload,
     let description = take_description(&mut pairs)?;
 
     let label = take_value(&mut pairs, "label")
-        .ok_or("Upload-Metadata needs `label`, such as amber: the hub does not inspect content.")?;
+        .ok_or("Upload-Metadata needs `label`, such as amber: the hub cannot read imagery or captures.")?;
     let query = PublishQuery {
         label: Some(label),
         to: take_value(&mut pairs, "to"),

@@ -240,3 +240,26 @@ async fn a_manifest_is_found_and_read_without_its_key_and_cannot_be_forged() {
     let error = hub.services.publisher.publish(Some(1_001), document, query).await.unwrap_err();
     assert!(error.message.contains("not published from files"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn content_that_restricts_itself_beyond_its_label_is_refused() {
+    let hub = TestHub::start(|_| ()).await;
+    let side = Side::of(&hub);
+    let finish = async |bytes: &[u8], label: &str| {
+        let mut new = new_upload(bytes.len());
+        new.query.label = Some(label.into());
+        let id = side.uploads().begin_or_resume(OPERATOR, new).await.unwrap().id;
+        side.uploads().append(OPERATOR, &id, 0, body(bytes)).await.unwrap();
+        side.uploads().publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await
+    };
+
+    let minutes = [&content(MIB + 5)[..], b"\nTLP:RED\nMinutes of the call\n"].concat();
+    assert_eq!(
+        finish(&minutes, "amber").await.unwrap_err().message,
+        "the file says TLP:RED, but its label is TLP:AMBER"
+    );
+    finish(&minutes, "red").await.unwrap();
+
+    let request = b"Minutes of the call. Do not share this document.\n";
+    assert!(finish(request, "green").await.unwrap_err().hint.unwrap().contains("--format file"));
+}

@@ -13,7 +13,7 @@ pub(super) fn manifest_from_request(
     (sha256, root): (String, [u8; 32]),
 ) -> Result<Manifest, ServiceError> {
     let tlp = parse_intake_options(new.query.label.as_deref(), None)?.label.ok_or_else(|| {
-        ServiceError::usage_error("an attachment needs a label, because the hub does not inspect its content")
+        ServiceError::usage_error("an attachment needs a label, because the hub cannot read imagery or captures")
             .with_hint("give one of clear, green, amber, amber+strict and red")
     })?;
     let manifest = Manifest { id, tlp, description: new.description.clone(), size: new.size, sha256, root };

@@ -4,6 +4,7 @@ mod manifest;
 mod publish;
 mod registry;
 mod request;
+mod screening;
 mod session;
 mod tail;
 

@@ -13,6 +13,7 @@ use cresset_tasks::block_in_place;
 use super::manifest::{encode_manifest, manifest_from_request};
 use super::registry::UploadSecret;
 use super::request::{FinishUploadOptions, UploadStatus, Uploader};
+use super::screening::{SCREENED_BYTES_MAX, check_content_allows_label};
 use super::{UploadGuard, UploadService, upload_not_found_error};
 use crate::directory::FileEntry;
 
@@ -74,12 +75,16 @@ impl UploadService {
             return Err(ServiceError::usage_error(format!("the upload has {offset} of {size} bytes"))
                 .with_hint("send the rest first"));
         }
-        let digests = self
-            .get_or_open_session(guard)?
-            .compute_digests(&self.stop)
-            .map_err(|error| self.context.directory.convert_io_error(error))?;
+
+        let disk_error = |error| self.context.directory.convert_io_error(error);
+        let session = self.get_or_open_session(guard)?;
+        let digests = session.compute_digests(&self.stop).map_err(disk_error)?;
+        let beginning = session.read_beginning(SCREENED_BYTES_MAX).map_err(disk_error)?;
+
         let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
-        Ok((manifest_from_request(id, &secret.upload, digests)?, secret))
+        let manifest = manifest_from_request(id, &secret.upload, digests)?;
+        check_content_allows_label(&manifest, &beginning)?;
+        Ok((manifest, secret))
     }
 
     /// Publishes the manifest of a complete upload. Safe to repeat after a crash, because a second publication changes nothing.

@@ -223,13 +223,28 @@ impl UploadSession {
             if stop.is_cancelled() {
                 return Err(io::Error::other("the hub is stopping"));
             }
-            let mut chunk = self.file.read_chunk(number)?;
-            let damaged =
-                || io::Error::new(io::ErrorKind::InvalidData, format!("chunk {number} of an upload is damaged"));
-            let content = self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(damaged)?;
-            hash.update(chunk.get(content).unwrap_or_default());
+            hash.update(&self.read_plaintext_chunk(number)?);
         }
         Ok(hash)
+    }
+
+    /// Returns the complete chunks that hold the first `bytes` of the content. Blocks.
+    pub(super) fn read_beginning(&self, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut beginning = Vec::new();
+        for number in 0..self.chunks {
+            if beginning.len() >= bytes {
+                break;
+            }
+            beginning.append(&mut self.read_plaintext_chunk(number)?);
+        }
+        Ok(beginning)
+    }
+
+    fn read_plaintext_chunk(&self, number: u32) -> io::Result<Vec<u8>> {
+        let mut chunk = self.file.read_chunk(number)?;
+        let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("chunk {number} of an upload is damaged"));
+        let content = self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(damaged)?;
+        Ok(chunk.get(content).unwrap_or_default().to_vec())
     }
 }
 
