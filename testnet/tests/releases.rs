@@ -53,6 +53,7 @@ mod slow {
         a_running_hub_keeps_its_json_fields_routes_and_metrics: "hub",
         the_backup_restores: "backup",
         the_journal_overrides_an_older_backup: "journal",
+        the_recovery_file_replaces_a_lost_token: "escrow",
         the_bundles_give_their_verdict: "audit",
         the_pki_files_still_work: "pki",
         officers_finish_a_proposal_from_a_packet_and_through_a_hub: "packets",
