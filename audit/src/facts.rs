@@ -15,6 +15,7 @@ use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::Tlp;
 
 use crate::formatting::sanitise_for_terminal;
+use crate::labels::TlpSet;
 use crate::matching::MatchSummary;
 
 /// The data that a replay retains for later queries.
@@ -65,6 +66,12 @@ impl ReleaseFacts {
     pub(crate) fn strictest_tlp(&self) -> Option<Tlp> {
         self.portions.iter().map(|portion| portion.tlp).max()
     }
+
+    /// The labels that a view may contain, of which the log gives only the `strictest`.
+    pub(crate) fn labels_in_view(&self, strictest: Tlp) -> TlpSet {
+        let alike = self.portions.iter().filter(|portion| portion.tlp == strictest);
+        alike.map(|portion| portion.labels).fold(strictest.into(), TlpSet::union)
+    }
 }
 
 /// The part of an object that some hubs get.
@@ -72,6 +79,7 @@ pub(crate) struct ReleasedPortion {
     pub(crate) hubs: SharedHubSet,
     /// The strictest TLP label in this part of the object.
     pub(crate) tlp: Tlp,
+    pub(crate) labels: TlpSet,
     pub(crate) units: u64,
 }
 
@@ -190,13 +198,15 @@ impl RetainedLogRecords {
         let mut portions = Vec::new();
         for (classes, hubs) in audit.groups_of_recipients() {
             let labels = classes.keys().filter_map(|class| audit.classes.get(*class as usize)).map(|class| class.tlp);
-            let Some(tlp) = labels.max() else { continue };
+            let labels: TlpSet = labels.collect();
+            let Some(tlp) = labels.strictest() else { continue };
 
             let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
             let units = runs.map(|run| u64::from(run.count)).sum();
             portions.push(ReleasedPortion {
                 hubs: intern_hub_set(&mut self.hub_sets, hubs.into_iter().collect()),
                 tlp,
+                labels,
                 units,
             });
         }

@@ -12,6 +12,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::audience::RecipientsByView;
 use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts};
+use crate::labels::TlpSet;
 use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
 use crate::transfers::TransferLedger;
@@ -45,7 +46,9 @@ pub(crate) struct LogHistory {
 
 pub(crate) struct RecipientCopy<'h> {
     pub(crate) hub: HubId,
+    /// The strictest of the `labels`.
     pub(crate) tlp: Tlp,
+    pub(crate) labels: TlpSet,
     pub(crate) units: Option<u64>,
     pub(crate) is_named: bool,
     /// False if the hub logged that it received data which the sender's RELEASE did not allow for it.
@@ -191,7 +194,7 @@ impl AuditHistory {
         let mut copies = BTreeMap::new();
         for portion in &release.portions {
             for &hub in portion.hubs.iter() {
-                copies.insert(hub, self.new_copy(release, hub, portion.tlp, Some(portion.units)));
+                copies.insert(hub, self.new_copy(release, hub, portion.labels, Some(portion.units)));
             }
         }
 
@@ -220,10 +223,17 @@ impl AuditHistory {
     }
 
     /// Creates a copy with no events yet. `units` is `None` if the release gives the hub nothing.
-    fn new_copy<'h>(&self, release: &ReleaseFacts, hub: HubId, tlp: Tlp, units: Option<u64>) -> RecipientCopy<'h> {
+    fn new_copy<'h>(
+        &self,
+        release: &ReleaseFacts,
+        hub: HubId,
+        labels: TlpSet,
+        units: Option<u64>,
+    ) -> RecipientCopy<'h> {
         RecipientCopy {
             hub,
-            tlp,
+            tlp: labels.strictest().unwrap_or(Tlp::Red),
+            labels,
             units,
             is_named: release.named.contains(&hub),
             is_decided: units.is_some(),
@@ -258,9 +268,10 @@ impl AuditHistory {
                 LeafEventKind::Received(..) => {
                     // A receipt proves that the hub has a copy, even if it was never meant to get one.
                     // In that case add the copy, with an unknown number of parts, and flag it.
-                    let copy = copies.entry(event.by).or_insert_with(|| self.new_copy(release, event.by, tlp, None));
+                    let labels = release.labels_in_view(tlp);
+                    let copy = copies.entry(event.by).or_insert_with(|| self.new_copy(release, event.by, labels, None));
                     if !log.may_receive(view, &event.by) {
-                        copy.mark_misdelivered(tlp);
+                        copy.mark_misdelivered(tlp, labels);
                     }
                     copy.apply_event(event);
                 }
@@ -370,8 +381,9 @@ impl<'h> RecipientCopy<'h> {
     }
 
     /// Records that the hub got a view meant for others, so that the decision no longer describes its copy.
-    fn mark_misdelivered(&mut self, tlp: Tlp) {
+    fn mark_misdelivered(&mut self, tlp: Tlp, labels: TlpSet) {
         self.tlp = self.tlp.max(tlp);
+        self.labels = self.labels.union(labels);
         self.units = None;
         self.is_decided = false;
     }

@@ -58,6 +58,7 @@ mod formatting;
 pub mod history;
 pub mod journey;
 pub mod keys;
+mod labels;
 mod log;
 mod matching;
 mod membership;

@@ -20,7 +20,7 @@ pub(super) struct ReleasesArgs {
     /// The recipient. Repeatable.
     #[arg(long, value_name = "HUB", value_delimiter = ',')]
     to: Vec<String>,
-    /// The strictest label that the recipient received: clear, green, amber, amber+strict or red. Repeatable.
+    /// A label of anything that the recipient received: clear, green, amber (includes amber+strict), amber+strict or red. Repeatable.
     #[arg(long, value_name = "LABEL", value_delimiter = ',', value_parser = parse_tlp)]
     tlp: Vec<Tlp>,
     /// Only recipients that the publisher did not name.

@@ -10,6 +10,7 @@ use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, passes_filter
 use crate::facts::ReleaseFacts;
 use crate::formatting::{format_count, format_list, format_thousands};
 use crate::history::{AuditHistory, LogHistory, RecipientCopy};
+use crate::labels::TlpSet;
 use crate::report::Report;
 use crate::titles::ObjectTitles;
 
@@ -66,10 +67,17 @@ pub struct ReleaseFilter {
     pub to: Vec<String>,
     /// When it was released.
     pub period: Period,
-    /// The strictest label that the recipient received.
+    /// The label of any unit that the recipient received. TLP:AMBER includes TLP:AMBER+STRICT.
     pub tlp: Vec<Tlp>,
     /// Only recipients that the publisher did not name.
     pub unnamed: bool,
+}
+
+impl ReleaseFilter {
+    fn matches_labels(&self, labels: TlpSet) -> bool {
+        let is_present = |tlp: Tlp| labels.contains(tlp) || (tlp == Tlp::Amber && labels.contains(Tlp::AmberStrict));
+        self.tlp.is_empty() || self.tlp.iter().copied().any(is_present)
+    }
 }
 
 struct SelectedReleases<'h> {
@@ -84,7 +92,10 @@ struct SelectedReleases<'h> {
 struct DeliveryCounts {
     /// Deliveries that `--unnamed` leaves out of the other counts.
     named: u64,
+    /// By each delivery's strictest label.
     by_tlp: BTreeMap<Tlp, u64>,
+    /// The same for deliveries that lack the labels asked for, but have a stricter one.
+    stricter: BTreeMap<Tlp, u64>,
     objects: u64,
 }
 
@@ -106,6 +117,12 @@ pub(super) fn build_table<'h>(
             "\nNot counted: {} of private matching. See `cresset-audit matches`.",
             format_count(messages, "message")
         );
+    }
+
+    let exports = selected.count_exports();
+    if exports > 0 {
+        let exports = format_count(exports, "item");
+        summary += &format!("\nNot counted: {exports} in transfer files. See `cresset-audit transfers`.");
     }
 
     let main_columns = if report.titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS };
@@ -154,19 +171,18 @@ impl<'h> SelectedReleases<'h> {
         Ok(Self { history, filter, from, to, releases })
     }
 
-    /// The copies that match the recipient and TLP filters. The `unnamed` filter is not applied.
-    fn matching_copies(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
+    /// The copies that match the recipient filter, whatever their labels and whether named or not.
+    fn recipients_copies(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
         let all = self.releases.iter().flat_map(|&(log, release)| {
             self.history.list_copies(log, release).into_iter().map(move |holding| (log, release, holding))
         });
-        all.filter(|(.., holding)| {
-            passes_filter(&self.to, &holding.hub) && passes_filter(&self.filter.tlp, &holding.tlp)
-        })
+        all.filter(|(.., holding)| passes_filter(&self.to, &holding.hub))
     }
 
     /// The copies that pass all filters, and so get a row.
     fn listed_copies(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
-        self.matching_copies().filter(|(.., copy)| !(self.filter.unnamed && copy.is_named))
+        let matching = self.recipients_copies().filter(|(.., copy)| self.filter.matches_labels(copy.labels));
+        matching.filter(|(.., copy)| !(self.filter.unnamed && copy.is_named))
     }
 
     /// Says who gave how many objects to whom, with the number of deliveries for each TLP label.
@@ -178,7 +194,12 @@ impl<'h> SelectedReleases<'h> {
         }
 
         let counts = self.count_deliveries();
-        let sentence = self.describe_deliveries(&format_list(sender_names), &counts, report);
+        let mut sentence = self.describe_deliveries(&format_list(sender_names), &counts, report);
+
+        // Who asks about one label must not conclude that nothing more sensitive went out.
+        if !counts.stricter.is_empty() {
+            sentence += &format!(" Stricter deliveries, not listed: {}.", format_label_counts(&counts.stricter));
+        }
 
         // `--unnamed` asks a yes-or-no question: did anything reach a hub that was not named?
         if !self.filter.unnamed {
@@ -194,16 +215,27 @@ impl<'h> SelectedReleases<'h> {
     fn count_deliveries(&self) -> DeliveryCounts {
         let mut named = 0;
         let mut by_tlp = BTreeMap::<Tlp, u64>::new();
+        let mut stricter = BTreeMap::<Tlp, u64>::new();
         let mut objects = BTreeSet::new();
-        for (_, release, copy) in self.matching_copies() {
+        for (_, release, copy) in self.recipients_copies() {
+            let is_match = self.filter.matches_labels(copy.labels);
             if self.filter.unnamed && copy.is_named {
-                named += 1;
-            } else {
+                named += u64::from(is_match);
+            } else if is_match {
                 *by_tlp.entry(copy.tlp).or_default() += 1;
                 objects.insert(release.object);
+            } else if self.filter.tlp.iter().any(|asked| copy.tlp > *asked) {
+                *stricter.entry(copy.tlp).or_default() += 1;
             }
         }
-        DeliveryCounts { named, by_tlp, objects: objects.len() as u64 }
+        DeliveryCounts { named, by_tlp, stricter, objects: objects.len() as u64 }
+    }
+
+    /// Counts what the senders wrote to transfer files in the period. Those records have no labels.
+    fn count_exports(&self) -> u64 {
+        let logs = self.history.transfers.audited_logs().filter(|(_, log)| passes_filter(&self.from, &log.hub));
+        let exports = logs.flat_map(|(_, log)| &log.records.exports);
+        exports.filter(|export| self.filter.period.contains(UnixSeconds(export.time))).count() as u64
     }
 
     /// Says what `senders` gave to whom.
@@ -217,9 +249,9 @@ impl<'h> SelectedReleases<'h> {
             return format!("{senders} gave {what} {whom}{scope}.");
         }
 
-        let copies =
-            format_list(counts.by_tlp.iter().map(|(tlp, copies)| format!("{} {tlp}", format_thousands(*copies))));
-        format!("{senders} gave {} {whom}{scope}. Deliveries: {copies}.", format_count(counts.objects, "object"))
+        let objects = format_count(counts.objects, "object");
+        let copies = format_label_counts(&counts.by_tlp);
+        format!("{senders} gave {objects} {whom}{scope}. Deliveries by their strictest label: {copies}.")
     }
 
     fn describe_recipients(&self) -> String {
@@ -231,6 +263,10 @@ impl<'h> SelectedReleases<'h> {
             (false, true) => format!("to {recipients} without naming the recipient"),
         }
     }
+}
+
+fn format_label_counts(counts: &BTreeMap<Tlp, u64>) -> String {
+    format_list(counts.iter().map(|(tlp, copies)| format!("{} {tlp}", format_thousands(*copies))))
 }
 
 /// Builds one row of the auditor's table of who shared what with whom, in the order of [`COLUMNS`]. `release` is

@@ -16,7 +16,7 @@ fn what_did_at_give_ee_in_march() {
     let expected = format!("AT EE TLP:GREEN {} 2 4 kept on a legal ground", months.march.object.hyphenated());
     assert_eq!(run.rows(&["from", "to", "tlp", "object", "units", "object_units", "state"]), [expected]);
     assert_eq!(months.run("releases ALL --from AT --to EE --json").rows(&["to"]).len(), 3);
-    assert_eq!(months.run("releases ALL --tlp TLP:AMBER --json").rows(&["to", "named"]), ["FI true"]);
+    assert_eq!(months.run("releases ALL --tlp TLP:AMBER --json").rows(&["to", "named"]), ["LU true", "FI true"]);
 
     let csv = months.run("releases ALL --to EE --csv").expect(0, &["Evidence: WITNESSED"]).stdout;
     assert!(
@@ -25,6 +25,30 @@ fn what_did_at_give_ee_in_march() {
     );
     assert!(csv.contains(",leaf,verdict\r\n"), "the columns of the last release: {csv}");
     assert!(csv.contains(&format!(",\"'{GROUND}\",")), "{csv}");
+}
+
+#[test]
+fn a_label_matches_any_unit_and_a_no_mentions_stricter_deliveries() {
+    let mut months = ArchivesFixture::pass();
+    months.traffic.share(LU, &[Marking::new(Tlp::AmberStrict)], &[EE as u8]);
+    months.traffic.share(EE, &[Marking::new(Tlp::Red)], &[AT as u8]);
+    months.traffic.heartbeat();
+    ["at", "lu", "ee", "fi"].iter().enumerate().for_each(|(hub, name)| months.write(name, &months.traffic.export(hub)));
+    let ask = |filters: &str| months.run(&format!("releases ALL {filters} --json"));
+
+    // The delivery of March has GREEN, AMBER and RED units for LU, and only the GREEN ones for EE.
+    for label in ["green", "amber", "red"] {
+        let run = ask(&format!("--from AT --to LU --since 2027-03 --until 2027-03 --tlp {label}"));
+        assert_eq!(run.rows(&["tlp"]), ["TLP:RED"], "{label}");
+    }
+    let none = ask("--from AT --to EE --tlp amber").expect(0, &["AT gave no TLP:AMBER to EE."]);
+    assert!(!none.stdout.contains("Stricter"), "{}", none.stdout);
+
+    assert_eq!(ask("--to EE --tlp amber").rows(&["from", "tlp"]), ["LU TLP:AMBER+STRICT"]);
+    assert!(ask("--to FI --tlp amber+strict").rows(&["tlp"]).is_empty());
+
+    let only_red = "gave no TLP:AMBER to AT. Stricter deliveries, not listed: 1 TLP:RED.";
+    assert!(ask("--to AT --tlp amber").expect(0, &[only_red]).rows(&["tlp"]).is_empty());
 }
 
 #[test]
