@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use crate::demand::{ConfirmationRequirement, QuorumFraction, WitnessPolicy};
 use crate::log::{LogReplay, ReplaysByLog};
+use crate::quorum::{StateVotes, list_other_active_states};
 use crate::replicas::Replica;
 
 pub use self::{ConfirmationTally as Anchoring, ConfirmationVote as Vote}; // former names
@@ -21,9 +22,9 @@ pub struct ConfirmationTally {
     pub demand: String,
     /// The votes of the Member States, or of the policy file's witnesses, sorted by name.
     pub votes: Vec<ConfirmationVote>,
-    /// The number of other Member States with an active hub.
+    /// The number of other Member States with an active hub in the newest roster.
     pub of: usize,
-    /// Votes needed; none if there are too few Member States for a quorum, or a policy file decides.
+    /// Votes needed under that roster; none if there are too few Member States for a quorum, or a policy file decides.
     pub needed: Option<usize>,
     /// The largest log size that has the required confirmations.
     pub confirmed_size: u64,
@@ -81,30 +82,23 @@ fn tally_member_state_confirmations(
     chain: Option<&RosterChain>,
     fraction: QuorumFraction,
 ) -> ConfirmationTally {
-    let states = list_other_active_member_states(log, chain);
-    let votes = collect_state_votes(log, replays, &states);
-    let needed = fraction.needed(states.len());
+    let votes = collect_state_votes(log, replays);
+    let spans = &log.records.roster_spans;
+    let confirmed_size = chain.map_or(0, |chain| spans.find_confirmed_size(chain, country_of(log), &votes, fraction));
 
-    // A vote also covers all smaller sizes. So if n votes are needed, the n-th largest is the confirmed size.
-    let confirmed_size = match needed {
-        Some(needed) if needed > 0 => list_sizes_descending(&votes).get(needed - 1).copied().unwrap_or(0),
-        _ => 0,
-    };
-
+    let of = count_other_active_states(log, chain);
     let demand = fraction.name().to_owned();
-    ConfirmationTally { demand, votes: to_vote_list(votes), of: states.len(), needed, confirmed_size }
+    ConfirmationTally { demand, votes: to_vote_list(votes), of, needed: fraction.needed(of), confirmed_size }
 }
 
-/// Returns, for each of `states`, the largest size of `log` that any of its hubs confirmed.
-fn collect_state_votes(log: &LogReplay, replays: &ReplaysByLog, states: &BTreeSet<String>) -> BTreeMap<String, u64> {
-    let mut votes: BTreeMap<String, u64> = BTreeMap::new();
-    for other in replays.values().filter(|other| other.listed.log != log.listed.log) {
-        let Some(owner) = &other.owner else { continue };
+/// Collects the votes for `log` of all other states, including former members.
+fn collect_state_votes(log: &LogReplay, replays: &ReplaysByLog) -> StateVotes {
+    let mut votes = StateVotes::new();
+    for other in replays.values().filter(|other| country_of(other) != country_of(log)) {
+        let Some(country) = country_of(other) else { continue };
         let Some(&size) = other.records.confirmed.get(&log.listed.log) else { continue };
-        if states.contains(&owner.country) {
-            let vote = votes.entry(owner.country.clone()).or_default();
-            *vote = size.max(*vote);
-        }
+        let vote = votes.entry(country.to_owned()).or_default();
+        *vote = size.max(*vote);
     }
     votes
 }
@@ -142,7 +136,7 @@ fn tally_policy_witness_confirmations(
 
     // The report shows how many other Member States there are. It shows no number of votes needed, since a policy
     // file can ask for particular witnesses.
-    let state_count = list_other_active_member_states(log, chain).len();
+    let state_count = count_other_active_states(log, chain);
     ConfirmationTally {
         demand: "policy file".to_owned(),
         votes: to_vote_list(votes),
@@ -171,11 +165,12 @@ fn has_witness_quorum_at_size(size: u64, votes: &BTreeMap<String, u64>, policy: 
     policy.is_quorum(&witnesses)
 }
 
-fn list_other_active_member_states(log: &LogReplay, chain: Option<&RosterChain>) -> BTreeSet<String> {
-    let own = log.owner.as_ref().map(|owner| owner.country.as_str());
-    let roster = chain.map(RosterChain::current);
-    let active = roster.iter().flat_map(|roster| roster.active_hubs().map(|hub| hub.country.to_string()));
-    active.filter(|country| Some(country.as_str()) != own).collect()
+fn count_other_active_states(log: &LogReplay, chain: Option<&RosterChain>) -> usize {
+    chain.map_or(0, |chain| list_other_active_states(&chain.current(), country_of(log)).len())
+}
+
+fn country_of(log: &LogReplay) -> Option<&str> {
+    log.owner.as_ref().map(|owner| owner.country.as_str())
 }
 
 fn to_vote_list(votes: BTreeMap<String, u64>) -> Vec<ConfirmationVote> {

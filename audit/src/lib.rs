@@ -71,6 +71,7 @@ mod partners;
 pub mod policy;
 pub mod progress;
 pub mod questions;
+mod quorum;
 mod receipts;
 mod records;
 mod release;

@@ -71,7 +71,10 @@ def confirmation(log: LogSummary) -> str:
     """Describes the confirmation rule, how far the log meets it, and what to do."""
     if log.states_needed is None:
         remedy = "`--confirmed-by any` accepts one confirmation" if log.other_states else "nobody can confirm it"
-        return f"a quorum needs two other Member States, and there are {log.other_states}: {remedy}"
+        text = f"a quorum needs two other Member States, and there are {log.other_states}: {remedy}"
+        if log.confirmed_until is not None:
+            text += f"; earlier rosters confirm everything logged until {when(log.confirmed_until)}"
+        return text
     text = f"{log.states_needed} of {log.other_states} other Member States must confirm a leaf"
     until = None if log.confirmed_until is None else when(log.confirmed_until)
     if until:

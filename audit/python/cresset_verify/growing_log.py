@@ -7,6 +7,7 @@ from . import cbor, decisions, note
 from .bundle import Bundle
 from .leaf import Kind
 from .public import SHARES, convicted
+from .quorum import RosterSpans
 from .replica import Entry, Records, Replica, read_tile
 from .rosters import Chain
 from .shapes import BundledLog, Close, Erase, Evidence, Head, Heads, KeyPeriod, Policy, PolicyBundle, Release
@@ -34,6 +35,7 @@ class GrowingLog(Replica):
         self.tree = Tree([])
         self.heads: dict[bytes, Head] = {}
         self.confirms: dict[bytes, int] = {}
+        self.spans = RosterSpans()
         self.key_period = self.signed_size = self.signed_time = self.reached_time = 0
         self.export_size = self.export_time = self.private_size = self.releases = 0
         self.unopened: set[int] = set()
@@ -87,6 +89,7 @@ class GrowingLog(Replica):
         self.key_period = checkpoint.period
         self.tree.extend(hashes)
         self.entries += new
+        self.spans.record(self.chain, new)
         self.manifest = self._read_manifest()
         for entry in new:
             with self._record(entry):

@@ -153,10 +153,8 @@ class Series:
         ]
 
     def _confirmed_size(self, log: GrowingLog) -> int:
-        owner = self.chain.listing(log.id)
         votes: dict[str, int] = {}
         for hub in self.chain.hubs:
-            if hub.status == ACTIVE and owner and hub.country != owner[0].country:
-                sizes = (self.logs[own.id].confirms.get(log.id, 0) for own in hub.logs if own.id in self.logs)
-                votes[hub.country] = max([votes.get(hub.country, 0), *sizes])
-        return sorted(votes.values(), reverse=True)[len(votes) // 2] if len(votes) > 1 else 0
+            sizes = (self.logs[own.id].confirms.get(log.id, 0) for own in hub.logs if own.id in self.logs)
+            votes[hub.country] = max([votes.get(hub.country, 0), *sizes])
+        return log.spans.confirmed_size(self.chain, log.id, votes, "majority")

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 
+from . import quorum
 from .leaf import Kind
 from .note import split_origin
 from .notices import STALE_SECONDS
@@ -132,19 +133,15 @@ class Logs:
         return current and log.records.close is None
 
     def other_states(self, log: Replica) -> set[str]:
-        found = self.chain.listing(log.id)
-        return {hub.country for hub in self.chain.hubs if hub.status == ACTIVE} - {found[0].country if found else ""}
+        return quorum.other_states(self.chain, self.chain.hubs, log.id)
 
     def states_needed(self, log: Replica) -> int | None:
-        """None if there are too few other Member States for the required quorum."""
-        states = len(self.other_states(log))
-        needed = {"any": 1, "majority": states // 2 + 1, "full": 2 * states // 3 + 1}[self.request.demand]
-        return needed if states >= (1 if self.request.demand == "any" else 2) else None
+        return quorum.states_needed(len(self.other_states(log)), self.request.demand)
 
     def confirmed_size(self, log: Replica) -> int:
-        sizes = sorted((self.votes[log.id].get(state, 0) for state in self.other_states(log)), reverse=True)
-        needed = self.states_needed(log)
-        return sizes[needed - 1] if needed else 0
+        spans = quorum.RosterSpans()
+        spans.record(self.chain, log.entries)
+        return spans.confirmed_size(self.chain, log.id, self.votes[log.id], self.request.demand)
 
     def confirmed_until(self, log: Replica) -> int | None:
         """The time up to which everything in the log is confirmed (10.6)."""

@@ -12,6 +12,7 @@ mod targets;
 mod transfers;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, RosterDigest, UnixSeconds};
 use cresset_protocol::log::bundle::{BundledLog, SidecarItem};
@@ -22,6 +23,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::manifest::PreviousGeneration;
 use cresset_protocol::log::public::DestructionStatus;
 use cresset_protocol::log::record::Opening;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
 
 use self::openings::AbsentOpenings;
@@ -37,6 +39,7 @@ use crate::events::EventRecords;
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::formatting::{format_error, sanitise_for_terminal};
 use crate::policy::PolicyTracker;
+use crate::quorum::RosterSpans;
 use crate::silence::LogTimeline;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
@@ -72,6 +75,7 @@ pub(crate) struct RecordsReplay {
     pub(crate) unopened_count: u64,
     /// Leaves below this index must be confirmed by other hubs.
     pub(crate) scope_end: u64,
+    pub(crate) roster_spans: RosterSpans,
     pub(crate) closed: bool,
     pub(crate) departure: Option<DepartureDeclaration>,
     pub(crate) policies: PolicyTracker,
@@ -151,6 +155,7 @@ pub(crate) struct RecordChecker<'a, 'c> {
     /// The RELEASE whose key grants and views are being read. A hub appends them consecutively.
     current_release: Option<Commitment>,
     audiences: AudienceChecker,
+    rosters_in_force: Vec<&'c Arc<VerifiedRoster>>,
     roster_order: RosterOrder,
     openings: AbsentOpenings,
     /// This hub's confirmations of other logs, pending until a valid checkpoint covers the leaves that contain them.
@@ -209,6 +214,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             heads: HeadsTable::new(),
             releases: BTreeMap::new(),
             current_release: None,
+            rosters_in_force: cx.chain.iter().flat_map(|chain| chain.in_force()).collect(),
             roster_order: RosterOrder::new(cx.chain.as_ref()),
             openings: AbsentOpenings::default(),
             pending_confirmations: BTreeMap::new(),
@@ -240,6 +246,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         // Note any long pause in the log, and check that this kind of entry may stand at this position.
         self.count_leaf_and_record_inactivity(leaf);
         self.check_leaf_position(&current);
+        self.out.roster_spans.record_leaf(&self.rosters_in_force, index, leaf.time);
 
         // First check the part that every hub sees. If that is broken, the record cannot be trusted.
         if let Err(fault) = self.check_public_entry(leaf, item) {

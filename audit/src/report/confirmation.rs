@@ -56,11 +56,18 @@ fn describe_confirmation_requirement(demand: &ConfirmationRequirement, votes: &C
             "A leaf is confirmed once it is recorded in the logs of {needed} of {states} other Member States \
              (`--confirmed-by {name}`)."
         ),
-        None if states == 0 => "No other Member State has an active hub, so no leaf can be confirmed.".to_owned(),
-        None => format!(
-            "`--confirmed-by {name}` needs at least two other Member States, and this consortium has {states}, so no leaf \
-             counts as confirmed."
-        ),
+        None => {
+            let lack = if states == 0 {
+                "No other Member State has an active hub".to_owned()
+            } else {
+                format!(
+                    "`--confirmed-by {name}` needs at least two other Member States, and this consortium has {states}"
+                )
+            };
+            format!(
+                "{lack}, so only leaves from the time of an earlier roster with more states can count as confirmed."
+            )
+        }
     }
 }
 
@@ -93,17 +100,16 @@ fn suggest_remedy_for_unconfirmed_logs(
         ConfirmationRequirement::Policy(_) => None,
     };
 
+    // `None` sorts first, so no `--until` is suggested if any log has no confirmation at all.
+    let until = unconfirmed.iter().map(|(log, _)| log.confirmed_until).min().flatten();
+    let earlier = until.map(|until| format!(", or end the audit with `--until {}`", format_rfc3339(until)));
+    let earlier = earlier.unwrap_or_default();
+
     match without_quorum {
         Some((_, votes)) if votes.of == 0 => {
-            "A new export does not help. Accept the signatures alone with `--require signed-only`.".to_owned()
+            format!("A new export does not help. Accept the signatures alone with `--require signed-only`{earlier}.")
         }
-        Some(_) => "A new export does not help. Accept one confirmation with `--confirmed-by any`.".to_owned(),
-        None => {
-            // `None` sorts first, so no `--until` is suggested if any log has no confirmation at all.
-            let until = unconfirmed.iter().map(|(log, _)| log.confirmed_until).min().flatten();
-            let earlier = until.map(|until| format!(", or end the audit with `--until {}`", format_rfc3339(until)));
-            let earlier = earlier.unwrap_or_default();
-            format!("Hubs that are connected confirm within two minutes. Ask for a new export{earlier}.")
-        }
+        Some(_) => format!("A new export does not help. Accept one confirmation with `--confirmed-by any`{earlier}."),
+        None => format!("Hubs that are connected confirm within two minutes. Ask for a new export{earlier}."),
     }
 }

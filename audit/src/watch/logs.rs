@@ -158,6 +158,7 @@ fn check_and_apply_public_entries(
     entries: Vec<(u64, Entry)>,
     findings: &mut NewFindings,
 ) -> IntakeResult<()> {
+    let rosters = reader.chain.in_force();
     for (index, mut entry) in entries {
         // Private records are checked separately.
         if !entry.leaf.kind.opening_is_public() {
@@ -168,6 +169,7 @@ fn check_and_apply_public_entries(
             .check(&reader.bundle.manifest().consortium, &reader.listed.log)
             .map_err(wrap_as_invalid_intake_error)?;
         log.timeline.record_leaf(&entry.leaf);
+        log.roster_spans.get_or_insert_default().record_leaf(&rosters, index, entry.leaf.time);
         apply_public_record(reader, log, index, &entry, findings);
     }
 

@@ -7,6 +7,7 @@ use cresset_protocol::log::heads::LogHead;
 use minicbor::{Decode, Encode};
 
 use crate::finding::FINDINGS_MAX;
+use crate::quorum::RosterSpans;
 use crate::silence::LogTimeline;
 
 #[derive(Default, Encode, Decode)]
@@ -49,6 +50,9 @@ pub(super) struct WatchedLog {
     pub(super) is_closed: bool,
     #[n(8)]
     pub(super) private: PrivateProgress,
+    /// Absent in the state of releases up to 0.5.0.
+    #[n(9)]
+    pub(super) roster_spans: Option<RosterSpans>,
 }
 
 /// Private records come only from the log's own hub, so they can lag behind the leaves.

@@ -12,6 +12,7 @@ use super::logs::NewFindings;
 use super::state::{FindingKind, WatchState, WatchedLog};
 use crate::demand::QuorumFraction;
 use crate::formatting::{format_count, format_rfc3339, sanitise_for_terminal};
+use crate::quorum::StateVotes;
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 
@@ -93,7 +94,7 @@ impl WatchStatus {
             verdict: worst.map_or("CONSISTENT", Verdict::name),
             exit_code: worst.map_or(0, Verdict::exit_code),
             findings,
-            logs: roster.map(|roster| build_log_statuses(state, &roster)).unwrap_or_default(),
+            logs: chain.map(|chain| build_log_statuses(state, chain)).unwrap_or_default(),
             exports: state.exports.clone(),
         }
     }
@@ -316,31 +317,33 @@ fn describe_verification_backlog(log: &WatchedLog) -> Option<String> {
     Some(format!("its hub's bundles lack the private record of leaf {first}"))
 }
 
-fn build_log_statuses(state: &WatchState, roster: &VerifiedRoster) -> Vec<LogStatus> {
+fn build_log_statuses(state: &WatchState, chain: &RosterChain) -> Vec<LogStatus> {
+    let roster = chain.effective();
     let mut logs = Vec::new();
     for (hub, entry) in roster.logs() {
-        logs.extend(state.logs.get(&entry.id).map(|log| LogStatus {
+        let Some(log) = state.logs.get(&entry.id) else { continue };
+        let votes = collect_state_votes(state, &roster, &entry.id);
+        let spans = log.roster_spans.clone().unwrap_or_default();
+        let owner = hub.country.to_string();
+        logs.push(LogStatus {
             origin: entry.origin.clone(),
             size: log.verified.size,
-            confirmed_size: compute_confirmed_size(state, roster, hub, &entry.id),
+            confirmed_size: spans.find_confirmed_size(chain, Some(&owner), &votes, QuorumFraction::Majority),
             releases: log.private.releases,
             newest: log.newest,
-        }));
+        });
     }
     logs.sort_by(|a, b| a.origin.cmp(&b.origin));
     logs
 }
 
-/// The largest size that a majority of the other Member States confirm.
-fn compute_confirmed_size(state: &WatchState, roster: &VerifiedRoster, owner: &HubEntry, log: &LogId) -> u64 {
-    let mut votes: BTreeMap<_, u64> = BTreeMap::new();
-    for hub in roster.active_hubs().filter(|hub| hub.country != owner.country) {
-        let sizes = hub.logs.iter().filter_map(|witness| state.logs.get(&witness.id)?.confirms.get(log).copied());
-        let vote = votes.entry(hub.country).or_default();
-        *vote = sizes.fold(*vote, u64::max);
+/// Collects the votes for `log` of all states, including former members.
+fn collect_state_votes(state: &WatchState, roster: &VerifiedRoster, log: &LogId) -> StateVotes {
+    let mut votes = StateVotes::new();
+    for (hub, witness) in roster.logs() {
+        let Some(&size) = state.logs.get(&witness.id).and_then(|witness| witness.confirms.get(log)) else { continue };
+        let vote = votes.entry(hub.country.to_string()).or_default();
+        *vote = size.max(*vote);
     }
-    let mut sizes: Vec<u64> = votes.into_values().collect();
-    sizes.sort_unstable();
-    let needed = QuorumFraction::Majority.needed(sizes.len());
-    needed.and_then(|needed| sizes.get(sizes.len() - needed)).copied().unwrap_or(0)
+    votes
 }

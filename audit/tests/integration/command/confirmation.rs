@@ -1,9 +1,10 @@
 //! Tests the report's explanation of confirmations, and that its advice works.
 
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::months::{AT, ArchivesFixture, time};
+use super::months::{AT, ArchivesFixture, EE, FI, time};
 
 #[test]
 fn an_export_right_after_activity_names_the_period_that_is_confirmed() {
@@ -39,6 +40,30 @@ fn too_few_states_for_a_majority_are_named_as_the_cause() {
         ["this consortium has 1", "has recorded it up to leaf", "A new export does not help", "--confirmed-by any"];
     months.run("replay small.tar").expect(10, &told);
     months.run("replay small.tar --confirmed-by any").expect(0, &["1 of 1 other Member States"]);
+}
+
+#[test]
+fn a_leaf_stays_confirmed_under_the_roster_of_its_time() {
+    let mut months = ArchivesFixture::pass();
+    let issued = time("2027-04-04T00:01:00Z");
+    months.traffic.story.consortium.change(|body| {
+        body.issued = UnixSeconds(issued);
+        body.expires = UnixSeconds(issued + 86_400);
+        body.hubs[EE].status = HubStatus::Suspended;
+        body.hubs[FI].status = HubStatus::Suspended;
+    });
+
+    // The hubs that are out go on confirming, and AT then backdates a release. Neither counts.
+    for now in [issued + 60, issued - 30] {
+        months.traffic.set_clocks(now);
+        months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
+        months.traffic.set_clocks(issued + 60);
+        months.traffic.heartbeat();
+        months.write("later", &months.traffic.export(AT));
+        months.run("replay later.tar --until 2027-04-04T00:00:00Z").expect(0, &["WITNESSED"]);
+        months.run("replay later.tar").expect(10, &["A new export does not help", "or end the audit with `--until"]);
+    }
+    months.run("replay later.tar --until 2027-04-04T00:01:00Z").expect(10, &["SIGNED-ONLY"]);
 }
 
 #[test]

@@ -8,9 +8,10 @@ use cresset_protocol::ids::{LogId, NodeHash, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::heads::LogHead;
+use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::months::{AT, EE, LU, Run};
+use super::months::{AT, EE, FI, LU, Run};
 use crate::support::traffic::{TrafficFixture, sign};
 use crate::support::{reseal, second, with_manifest, write_archive};
 
@@ -103,6 +104,32 @@ fn missing_half_written_late_and_repeated_files_are_tolerated() {
     fixture.check(0, &["\"releases\":3"]);
     fixture.deliver("4", &late);
     fixture.run("").expect(0, &["CONSISTENT: 0 new leaves", "3 releases checked"]);
+}
+
+#[test]
+fn leaves_stay_confirmed_when_too_few_states_remain_for_a_majority() {
+    let mut fixture = WatchFixture::start();
+    let confirmed =
+        |fixture: &WatchFixture| fixture.run("--json").json()["logs"][0]["confirmed_size"].as_u64().unwrap();
+    let before = confirmed(&fixture);
+
+    let issued = UnixSeconds(fixture.traffic.now);
+    fixture.traffic.story.consortium.change(|body| {
+        body.issued = issued;
+        body.hubs[EE].status = HubStatus::Suspended;
+        body.hubs[FI].status = HubStatus::Suspended;
+    });
+    let size_at_change = fixture.run("--json").json()["logs"][0]["size"].as_u64().unwrap();
+    fixture.share();
+    fixture.deliver("2", &fixture.traffic.export(AT));
+    fixture.check(0, &["\"releases\":2"]);
+    assert!(0 < before && before <= size_at_change);
+    assert_eq!(confirmed(&fixture), size_at_change);
+
+    // A new watcher finds the same.
+    std::fs::remove_dir_all(fixture.path("state")).unwrap();
+    std::fs::remove_file(fixture.path("in/1.tar")).unwrap();
+    assert_eq!(confirmed(&fixture), size_at_change);
 }
 
 #[test]
