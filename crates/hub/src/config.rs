@@ -10,7 +10,7 @@ use cresset_network::proxy::{Proxy, ProxyError};
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::endpoint::DEFAULT_NETWORK;
 use cresset_token::KeyStoreConfig;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::duration;
 
