@@ -98,7 +98,7 @@ fn ports(reply: &TestResponse) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn attackers_are_shared_and_victims_and_red_events_are_not() {
     let hub = Hub::start().await;
-    assert_eq!(hub.post("", SAMPLE).await.json()["accepted"], 5);
+    assert_eq!(hub.post("", SAMPLE.replace("2026-11-02", "2027-01-02")).await.json()["accepted"], 5);
     assert_eq!(hub.release().await, 1);
     let at_home = hub.get("").await.text();
     assert!(at_home.contains("198.51.100.23") && !at_home.contains("red-canary"), "{at_home}");

@@ -85,7 +85,11 @@ async fn searches_and_sightings_include_the_drafts_of_the_own_organisation() {
     assert_eq!(finds(&author, "attributes", json!({ "returnFormat": "csv" })).await, 1);
     assert_eq!(finds(&stranger, "attributes", json!({})).await, 0);
     // Drafts never appear in block lists.
-    for asked in [json!({ "published": 1 }), json!({ "returnFormat": "text" }), json!({ "returnFormat": "suricata" })] {
+    for asked in [
+        json!({ "published": 1 }),
+        json!({ "returnFormat": "text", "min_score": 0 }),
+        json!({ "returnFormat": "suricata" }),
+    ] {
         assert_eq!(finds(&author, "attributes", asked).await, 0);
     }
 
@@ -108,7 +112,12 @@ async fn searches_and_sightings_include_the_drafts_of_the_own_organisation() {
     // A draft of the next version hides the published version, unless the search asks for published events.
     bench.done(&author, &format!("/events/publish/{LAYERED}"), Value::Null).await;
     bench.done(&author, &format!("/events/edit/{LAYERED}"), json!({})).await;
-    for asked in [json!({}), json!({ "published": 1 }), json!({ "published": 0 }), json!({ "returnFormat": "text" })] {
+    for asked in [
+        json!({}),
+        json!({ "published": 1 }),
+        json!({ "published": 0 }),
+        json!({ "returnFormat": "text", "min_score": 0 }),
+    ] {
         assert_eq!(finds(&author, "attributes", asked.clone()).await, 1, "{asked}");
     }
 }

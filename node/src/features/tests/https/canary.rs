@@ -232,7 +232,12 @@ pub(super) async fn assert_exports_are_clean(bench: &Bench, key: &str, published
     for target in ["/events/index", "/feed/manifest.json", "/feed/hashes.csv", "/tags/index", "/galaxies/index"] {
         requests.push(("GET", target.to_owned(), Value::Null));
     }
-    let complete = ["/intelmq/events", "/feeds/blocklist/text", "/feeds/blocklist/rpz", "/feeds/blocklist/suricata"];
+    let complete = [
+        "/intelmq/events?min_score=0",
+        "/feeds/blocklist/text?min_score=0",
+        "/feeds/blocklist/rpz?min_score=0",
+        "/feeds/blocklist/suricata",
+    ];
     requests.extend(complete.map(|target| ("GET", target.to_owned(), Value::Null)));
     requests.push(("GET", TAXII_OBJECTS.to_owned(), Value::Null));
     for (uuid, _) in published {
@@ -242,7 +247,7 @@ pub(super) async fn assert_exports_are_clean(bench: &Bench, key: &str, published
     }
     for scope in ["events", "attributes", "objects"] {
         for format in ["json", "csv", "text", "suricata", "stix2"] {
-            requests.push(("POST", format!("/{scope}/restSearch"), json!({ "returnFormat": format })));
+            requests.push(("POST", format!("/{scope}/restSearch"), json!({ "returnFormat": format, "min_score": 0 })));
         }
     }
     for (method, target, body) in requests {

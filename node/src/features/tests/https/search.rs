@@ -21,7 +21,7 @@ fn tags(names: &[&str]) -> Value {
 /// An event that may go into block lists.
 fn actionable(uuid: &str, attributes: Vec<Value>) -> Value {
     let event = with(event(uuid, "Indicators", "tlp:green"), "Tag", tags(&["tlp:green", "PAP:GREEN", "case:campaign"]));
-    with(event, "Attribute", attributes.into())
+    with(with(event, "timestamp", "1799000000".into()), "Attribute", attributes.into())
 }
 
 /// A hub with events, and the key of its own organisation.
@@ -155,7 +155,7 @@ fn tagged_events() -> [Value; 2] {
         with(indicator("ip-dst", "198.51.100.6"), "first_seen", "2026-09-01T00:00:00+00:00".into()),
         with(indicator("hostname", "c.example.org"), "to_ids", false.into()),
     ];
-    let other = with(actionable(OTHER, vec![indicator("domain", "d.example.org")]), "timestamp", "1790000600".into());
+    let other = with(actionable(OTHER, vec![indicator("domain", "d.example.org")]), "timestamp", "1799000600".into());
     [actionable(EVENT, attributes), other]
 }
 

@@ -57,7 +57,8 @@ async fn indicators_of_other_formats_are_found_and_read_until_they_are_withdrawn
     let by_number = hub.get(&key, &format!("/attributes/view/{}", address["id"].as_str().unwrap())).await;
     assert_eq!(by_number.json()["Attribute"]["value"], "198.51.100.73");
     for format in ["json", "csv", "stix2", "text"] {
-        let all = post(&hub, &key, "/events/restSearch", json!({ "returnFormat": format })).await.text();
+        let all =
+            post(&hub, &key, "/events/restSearch", json!({ "returnFormat": format, "min_score": 0 })).await.text();
         assert!(all.contains("198.51.100.73") && all.contains("panel.badhost.example"), "{format}: {all}");
         // Text is a block list, and that event states no PAP that allows blocking.
         assert_eq!(all.contains("update.bin"), format != "text", "{format}: {all}");

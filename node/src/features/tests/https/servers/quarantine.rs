@@ -9,7 +9,7 @@ use super::*;
 /// The same gateways answer each time, so that their caches are tested too.
 async fn assert_outputs_have(bench: &Bench, key: &str, servers: &mut [Peer], expected: &[&str]) {
     for (method, target, body) in [
-        ("GET", "/feeds/blocklist/text", Value::Null),
+        ("GET", "/feeds/blocklist/text?min_score=0", Value::Null),
         ("GET", "/taxii2/cti/collections/all/objects/", Value::Null),
         ("POST", "/attributes/restSearch", json!({ "type": "domain" })),
         ("POST", "/events/restSearch", json!({})),
@@ -33,11 +33,11 @@ async fn assert_outputs_have(bench: &Bench, key: &str, servers: &mut [Peer], exp
 /// Returns the requests with which an IntelMQ, a TAXII and a MISP client that have everything would poll next.
 async fn prepare_polls(bench: &Bench, key: &str) -> [String; 3] {
     const OBJECTS: &str = "/taxii2/cti/collections/all/objects/";
-    let (intelmq, _) = bench.ask(key, "GET", "/intelmq/events", &Value::Null).await;
+    let (intelmq, _) = bench.ask(key, "GET", "/intelmq/events?min_score=0", &Value::Null).await;
     let (taxii, _) = bench.ask(key, "GET", OBJECTS, &Value::Null).await;
     bench.alone.pass(1);
     [
-        format!("/intelmq/events?cursor={}", header(&intelmq, "x-next-cursor")),
+        format!("/intelmq/events?min_score=0&cursor={}", header(&intelmq, "x-next-cursor")),
         format!("{OBJECTS}?added_after={}", header(&taxii, "x-taxii-date-added-last")),
         format!("/events/restSearch/returnFormat:json/publish_timestamp:{}", bench.alone.node.services.log.now().0),
     ]

@@ -143,7 +143,7 @@ async fn a_false_positive_binds_its_organisation_or_the_whole_hub_in_every_objec
     let hub = Hub::start().await;
     let [grid, bank] = ["Grid", "Bank"].map(|name| hub.test.account_of(name, AccountKind::Constituent, &[]));
     hub.publish(1, "tlp:green", json!([domain("a.example")])).await;
-    hub.test.publish(STIX_MEDIA_TYPE, bundle(&[("b.example", PAST, None)])).await;
+    hub.test.publish(STIX_MEDIA_TYPE, bundle(&[("b.example", PAST, Some(FUTURE))])).await;
     hub.sight(&grid, json!({ "value": "a.example", "type": 1 })).await;
     hub.publish(2, "tlp:green", json!([domain("A.example")])).await;
     assert_eq!(hub.block_list(&grid).await, ["b.example"]);

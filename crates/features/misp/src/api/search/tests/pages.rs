@@ -24,7 +24,7 @@ async fn pages_equal_the_whole_result_in_every_order_and_format() {
             json!({}),
             json!({ "order": "timestamp desc", "includeEventTags": 1 }),
             json!({ "order": "Event.timestamp", "to_ids": 1, "last": "1d" }),
-            json!({ "returnFormat": "text" }),
+            json!({ "returnFormat": "text", "min_score": 0 }),
             json!({ "returnFormat": "csv", "headerless": 1, "order": "id" }),
         ] {
             let whole = hub.search(&key, scope, &filters).await;
