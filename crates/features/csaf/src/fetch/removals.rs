@@ -24,7 +24,7 @@ const CHECKS_MAX: usize = 1_000;
 #[derive(Serialize, Deserialize)]
 struct Location {
     list: String,
-    file: Url,
+    file: String,
 }
 
 /// A shared advisory that the provider no longer lists.
@@ -36,7 +36,7 @@ struct UnlistedAdvisory {
 
 impl CsafFetcher {
     pub(super) fn save_location(&self, uuid: &ObjectUuid, file: &ListedAdvisory) -> Result<()> {
-        let location = Location { list: file.list.clone(), file: file.url.clone() };
+        let location = Location { list: file.list.clone(), file: file.url.to_string() };
         let row = serde_json::to_vec(&location).map_err(|error| FetchError::Invalid(error.to_string()))?;
         Ok(self.locations.set(&uuid.hyphenated(), &row)?)
     }
@@ -75,6 +75,7 @@ impl CsafFetcher {
         for (name, row) in self.locations.read_range("", "", usize::MAX)? {
             let Ok(uuid) = ObjectUuid::parse_hyphenated(&name) else { continue };
             let Ok(Location { list, file }) = serde_json::from_slice(&row) else { continue };
+            let Ok(file) = Url::parse(&file) else { continue };
             if !inventory.complete_lists.contains(&list) || inventory.file_names.contains(extract_file_name(&file)) {
                 continue;
             }
