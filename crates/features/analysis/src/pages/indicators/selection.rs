@@ -92,7 +92,9 @@ impl IndicatorList {
         for (entry, all) in entries.into_iter().zip(find_indicators_by_object(context, reader, &[], &values)?) {
             if let Some(mut detected) = all.into_iter().rfind(|other| other.indicator.to_detect) {
                 // The row still tells that the value is among those of the first report.
-                detected.indicator.marking.tlp = detected.indicator.marking.tlp.max(entry.indicator.marking.tlp);
+                if detected.indicator.marking.tlp < entry.indicator.marking.tlp {
+                    detected.indicator.marking = detected.indicator.marking.merge(&entry.indicator.marking);
+                }
                 *entry = detected;
             }
         }

@@ -14,7 +14,9 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::{format_number, humanise_format_name, humanise_sector_name, look_up_country_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
+use super::form::{
+    add_field_error, build_export_response, parse_export_format, parse_search_request, restrict_links, run_query,
+};
 use crate::error::AnalysisError;
 use crate::export::ResultExportFormat;
 use crate::lookup::{LookupRequest, LookupTable, look_up_values};
