@@ -9,6 +9,8 @@ use cresset_interop::benign::Guard;
 use cresset_interop::misp::server::{
     Element, ElementEdit, ElementKind, Fields, Indicator, ServedEvent, indicators, is_true,
 };
+use cresset_interop::signs;
+use cresset_protocol::object::marking::{Pap, Tlp};
 use serde_json::{Value, json};
 
 use super::elements::{ElementChange, iter_non_deleted_attributes};
@@ -140,6 +142,8 @@ pub(super) async fn import_or_preview_free_text(State(api): Api, upload: Upload)
 /// Builds an attribute for each indicator in the posted text that the event does not have yet.
 fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> Result<Vec<Fields>> {
     let existing = collect_live_types_and_values(event);
+    let tags = derive_restricting_tags(params)?;
+
     let mut attributes = Vec::new();
     for indicator in extract_indicators(params)? {
         let is_on_warning_list = !guard.warning_lists().find(indicator.type_name, &indicator.value).is_empty();
@@ -147,7 +151,36 @@ fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> 
             attributes.extend(build_attribute(indicator, params, is_on_warning_list));
         }
     }
+
+    if !tags.is_empty() {
+        for attribute in &mut attributes {
+            attribute.insert("Tag".into(), json!(tags));
+        }
+    }
     Ok(attributes)
+}
+
+/// The tags for what the posted text restricts. Only its values are kept, so no later check sees its words, and unclear
+/// ones count as the strictest label that they may mean.
+fn derive_restricting_tags(params: &Fields) -> Result<Vec<Value>> {
+    let signs = signs::in_text(params.get("value").and_then(Value::as_str).unwrap_or_default());
+    if signs.victim {
+        return Err(ApiError::bad_request(
+            "The text seems to name a victim, whose values would become indicators. Take those lines out.",
+        ));
+    }
+
+    let mut names = Vec::new();
+    if let Some(tlp) = signs.tlp.max(signs.suspected).filter(|tlp| *tlp > Tlp::Clear) {
+        names.push(tlp.to_string().to_lowercase());
+    }
+    if let Some(pap) = signs.pap.filter(|pap| *pap >= Pap::Amber) {
+        names.push(pap.to_string());
+    }
+    if signs.chatham_house {
+        names.push("tlp:ex:chr".to_owned());
+    }
+    Ok(names.into_iter().map(|name| json!({ "name": name })).collect())
 }
 
 /// Returns the type and value of each of the event's attributes that is not deleted.

@@ -91,6 +91,18 @@ async fn indicators_in_a_text_become_attributes_once() {
     let [listed] = &import(json!({ "adhereToWarninglists": "soft" })).await[..] else { panic!() };
     assert_eq!((&listed["value"], &listed["to_ids"]), (&json!("8.8.8.8"), &json!(false)));
     assert!(import(json!({})).await.is_empty());
+
+    for (heading, value, tag) in [
+        ("TLP:RED", "red.example", "tlp:red"),
+        ("TLP:AMBER+STRICT", "strict.example", "tlp:amber+strict"),
+        ("PAP:RED", "passive.example", "PAP:RED"),
+        ("Do not share this.", "prose.example", "tlp:amber"),
+    ] {
+        let added = import(json!({ "value": format!("{heading}\n\nDomains:\n{value}") })).await;
+        assert!(added[0]["Tag"].as_array().unwrap().iter().any(|found| found["name"] == tag), "{added:?}");
+    }
+    let victims = json!({ "value": "Victims:\nnurse@clinic.example" });
+    assert_eq!(bench.call(&writer, "POST", &target, victims).await.0, 400);
 }
 
 #[tokio::test(flavor = "multi_thread")]
