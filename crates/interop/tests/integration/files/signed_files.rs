@@ -53,7 +53,7 @@ fn an_ordinary_document_takes_the_publishers_label() {
 
 #[test]
 fn what_cannot_be_read_is_held_until_the_publisher_accepts_it() {
-    for file in [package(&[("notes.txt", "Steps")]), b"\x89PNG\0\0\0".to_vec(), pdf("/Scan Do", "")] {
+    for file in [package(&[("notes.bin", "\0\0")]), b"\x89PNG\0\0\0".to_vec(), pdf("/Scan Do", "")] {
         let held = FORMAT.parse_one(&green(&file)).unwrap();
         assert!(held.object.marking.held.is_some() && held.warnings[0].to_string().contains("`--not-inspected`"));
         let accepted = FORMAT.parse_one(&accept_uninspected(&green(&file)).unwrap()).unwrap();
