@@ -369,7 +369,11 @@ async fn only_indicators_that_are_fit_for_detection_are_served() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stated_pap_keeps_out_its_own_event_and_no_other_of_the_batch() {
     let hub = Hub::start().await;
-    let mut events = [1, 2, 3, 4].map(scanner);
+    let mut events = [1, 2, 3, 4].map(|port| {
+        let mut event = scanner(port);
+        event["source.ip"] = format!("203.0.113.{port}").into();
+        event
+    });
     for (event, pap) in events.iter_mut().zip(["PAP:AMBER", "PAP:RED", "PAP:GREEN"]) {
         event["extra.cresset_tags"] = json!([pap]);
     }

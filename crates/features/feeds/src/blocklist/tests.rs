@@ -50,10 +50,10 @@ fn attribute(type_name: &str, value: &str) -> Value {
     json!({ "type": type_name, "category": "Network activity", "value": value, "to_ids": true })
 }
 
-/// Whatever the version, its attributes are dated at the start, so that they are not stale.
+/// Its attributes are dated no earlier than the start, so that they are not stale.
 fn event_of(number: u8, version: u64, attributes: &[Value], tags: &[&str]) -> String {
     let mut attributes = attributes.to_vec();
-    attributes.iter_mut().for_each(|attribute| attribute["timestamp"] = json!(START.to_string()));
+    attributes.iter_mut().for_each(|attribute| attribute["timestamp"] = json!(version.max(START).to_string()));
     let uuid = uuid(number).hyphenated();
     let tags = Vec::from_iter(tags.iter().map(|name| json!({ "name": name })));
     json!({ "Event": { "uuid": uuid, "timestamp": version.to_string(), "info": "x", "Tag": tags, "Attribute": attributes } }).to_string()
