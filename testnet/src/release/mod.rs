@@ -35,6 +35,8 @@ use crate::process::Programs;
 const CORRECTIONS: &str = "corrections.txt";
 /// Begins a line of the corrections with a fact that must hold instead.
 const INSTEAD: &str = "instead: ";
+/// Begins a line `OLD -> NEW` of the corrections: calls take this upgrade step, and must then give their recorded facts.
+const UPGRADE: &str = "upgrade: ";
 /// Extension of a transcript, and of the list of calls that it is recorded from.
 const TRANSCRIPT: &str = "transcript";
 /// Missing facts that an error lists.
@@ -99,7 +101,7 @@ fn freeze_archive_and_transcripts(programs: &Programs, release: &Path, scratch: 
     for (name, calls) in load_transcripts(&recipe)? {
         let file = release.join(&name).with_extension(TRANSCRIPT);
         if !file.exists() {
-            let recorded = replay_transcript(&calls, programs, release, &scratch.join(&name), false)?;
+            let recorded = replay_transcript(&calls, &[], programs, release, &scratch.join(&name), false)?;
             recorded.check_pinned_paths_exist().with_context(|| name.clone())?;
             std::fs::write(&file, recorded.to_string())?;
             println!("{name}: recorded {} facts of {} calls", recorded.fact_count(), recorded.steps.len());
@@ -116,6 +118,7 @@ fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Pat
     // Corrections name facts that were dropped on purpose, and facts that must hold instead.
     let corrections = std::fs::read_to_string(release.join(CORRECTIONS)).unwrap_or_default();
     let corrections: BTreeSet<&str> = corrections.lines().collect();
+    let upgrades = Vec::from_iter(corrections.iter().filter_map(|line| line.strip_prefix(UPGRADE)?.split_once(" -> ")));
 
     for (name, recorded) in load_corrected_transcripts(release, only, &corrections)? {
         let needs_postgres = recorded.steps.iter().any(|(call, _)| call.starts_with("postgres "));
@@ -124,7 +127,7 @@ fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Pat
             continue;
         }
 
-        let replayed = replay_transcript(&recorded, &programs, release, &scratch.join(&name), killed)?;
+        let replayed = replay_transcript(&recorded, &upgrades, &programs, release, &scratch.join(&name), killed)?;
         let mut missing = recorded.list_missing_facts(&replayed);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
         check_no_recorded_facts_missing(release, &name, &missing)?;
@@ -166,6 +169,7 @@ fn check_no_recorded_facts_missing(release: &Path, name: &str, missing: &[String
 /// Runs a transcript's calls on a fresh copy of the release's files. With `kill`, its migration is interrupted first.
 fn replay_transcript(
     calls: &Transcript,
+    upgrades: &[(&str, &str)],
     programs: &Programs,
     release: &Path,
     directory: &Path,
@@ -177,7 +181,8 @@ fn replay_transcript(
         if !line.starts_with("postgres ") && !line.starts_with("remove ") && std::mem::take(&mut kill) {
             println!("killed the hub {} times", workspace.kill_repeatedly_during_startup()?);
         }
-        run_call_until_settled(&mut workspace, line, recorded).with_context(|| format!("`{line}`"))
+        let line = upgrades.iter().fold(line.to_owned(), |line, (old, new)| line.replace(old, new));
+        run_call_until_settled(&mut workspace, &line, recorded).with_context(|| format!("`{line}`"))
     })
 }
 
