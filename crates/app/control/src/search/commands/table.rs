@@ -32,7 +32,7 @@ pub(super) fn show_value_lookup_table(
     } else {
         output.print(&table, render_table);
     }
-    if !output.json && !table.values.iter().all(LookupRow::is_known) {
+    if !output.json && !table.values.iter().any(LookupRow::is_known) {
         eprintln!("{RED_NOT_SEARCHED}");
     }
     Ok(report_search_outcome(table.values.iter().any(LookupRow::is_known), table.incomplete))
