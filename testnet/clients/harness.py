@@ -80,10 +80,11 @@ class Hub:
 
 
 class Network:
-    """Founds and starts the hubs of Austria and Luxembourg. The options are those of `cresset-testnet up`."""
+    """Founds and starts hubs, by default those of Austria and Luxembourg. The options are those of `cresset-testnet up`."""
 
     def __init__(self, directory: Path, *options: str) -> None:
-        document = json.loads(testnet("up", "--json", "--hubs", "2", "--dir", directory, *options))
+        size = [] if any(option.startswith("--countries") for option in options) else ["--hubs", "2"]
+        document = json.loads(testnet("up", "--json", *size, "--dir", directory, *options))
         self.directory = directory
         self.consortium: str = document["consortium"]
         self.hubs = [Hub(self, entry) for entry in document["hubs"]]
@@ -94,12 +95,12 @@ class Network:
 
 
 @contextmanager
-def hubs(*accounts: str) -> Iterator[tuple[Hub, Hub, Path]]:
-    """Two running hubs that have these accounts, each as `NAME OPTIONS`, and a temporary folder that holds them."""
+def running_network(*options: str) -> Iterator[tuple[Network, Path]]:
+    """A network with these options of `cresset-testnet up`, and a temporary folder that holds it."""
     with tempfile.TemporaryDirectory(prefix="cresset-clients-") as name:
-        network = Network(Path(name) / "hubs", *(f"--account={account}" for account in accounts))
+        network = Network(Path(name) / "hubs", *options)
         try:
-            yield network.hubs[0], network.hubs[1], Path(name)
+            yield network, Path(name)
         except Exception:
             # The folder is about to be removed.
             for hub in network.hubs:
@@ -107,3 +108,10 @@ def hubs(*accounts: str) -> Iterator[tuple[Hub, Hub, Path]]:
             raise
         finally:
             network.stop()
+
+
+@contextmanager
+def hubs(*accounts: str) -> Iterator[tuple[Hub, Hub, Path]]:
+    """Two running hubs that have these accounts, each as `NAME OPTIONS`, and a temporary folder that holds them."""
+    with running_network(*(f"--account={account}" for account in accounts)) as (network, folder):
+        yield network.hubs[0], network.hubs[1], folder
