@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::intake::{IntakeOptions, prepare_document};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::is_annotation_event;
 use cresset_protocol::ids::ObjectUuid;
@@ -70,8 +71,11 @@ impl AlertService {
         }
         publisher.check_inputs_still_hold(&id)?;
 
+        // Intake gives the document its next version.
+        let format = publisher.find_format(None);
+        let (document, _) = prepare_document(publisher, format, draft.document, IntakeOptions::default(), None)
+            .map_err(ServiceError::from)?;
         let parameters = publisher.resolve_parameters(&draft.query)?;
-        let document = publisher.normalise(draft.document).map_err(ServiceError::from)?;
         let planned = publisher.plan_with_minimum_marking(&document, None, &parameters)?;
 
         // Nobody watches this release, so it must not take the text from the hubs that have it.
