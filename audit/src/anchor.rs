@@ -13,8 +13,6 @@ use crate::log::{LogReplay, ReplaysByLog};
 use crate::quorum::{StateVotes, list_other_active_states};
 use crate::replicas::Replica;
 
-pub use self::{ConfirmationTally as Anchoring, ConfirmationVote as Vote}; // former names
-
 /// Who has confirmed a log, up to which size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ConfirmationTally {

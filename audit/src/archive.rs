@@ -13,8 +13,6 @@ use thiserror::Error;
 use crate::formatting::sanitise_for_terminal;
 use crate::source::{BundleSource, SourceError, may_be_in_bundle};
 
-pub use self::TarBundle as Archive; // former name
-
 /// Maximum number of archive entries. Leaves room for directories and for entries that archivers add.
 const ENTRIES_MAX: usize = 2 * BUNDLE_FILES_MAX;
 /// Maximum length of a file name. Entries with longer names are ignored.

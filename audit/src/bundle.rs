@@ -28,8 +28,6 @@ use crate::archive::TarBundle;
 use crate::progress::{ProgressObserver, ReplayStage, StageProgress};
 use crate::source::{BundleSource, SourceError};
 
-pub use self::BundleReadError as BundleFault; // former name
-
 /// A bundle whose files all match the digests in its manifest.
 pub struct Bundle<'s> {
     files: Files<'s>,

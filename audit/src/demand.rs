@@ -7,8 +7,6 @@ use thiserror::Error;
 
 use crate::verifier_key::NamedKey;
 
-pub use self::{ConfirmationRequirement as Demand, QuorumFraction as Fraction, WitnessPolicyError as DemandError}; // former names
-
 /// The confirmations that a leaf needs to count as witnessed.
 #[derive(Clone, Debug)]
 pub enum ConfirmationRequirement {

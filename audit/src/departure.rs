@@ -9,8 +9,6 @@ use serde::Serialize;
 
 use crate::verdict::Verdict;
 
-pub use self::{DepartureDeclaration as Departure, DisposalCounts as Account}; // former names
-
 /// The number of leaves in a [`LeafBits`].
 const LEAVES_PER_WORD: u64 = u64::BITS as u64;
 

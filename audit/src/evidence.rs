@@ -21,8 +21,6 @@ use crate::formatting::format_error;
 use crate::membership;
 use crate::source::BundleSource;
 
-pub use self::{EvidenceCheckpoint as Signed, TreeSummary as Tree}; // former names
-
 /// A time far in the future. The verifier has no clock, so it rejects no roster as not yet valid.
 const ANY_TIME: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 

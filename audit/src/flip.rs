@@ -12,8 +12,6 @@ use crate::report::Report;
 use crate::source::{AlteredBundle, BundleSource, InMemoryBundle, SourceError};
 use crate::verdict::Verdict;
 
-pub use self::{BitFlip as Flip, FlipTestPlan as Plan}; // former names
-
 /// Default number of positions to flip in each file, in addition to its first and last byte.
 pub const POSITIONS_PER_FILE: u64 = 50;
 /// Maximum bundle size. The test holds the whole bundle in memory.

@@ -17,8 +17,6 @@ use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
 use crate::transfers::TransferLedger;
 
-pub use self::AuditHistory as History; // former name
-
 /// The history of objects and members, reconstructed from the bundles of one replay.
 pub struct AuditHistory {
     pub(crate) chain: RosterChain,

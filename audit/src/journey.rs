@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::{LogId, ObjectUuid, ObjectVersion, UnixSeconds};
 use serde::Serialize;
 
-pub use self::{JourneyStep as Step, ObjectJourney as Journey}; // former names
-
 /// Maximum number of objects in a report. Further ones are only counted.
 pub const JOURNEYS_MAX: usize = 10_000;
 /// Maximum number of steps in a journey. Further ones are only counted.

@@ -2,8 +2,6 @@
 
 use std::cell::Cell;
 
-pub use self::{ProgressObserver as Observer, ReplayStage as Stage}; // former names
-
 /// The current stage of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayStage {

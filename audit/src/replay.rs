@@ -34,11 +34,6 @@ use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
 use crate::{coverage, directory, fetches, notices, operations, receipts, transfer_checks};
 
-pub use self::{
-    ReplayOptions as Options, ReplayOutput as Examined, ReplayRequest as Request, RetainedData as Keep,
-    UnreadableBundle as Unreadable,
-}; // former names
-
 /// The error for a bundle that cannot be read at all. It does not imply any misbehaviour of the hub.
 #[derive(Debug, Error)]
 #[error("{fault}")]

@@ -11,8 +11,6 @@ use crate::bundle::{Bundle, BundlePart, format_archive_name};
 use crate::formatting::{format_error, format_rfc3339};
 use crate::membership::find_log_entry;
 
-pub use self::VerifiedBundleSignature as Signed; // former name
-
 /// The verified content of a bundle's signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct VerifiedBundleSignature {

@@ -8,10 +8,6 @@ use cresset_protocol::log::bundle::MANIFEST_PATH;
 use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
 use thiserror::Error;
 
-pub use self::{
-    AlteredBundle as Altered, BundleSource as Source, DirectoryBundle as Directory, InMemoryBundle as InMemory,
-}; // former names
-
 /// The optional file of object titles. The manifest does not list it.
 pub(crate) const TITLES_PATH: &str = "titles.jsonl";
 /// The optional directory of partner consortia's roster chains. The manifest does not list it.

@@ -18,11 +18,6 @@ use crate::formatting::format_rfc3339;
 use crate::source::{BundleSource, SourceError};
 use crate::verdict::Verdict;
 
-pub use self::{
-    RejectedTimestamp as Rejected, TimestampAudit as Timestamps, TimestampAuthorities as Authorities,
-    TimestampGap as Gap, VerifiedTimestamp as Stamp,
-}; // former names
-
 /// Maximum number of gaps and of rejected tokens per log in the text output. The JSON output lists all.
 const LINES_MAX: usize = 20;
 

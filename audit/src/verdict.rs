@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-pub use self::RequiredVerdict as Required; // former name
-
 /// The outcome of a replay, in order of increasing severity. The worst verdict wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {

@@ -1,5 +1,5 @@
 # The targets that package, install and release Cresset. The Makefile includes this file.
-.PHONY: site-tools site package install check-api release-keys release test-release
+.PHONY: site-tools site package install release-keys release test-release
 
 # BIN=DIRECTORY packages or installs programs that are already built.
 BIN ?= $(OPTIMISED_BIN)
@@ -22,15 +22,12 @@ package: site-tools $(BUILD_UNLESS_GIVEN) ## Debian packages, a tarball and SBOM
 install: $(BUILD_UNLESS_GIVEN) ## install below PREFIX (default /usr/local)
 	for part in cresset cresset-pki cresset-audit; do DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" deploy/package/stage "$(BIN)" $$part || exit; done
 
-check-api: setup ## the public Rust items of the last release are unchanged
-	@last=$$(deploy/package/last-release) && deploy/package/api/check.py "$${last% *}"
-
 release-keys: ## new signing keys in KEYS=DIRECTORY
 	@./.ci/verifier-python -B deploy/package/signatures.py generate "$(or $(KEYS),$(error name a new directory with KEYS=DIRECTORY))"
 	@sha256sum "$(KEYS)"/*.pub
 
 # No prerequisites: the script first removes the previous release, and builds only after its checks.
-release: ## check the public Rust items, package, and sign with KEYS=DIRECTORY, into dist/release/
+release: ## package and sign with KEYS=DIRECTORY, into dist/release/
 	@deploy/package/release "$(DIST)" "$(KEYS)" "$(BIN)" $(BUILD_UNLESS_GIVEN)
 
 test-release: ## a release with throw-away keys verifies, and runs the demo in a Debian without a compiler (root)

@@ -27,10 +27,6 @@ use crate::replay::{ReplayOutput, RetainedData};
 use crate::report::Report;
 use crate::verdict::Verdict;
 
-pub use self::{
-    AuditQuery as Question, AuditQueryError as QuestionError, AuditQueryResult as Answer, QueryOutputFormat as Format,
-}; // former names
-
 /// A query over the replayed records.
 #[derive(Clone, Debug)]
 #[non_exhaustive]

@@ -31,7 +31,6 @@ use crate::titles::ObjectTitles;
 use crate::verdict::Verdict;
 
 pub use self::log::LogReport;
-pub use self::{AuditLimitations as Limits, ScopeSource as ChosenBy}; // former names
 
 /// The identifier and version of the JSON format.
 pub const FORMAT: &str = "cresset-audit/1";

@@ -58,9 +58,3 @@ pub use values::{
     background, dates, feature, fields, fingerprint, headline, iep, json, observable, parser, passage, sector,
     spreadsheet, topic, words,
 };
-
-pub use self::{
-    CorrectedDocument as Corrected, CorrectionError as CorrectError, DocumentWithLayout as WithLayout,
-    FileImportOptions as About, FormatCategory as Category, ImportedDocument as Imported, ListLayout as Layout,
-    ParsedObject as Parsed, TableRows as Rows,
-}; // former names

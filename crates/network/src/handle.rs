@@ -8,7 +8,7 @@ use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, WantedNote};
 use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
-use libp2p::{Multiaddr, Stream, StreamProtocol};
+use libp2p::{Stream, StreamProtocol};
 use libp2p_stream::{Control, OpenStreamError};
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -51,7 +51,6 @@ pub(crate) enum Command {
     Log { hub: HubId, request: LogRequest, reply: oneshot::Sender<Result<LogResponse, RequestError>> },
     Roster { hub: HubId, request: RosterRequest, reply: oneshot::Sender<Result<RosterResponse, RequestError>> },
     Disconnect { hub: HubId },
-    ListenAddresses { reply: oneshot::Sender<Vec<Multiaddr>> },
 }
 
 impl NetworkHandle {
@@ -104,11 +103,6 @@ impl NetworkHandle {
     /// missing one indicates that this hub is connected to it twice.
     pub fn listens(&self, peer: &Peer) -> bool {
         self.peers.is_subscribed(&peer.peer)
-    }
-
-    /// Addresses that this node listens on.
-    pub async fn listen_addresses(&self) -> Result<Vec<Multiaddr>, RequestError> {
-        self.send_and_await_reply(|reply| Command::ListenAddresses { reply }).await
     }
 
     /// Gossips an announcement. Having no peers is not an error, because they catch up by comparing log heads.

@@ -71,7 +71,6 @@ pub use serve::{EnvelopeBytes, Serve};
 pub use views::{ViewHandler, ViewRequest};
 
 pub use self::error::NetworkError;
-pub use self::{PeerRosterState as RosterStanding, RequestRejection as Refusal}; // former names
 /// The dependencies of the network.
 pub struct NetworkParts {
     /// This hub's identity.

@@ -377,7 +377,6 @@ impl SwarmTask {
             },
 
             Command::Disconnect { hub } => self.close_connections(|live| live.session.hub == hub),
-            Command::ListenAddresses { reply } => drop(reply.send(self.swarm.listeners().cloned().collect())),
         }
     }
 

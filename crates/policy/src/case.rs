@@ -20,7 +20,6 @@ use crate::input::{
 use crate::obligation::Obligation;
 
 pub use self::error::CaseError;
-pub use self::{ExpectedDecision as Expected, PolicyTestCase as Case}; // former names
 mod error;
 
 mod fields;

@@ -18,7 +18,6 @@ use crate::source::PolicySourceText;
 use crate::statement::{Statement, split_statements};
 
 pub use self::finding::{PolicyFinding, Severity, SourceLocation};
-pub use self::{PolicyCheckReport as Checked, PolicyFinding as Finding, SourceLocation as Place}; // former names
 mod finding;
 
 mod dead;

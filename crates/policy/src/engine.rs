@@ -23,8 +23,6 @@ mod unlabelled;
 pub use crate::error::{EngineError, RuleAnnotationError};
 pub(crate) use load::{EngineBuilder, includes_action, is_impossible_policy_warning};
 
-pub use self::RuleAnnotationError as AnnotationFault; // former name
-
 /// The engine version recorded with every decision. It identifies behaviour, so it is kept across a Cedar update that passes the
 /// `released_engines` test. If any decision changes, see [`mod@crate::replay`].
 pub const ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3";

@@ -15,8 +15,6 @@ use crate::obligation::Obligation;
 use crate::plan::CONTAINER_HELD;
 use crate::release::{RecordedDecision, ReleaseAudit};
 
-pub use self::{DecisionExplanation as Explained, RuleExplanation as Reason}; // former names
-
 const STRIP: Obligation = Obligation::StripAttribution;
 
 /// The explained decision for one hub on a set of identically marked units.

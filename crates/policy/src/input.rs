@@ -17,10 +17,6 @@ pub use sector::Sector;
 pub(crate) use situation::ExportDestination;
 pub use situation::{Anchoring, DecisionContext, ExportSurface, Lane, ObjectFacts, OriginHub};
 
-pub use self::{
-    DecisionContext as Situation, DetectorFindings as Findings, ExportSurface as Surface, PolicyAction as Question,
-}; // former names
-
 cresset_protocol::states! {
     /// The action that a decision is about.
     #[derive(PartialOrd, Ord, Hash, Encode, Decode)]

@@ -84,8 +84,3 @@ pub use plan::{Addressing, DeliveryMode, Recipient, ReleasePlan, plan_release, p
 pub use release::ReleaseAudit;
 pub use replay::{BundleSet, ReplayResult, replay};
 pub use source::{PolicySourceText, SourceError};
-
-pub use self::{
-    DecisionContext as Situation, DeliveryMode as Carriage, DetectorFindings as Findings, ExportSurface as Surface,
-    PolicyAction as Question, PolicySourceText as Source, ReplayResult as Replayed,
-}; // former names

@@ -30,7 +30,6 @@ pub use crate::misp_defaults::plan_release;
 pub use unclear::UnitsAwaitingReview;
 
 pub use self::build::plan_release_in;
-pub use self::{DeliveryMode as Carriage, ReleaseOrigin as Origin, UnitsAwaitingReview as Unclear}; // former names
 
 /// A possible recipient: one row of a roster snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,8 +14,6 @@ use crate::input::{CarrierScope, DecisionContext, DecisionInput, HubPrincipal, M
 use crate::obligation::Obligation;
 use crate::overrides::{Interventions, Overrides};
 
-pub use self::RecordedDecision as Answer; // former name
-
 /// The whole decision table of one publish call.
 ///
 /// The decision on (marking class m, recipient r) is `decisions[m * recipients.len() + r]`.

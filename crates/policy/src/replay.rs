@@ -14,8 +14,6 @@ use crate::bundle::PolicyBundle;
 use crate::engine::Engine;
 use crate::release::{RecordedDecision, ReleaseAudit};
 
-pub use self::ReplayResult as Replayed; // former name
-
 /// An engine that decisions can be replayed with.
 struct Evaluator {
     /// The engine version in release records. A literal, so that changing the current version cannot rename a released engine.

@@ -10,8 +10,6 @@ use thiserror::Error;
 
 use crate::bundle::{BUNDLE_BYTES_MAX, Layer, PolicyBundle};
 
-pub use self::PolicySourceText as Source; // former name
-
 /// Maximum number of files in a source.
 pub const SOURCE_FILES_MAX: usize = 64;
 /// Maximum total size of a source's text. The rest of a bundle is reserved for its schema and name.

@@ -12,8 +12,6 @@ use crate::explain::group_units_by_class;
 use crate::input::{DecisionContext, DecisionInput, HubPrincipal, MarkingClass, Principal};
 use crate::release::ReleaseAudit;
 
-pub use self::{ReleaseSuggestions as WhyNot, SuggestedChange as Change, SuggestionBudget as Tries}; // former names
-
 /// A change that might allow a release, ordered from least to most effort.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SuggestedChange {

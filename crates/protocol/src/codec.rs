@@ -21,8 +21,6 @@ use self::validator::check_and_strip_extensions;
 pub use self::validator::check_canonical;
 pub(crate) use self::validator::{cbor_head_len, find_item_end};
 
-pub use self::CanonicalViolation as CanonicalFault; // former name
-
 /// A decoded value together with the only bytes that encode it.
 ///
 /// Digests and signatures cover [`Canonical::bytes`], never a re-encoding, so that extension keys stay covered.

@@ -18,8 +18,6 @@ use crate::schema::{Cf, Key};
 
 pub(crate) use relayed::RelayedEnvelope;
 
-pub use self::EnvelopeRetention as EnvelopeHolding; // former name
-
 /// The leaf whose stored object an envelope is re-encrypted from.
 #[derive(Debug, Encode, Decode)]
 #[cbor(array)]
@@ -78,10 +76,6 @@ pub(crate) struct StatusRow {
     #[n(3)]
     pub(crate) source: Option<EnvelopeSourceLeaf>,
 }
-
-/// Former name of [`EnvelopeStatus`].
-#[deprecated(note = "use `EnvelopeStatus`")]
-pub type EnvelopeStanding = EnvelopeStatus;
 
 /// Stores encrypted messages (envelopes): this hub's own, those it relays, and backups that it keeps for other hubs.
 pub struct Envelopes {

@@ -32,8 +32,6 @@ use crate::error::{Result, StoreError};
 use crate::logs::{LogRecord, StoredHead};
 use crate::store::Store;
 
-pub use self::BundleDestination as Destination; // former name
-
 /// What to include in an audit bundle.
 #[derive(Clone, Debug)]
 pub struct BundleScope {

@@ -14,8 +14,6 @@ use crate::record::{ObjectRecord, ObjectStatus, Queue, QueueNumber};
 use crate::schema::{Cf, Key, parse_trailing_number};
 use crate::store::Store;
 
-pub use self::{ForeignDataCounts as ForeignHoldings, ObjectDisposition as Fate}; // former names
-
 const ROWS_PER_BATCH: usize = 1_024;
 
 /// Counts of the stored data that belongs to other hubs.

@@ -65,7 +65,6 @@ pub mod unreadable;
 pub mod withdrawal;
 
 mod db;
-mod deprecated;
 mod files;
 mod key_expiry;
 mod migration;
@@ -98,9 +97,6 @@ pub use store::{Store, StoreOptions};
 #[doc(hidden)]
 pub use {logs::gaps, logs::heads, logs::openings, logs::peers, logs::tree, policies as approvals, queues::deferred};
 
-pub use self::{
-    AppendResponse as AppendAnswer, ProcessedLeaf as Reception, SpooledBytes as Bulk, StorageProblem as DiskTrouble,
-}; // former names
 #[doc(hidden)]
 pub mod desk {
     pub use crate::queues::{HeldObjectDecision as Ruling, NewQueueEntry as NewEntry, Queue as Desk};

@@ -18,8 +18,6 @@ use crate::error::{Result, StoreError};
 use crate::record::object_time_index_key;
 use crate::schema::{Cf, Key, LogNumber};
 
-/// Deprecated name of [`ObjectStatus`]. Not a type alias, so that its variants can still be imported.
-pub use crate::record::ObjectStatus as ObjectStanding;
 pub use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 pub use handle::Objects;
 pub(crate) use handle::payload_encryption_context;

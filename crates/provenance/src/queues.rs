@@ -20,8 +20,6 @@ pub use crate::logs::inbox::{InboxEntry, InboxWaitReason};
 pub use crate::record::{Queue, QueueNumber};
 pub use entries::{HeldObjectDecision, NewQueueEntry};
 
-pub use self::{HeldObjectDecision as Ruling, InboxWaitReason as Awaits, NewQueueEntry as NewEntry}; // former names
-
 /// A message that is sent directly to one hub, and retried until acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

@@ -18,8 +18,6 @@ use crate::record::ObjectStatus;
 use crate::schema::{Cf, Key, LogNumber};
 use crate::store::Store;
 
-pub use self::ProcessedLeaf as Reception; // former name
-
 /// The result of processing one leaf of another hub.
 #[derive(Debug)]
 pub struct ProcessedLeaf {

@@ -25,8 +25,6 @@ use crate::record::{ObjectRecord, QueueNumber};
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
 
-pub use self::QueueReconciliation as Settled; // former name
-
 /// The result of reconciling the durable queue with the recovered log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueReconciliation {

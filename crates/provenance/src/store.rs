@@ -29,8 +29,6 @@ use crate::sightings::Sightings;
 pub use crate::db::StoreOptions;
 pub use crate::record::StoreIdentity;
 
-pub use self::StoreIdentity as Identity; // former name
-
 /// Everything that a hub keeps on disk. Cheap to share in an `Arc`; safe from many threads.
 ///
 /// Each field is one part. The methods of the store itself are those that span several parts.

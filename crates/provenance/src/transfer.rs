@@ -19,10 +19,6 @@ use side::{MigrationPart, MigrationSide};
 
 pub use side::EmbeddedStorePaths;
 
-pub use self::{
-    EmbeddedStorePaths as Embedded, MigrationPhase as Phase, MigrationProgress as Progress, MigrationTotals as Totals,
-}; // former names
-
 /// Rows are written, and progress is reported, in steps of this size.
 const STEP_BYTES: usize = 2 << 20;
 
@@ -68,10 +64,6 @@ pub enum MigrateError {
     /// The target holds a store or data keys.
     #[error("the target already holds a hub\nhint: nothing was changed; migrate into an empty schema or directory")]
     TargetInUse,
-    /// The source was restored from a backup and has not run since.
-    #[deprecated(since = "0.3.0", note = "a restored store can be migrated")]
-    #[error("the hub has not run since it was restored\nhint: start it once, stop it, and migrate then")]
-    JustRestored,
     /// The copy is not equal to the source.
     #[error("the copy of `{part}` differs from the source\nhint: the source is still usable; check the target's disk")]
     Differs {

@@ -12,8 +12,6 @@ use crate::record::{EncryptedItem, ObjectKeyRecord, ObjectStatus, Queue, QueueNu
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, parse_trailing_number};
 use crate::store::Store;
 
-pub use self::UnreadableCounts as Unreadable; // former name
-
 /// Marks that a check has decrypted everything. It is encrypted itself, so a new key-encryption key invalidates it.
 const VERIFIED: &str = "data-keys/verified";
 /// Objects whose payloads are looked up together.

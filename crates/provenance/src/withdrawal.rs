@@ -8,8 +8,6 @@ use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
-pub use self::WithdrawalBatch as Update; // former name
-
 /// Up to this many erased objects are compacted away at once. More are left to the background compaction: their keys are gone.
 const COMPACTED_AT_ONCE_MAX: usize = 16;
 

@@ -61,5 +61,3 @@ pub use pkcs11::init::{
     InitToken, InitialisedToken, check_init_token, init_token, load_module, softtoken_configuration,
 };
 pub use pkcs11::{Pkcs11KeyStore, check_secret_outside, wrapping_method};
-
-pub use self::{TokenCheck as Check, TokenCheckStatus as Verdict, TokenDiagnostics as Examination}; // former names

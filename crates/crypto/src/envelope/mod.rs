@@ -34,7 +34,5 @@ pub use reader::PayloadReader;
 pub use reencrypt::reencrypt;
 pub use stream::StreamError;
 
-pub use self::{ComplaintFinding as Finding, EnvelopeDraft as Draft, RosterKeyContext as RosterTerms}; // former names
-
 #[cfg(test)]
 mod tests;

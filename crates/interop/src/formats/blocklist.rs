@@ -16,8 +16,6 @@ use crate::formats::misp::warninglist::WarningLists;
 use crate::values::labelling::choose_tlp_to_write;
 use crate::values::observable::{DomainName, Observable, plain_value};
 
-pub use self::{BlockListEntry as Entry, BlockListForm as Form, BlockListSyntax as Syntax, BlockListValue as Value}; // former names
-
 /// Longest name in a zone. DNS allows 253 characters together with a wildcard and the zone's own name, and one longer name would keep
 /// the whole zone from loading.
 const ZONE_NAME_BYTES_MAX: usize = 190;

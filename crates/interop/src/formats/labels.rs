@@ -10,8 +10,6 @@ use crate::values::iep;
 use crate::values::json;
 pub use crate::values::labelling::{MarkedDocument, MarkedElement, MarkingPart, WrittenLabels};
 
-pub use self::{MarkingPart as Part, WrittenLabels as Written}; // former names
-
 /// Reads the labels of a MISP (one result per event), STIX, CSAF, IntelMQ or IEP document.
 ///
 /// # Errors

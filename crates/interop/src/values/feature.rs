@@ -16,8 +16,6 @@ use crate::values::topic::{Topic, TopicKind, topics};
 
 pub use crate::values::public_tools::is_public_tool;
 
-pub use self::{CorrelationEffect as Bearing, CorrelationFeature as Feature}; // former names
-
 const CITING_LABELS: [&str; 2] = [r#"misp:category="External analysis""#, r#"misp:type="link""#];
 /// MISP's objects for a section of a program. Unrelated programs have equal sections.
 const SECTION_OBJECTS: [&str; 3] = ["elf-section", "macho-section", "pe-section"];

@@ -15,7 +15,6 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use crate::values::fields::{find_field_by_key, text};
 use crate::values::json::keys;
 
-pub use self::PassageKind as Place; // former name
 pub use kind::{Passage, PassageKind, TopicKind};
 
 /// Longest id of a technique. `T1059.001` has nine bytes.

@@ -11,8 +11,6 @@ use unicode_normalization::char::{decompose_compatible, is_combining_mark};
 
 use crate::values::observable::is_invisible;
 
-pub use self::NormalisedWords as Words; // former name
-
 /// Longer words are compared by their beginning.
 const WORD_BYTES_MAX: usize = 64;
 

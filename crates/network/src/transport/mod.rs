@@ -55,7 +55,6 @@ pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest}
 pub(crate) use tunnel::{Tunnel, TunnelStream, TunnelTransport};
 pub use verifier::{ALL as SIGNATURES, CertificateRefused, judge_certificate};
 
-pub use self::AuthenticatedPeer as Authenticated; // former name
 pub use self::identity::Identity;
 
 /// Without a timeout, the kernel retries a filtered port for two minutes, with pauses of up to a minute.

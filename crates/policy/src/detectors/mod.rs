@@ -49,11 +49,6 @@ pub use victims::Victims;
 use field::last_path_key;
 use repeats::VALUES_MAX;
 
-pub use self::{
-    ClassificationAuthority as Authority, InternalAssetError as InternalError, InternalAssets as Internal,
-    RepeatedValue as Repeat, RepeatedValueReport as Repeats,
-}; // former names
-
 /// The detector version recorded with each release. Findings can be reproduced only by someone who has the values.
 pub const DETECTORS_VERSION: &str = "cresset-detectors/3";
 

@@ -20,8 +20,6 @@ use crate::input::HubPrincipal;
 use crate::overrides::Overrides;
 use crate::release::{ReleaseAudit, ReleaseError, UnitRun};
 
-pub use self::StalePlanError as Changed; // former name
-
 /// Maximum size of an encoded plan file.
 pub const PLAN_FILE_BYTES_MAX: usize = 16 << 20;
 /// The version of the file format.

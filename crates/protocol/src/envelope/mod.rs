@@ -22,7 +22,3 @@ pub use segments::{
 };
 pub use stanza::{Stanza, audience_context, direct_context, encryption_key_id, grant_context, stanza_position};
 pub use wire::HeaderError;
-
-pub use self::{
-    HeaderParams as HeaderTerms, PlaintextPrefix as PlaintextFront, RelayScope as Relay, StanzaParams as StanzaTerms,
-}; // former names

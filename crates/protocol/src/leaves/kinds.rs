@@ -2,7 +2,6 @@
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
-pub use self::ErasureRule as Erasable; // former name
 use crate::leaves::leaf::LeafKind;
 
 /// The kind of a log record. Codes below 32 equal the leaf kind; all other records use PRIVATE leaves.
@@ -155,10 +154,6 @@ pub const KIND_RULES: &[KindRule] = &{
         private_rule(R::Fetch, X::Random, AfterRetention),
     ]
 };
-
-/// The table up to code 40. Its length is part of its type, so it cannot grow.
-#[deprecated(since = "0.3.0", note = "use `KIND_RULES`, which has every kind")]
-pub const KINDS: [KindRule; 22] = *KIND_RULES.first_chunk().expect("the table only grows");
 
 impl RecordKind {
     /// The numeric code of this kind in an encoded record.

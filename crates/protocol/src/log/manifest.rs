@@ -9,8 +9,6 @@ use crate::limits::LOG_MANIFEST_BYTES_MAX;
 use crate::log::checkpoint::Origin;
 use crate::signing::LogKeys;
 
-pub use self::PreviousGeneration as Prologue; // former name
-
 /// The immutable description of a log. It lists no recovery officers, because the consortium's quorum authorises recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

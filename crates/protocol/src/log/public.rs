@@ -19,8 +19,6 @@ use crate::log::manifest::{EndReason, log_id_of};
 use crate::signing::LogKeys;
 use crate::suite::Suite;
 
-pub use self::DestructionStatus as Destruction; // former name
-
 /// GENESIS: the log's manifest. Leaves 0 and 1 differ in `copy` only.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

@@ -21,8 +21,6 @@ use crate::log::public::{EraseCause, ErasedExtent};
 use crate::log::record::{Blinding, Opening, OpeningError};
 use crate::suite::Suite;
 
-pub use self::{ReceiptOutcome as Outcome, SlotStatement as Statement}; // former names
-
 /// A leaf of another log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]

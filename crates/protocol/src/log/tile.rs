@@ -126,11 +126,6 @@ fn hash_perfect_subtree(hashes: &[NodeHash]) -> Option<NodeHash> {
     }
 }
 
-/// A full tile's hash in the tile above.
-pub fn tile_root(hashes: &[NodeHash]) -> Option<NodeHash> {
-    if hashes.len() as u64 == TILE_WIDTH { hash_perfect_subtree(hashes) } else { None }
-}
-
 /// An invalid tile path.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("`{0}` is not a tile path")]

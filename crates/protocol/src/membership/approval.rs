@@ -16,8 +16,6 @@ use crate::ids::{ConsortiumId, UnixSeconds};
 use crate::limits::{CLOCK_SKEW_SECONDS_MAX, EVIDENCE_MAX, STATEMENT_BYTES_MAX};
 use crate::signing::{OfficerSignatures, SignatureVerifier};
 
-pub use self::ApprovalVerdict as Verdict; // former name
-
 /// What the officer decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]

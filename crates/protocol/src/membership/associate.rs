@@ -21,8 +21,6 @@ use crate::ids::{ConsortiumId, Country, UnixSeconds};
 use crate::limits::{EVIDENCE_MAX, STATEMENT_BYTES_MAX};
 use crate::signing::{EncryptionPublicKey, SignatureVerifier};
 
-pub use self::AssociateDataKind as Matter; // former name
-
 /// A category of data that hubs may encrypt to associates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AssociateDataKind {

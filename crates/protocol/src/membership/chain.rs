@@ -22,7 +22,6 @@ use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::{ROSTER_BYTES_MAX, ROSTER_FILE_BYTES_MAX, ROSTER_FILE_ROSTERS_MAX};
 use crate::signing::SignatureVerifier;
 
-pub use self::RosterAcceptance as Accepted; // former name
 pub use self::archive::RosterArchive;
 
 /// The verified rosters from version 0 on, including the conflicting rosters needed to verify the chain.

@@ -17,8 +17,6 @@ use crate::limits::{CONTACT_LIST_MAX, CONTACTS_BYTES_MAX, CONTACTS_PER_HUB_MAX, 
 use crate::log::kinds::{KindTag, RecordKind};
 use crate::suite::Suite;
 
-pub use self::SealedContactDirectory as DirectoryCopy; // former name
-
 /// Contact details of a person or team.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

@@ -23,8 +23,6 @@ use crate::signing::{
     SignatureVerifier,
 };
 
-pub use self::{CheckedEnrolment as CheckedRequest, PossessionProofs as Possession, VettingEvidence as Evidence}; // former names
-
 /// Evidence that every request needs: the act by which the Member State designated the hub.
 pub const DESIGNATION: &str = "designation-act";
 

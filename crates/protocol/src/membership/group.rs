@@ -16,8 +16,6 @@ use crate::limits::{GROUP_DOCUMENT_BYTES_MAX, GROUP_MEMBERS_MAX};
 use crate::signing::EncryptionPublicKey;
 use crate::suite::Suite;
 
-pub use self::GroupDocumentError as GroupFault; // former name
-
 /// HPKE encapsulation 1665, encrypted key 32, tag 16.
 pub const STANZA_BYTES: usize = 1_713;
 /// Padded plaintext: length 4, dCBOR of the document, zeros. Room for [`GROUP_MEMBERS_MAX`] members.

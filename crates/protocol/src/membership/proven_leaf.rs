@@ -11,8 +11,6 @@ use crate::log::public::{PublicShare, ShareError};
 use crate::log::record::OpeningError;
 use crate::signing::{LogKeys, SignatureVerifier};
 
-pub use self::ProvenLeafError as LeafFault; // former name
-
 /// Largest encoding: a proof file, and an opening of a few short fields.
 pub const PROVEN_LEAF_BYTES_MAX: usize = PROOF_FILE_BYTES_MAX + 1_024;
 

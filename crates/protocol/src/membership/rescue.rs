@@ -17,8 +17,6 @@ use crate::ids::{ConsortiumId, LogId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::log::public::PublicShare;
 use crate::signing::SignatureVerifier;
 
-pub use self::{RescueProof as Rescue, RootEndorsement as Endorsement}; // former names
-
 /// Minimum number of active hubs for a rescue. Otherwise the keys of the first one or two hubs could later fork the chain.
 pub const RESCUE_HUBS_MIN: usize = 3;
 

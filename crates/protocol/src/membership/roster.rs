@@ -14,8 +14,6 @@ use crate::log::record::Opening;
 use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, OfficerKeys, OfficerSignatures, P384Signature};
 use crate::suite::Suite;
 
-pub use self::{CustodyRequirement as CustodyDemand, RescueProof as Rescue, RootEndorsement as Endorsement}; // former names
-
 /// Body of one roster version: what officers sign.
 ///
 /// Version 0 founds the consortium and names no hub, log, group or policy; its digest is the consortium id.

@@ -17,8 +17,6 @@ use crate::limits::{
 use crate::log::checkpoint::Origin;
 use crate::signing::{EncryptionPublicKey, MlDsa65PublicKey, P384PublicKey};
 
-pub use self::RosterBodyError as RosterFault; // former name
-
 /// Validates a roster body: format, order, limits, uniqueness, quorum and founding rules.
 pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
     check_metadata(body)?;

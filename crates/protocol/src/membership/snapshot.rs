@@ -13,8 +13,6 @@ use crate::limits::{KEYS_PER_HUB_MAX, ROSTER_GRACE_SECONDS};
 use crate::log::key_period::LogKeyPeriod;
 use crate::signing::LogKeys;
 
-pub use self::RosterValidity as Validity; // former name
-
 /// A Cross-Border Cyber Hub needs at least this many countries.
 const COUNTRIES_MIN: usize = 3;
 

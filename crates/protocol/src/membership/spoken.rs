@@ -7,8 +7,6 @@ use thiserror::Error;
 
 use crate::ids::ConsortiumId;
 
-pub use self::SpokenIdError as SpokenError; // former name
-
 const GROUPS: usize = 16;
 const GROUP_DIGITS: usize = 6;
 

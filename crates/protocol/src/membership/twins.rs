@@ -9,8 +9,6 @@ use super::roster::SignedRoster;
 use super::snapshot::VerifiedRoster;
 use crate::ids::RosterDigest;
 
-pub use self::RosterConflictEvidence as TwinEvidence; // former name
-
 /// Maximum number of rosters stored per version: the first two, which were acted on, and the most recent others. A resolution is
 /// always sent right after its two predecessors, so both are present however many rosters an attacker signs.
 const HELD_MAX: usize = 6;

@@ -11,8 +11,6 @@ use crate::ids::{ConsortiumId, EncryptionKeyId, HubId};
 use crate::limits::{CERTIFICATE_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
 use crate::suite::Suite;
 
-pub use self::WelcomeBundle as Welcome; // former name
-
 /// Certificates from the hub's own up to the root.
 const CERTIFICATES_MAX: usize = 4;
 /// HPKE encapsulation and tag, and the CBOR around them.

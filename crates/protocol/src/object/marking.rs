@@ -19,8 +19,6 @@ mod labels;
 
 pub use labels::{HeldReason, IdentifierRole, Pap, Tlp};
 
-pub use self::HandlingRules as Handling; // former name
-
 /// All handling data of one unit, as its owner states it.
 ///
 /// Deliberately not `Clone`, so that a [`Marking`] cannot be copied and then weakened.

@@ -11,8 +11,6 @@ use crate::object::publish_share::PublishShare;
 use crate::object::view::read::{narrow_read_error, read_without_verifying};
 use crate::object::view::{ReadError, VerifiedView, View, ViewError, read};
 
-pub use self::VerifiedViewCache as Proven; // former name
-
 /// The number of cached digests, a few megabytes in total.
 const VIEWS_MAX: usize = 1 << 16;
 
@@ -125,10 +123,6 @@ impl VerifiedViewCache {
         self.insert_digest_with_eviction(digest);
         Some(digest)
     }
-
-    /// Does nothing.
-    #[deprecated(since = "0.4.0", note = "the cache holds no decoded view any more")]
-    pub fn tick(&self) {}
 
     fn insert_digest_with_eviction(&self, digest: [u8; 32]) {
         let mut digests = self.lock();

@@ -8,8 +8,6 @@ use minicbor::{Decode, Encode};
 use crate::ids::{LogId, NodeHash, TreeSize};
 use crate::log::heads::{HeadsTable, LogHead};
 
-pub use self::{ComparisonFollowUp as FollowUp, HeadRangeDigest as Stretch, HeadsComparison as Comparison}; // former names
-
 /// Maximum number of heads in one response. A larger range is split.
 pub const HEADS_PER_ANSWER_MAX: usize = 64;
 /// Maximum number of sub-ranges in one response.

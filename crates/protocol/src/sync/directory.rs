@@ -11,8 +11,6 @@ use crate::log::key_period::LogKeyPeriod;
 use crate::membership::roster::{HubStatus, RosterBody};
 use crate::signing::{LogKeys, SignatureVerifier};
 
-pub use self::{LogDirectory as Directory, NoteVerifyError as NoteRefused}; // former names
-
 /// The logs of a consortium under one roster version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirectory {

@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use crate::limits::{ENVELOPE_RANGE_BYTES_MAX, ENVELOPE_RANGES_PER_REQUEST_MAX};
 
-pub use self::EnvelopeSource as Source; // former name
-
 /// Requests for envelopes under way at once with one peer.
 pub const REQUESTS_PER_PEER_MAX: usize = 4;
 /// Envelopes waiting in memory; the durable list is the store's inbox, which refills the queue.

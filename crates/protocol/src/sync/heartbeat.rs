@@ -5,8 +5,6 @@
 use crate::ids::UnixSeconds;
 use crate::sync::steady::SteadyClock;
 
-pub use self::DueLeaf as Due; // former name
-
 /// Maximum delay before this hub confirms another log's growth in a HEADS leaf, in seconds.
 pub const HEADS_DUE_S: u64 = 60;
 /// A HEADS leaf is written at least this often, in seconds.

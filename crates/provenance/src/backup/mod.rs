@@ -39,10 +39,6 @@ pub use prune::{PruneOutcome, discard_unfinished_backups, prune_backups};
 pub use restore::{RestoreError, RestoreOutcome, StagedRestore, latest, restore};
 pub use verify::{BackupCheck, DecryptionCounts, verify_all_backups, verify_backup};
 
-pub use self::{
-    BackupFileLocation as Place, BackupOutcome as Backup, RestoreOutcome as Restored, StagedRestore as Staged,
-}; // former names
-
 /// The backup format version. Version 1 did not include data keys.
 const LAYOUT: u16 = 2;
 /// The format version of PostgreSQL backups: like version 2, with `rows/` instead of `db/`.

@@ -35,11 +35,6 @@ pub use scan::{CatalogQuery, CatalogScan};
 pub use term::{TERM_HASH_BYTES, Term, TermHasher};
 pub use timeline::{ScanDirection, TimePosition, TimeScan};
 
-pub use self::{
-    CatalogQuery as Query, CatalogScan as Scan, CurrentVersion as Current, ScanDirection as Direction,
-    TimePosition as Position, VersionDetails as Details,
-}; // former names
-
 /// Current versions, summaries, the index and the change feed.
 pub struct Catalog {
     pub(crate) db: Arc<Db>,

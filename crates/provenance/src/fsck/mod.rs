@@ -17,11 +17,6 @@ pub use options::{FsckOptions, FsckProgress};
 pub use repair::RepairOutcome;
 pub use report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
 
-pub use self::{
-    DamageKind as Fault, FsckOptions as Fsck, FsckProgress as Progress, RepairAction as Remedy,
-    RepairOutcome as Repair, StoreFinding as Finding, StorePart as Part,
-}; // former names
-
 impl Store {
     /// Checks the whole store. Damage is reported as a finding, not as an error.
     ///

@@ -17,7 +17,5 @@ pub use reader::CiphertextReader;
 pub(crate) use splitter::PieceSplitter;
 pub use spool::{SpoolWriter, SpooledBytes};
 
-pub use self::{CiphertextReader as BulkReader, SpooledBytes as Bulk}; // former names
-
 /// Values up to this size are kept in memory and written as one row.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;

@@ -32,10 +32,6 @@ pub use cresset_protocol::log::writer::Lane;
 pub use handle::LogWriter;
 pub use health::SigningFault;
 
-pub use self::{
-    AppendCallback as Reply, AppendRequest as Append, AppendResponse as AppendAnswer, WriterEventHandler as Events,
-}; // former names
-
 /// A leaf to append, with everything that must be durable together with it.
 #[derive(Debug)]
 pub struct NewLeaf {

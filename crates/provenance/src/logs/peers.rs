@@ -11,8 +11,6 @@ use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::schema::{Cf, Key, parse_trailing_number};
 
-pub use self::HeadObservation as Observation; // former name
-
 /// Head of a log as a hub last reported or confirmed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

@@ -53,8 +53,6 @@ pub(crate) use snapshot::Snapshot;
 pub(crate) use tables::{Databases, PgTables};
 pub(crate) use writes::{Durability, PostgresBatch};
 
-pub use self::{PostgresFiles as Files, ReplicaChanges as Changes}; // former names
-
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.
 #[derive(Clone)]
 pub struct Postgres {

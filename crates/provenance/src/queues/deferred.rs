@@ -9,8 +9,6 @@ use crate::logs::inbox;
 use crate::queues::Queues;
 use crate::schema::{Cf, Key};
 
-pub use self::DeferredRetry as Retry; // former name
-
 const PREFIX: &[u8] = b"deferred/";
 
 /// How a deferred envelope is retried.

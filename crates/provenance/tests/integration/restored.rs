@@ -1,6 +1,5 @@
 //! This hub's log after its disk was restored: cutting the unsigned tail, taking leaves from peers, settling the queue.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
-#![allow(deprecated, reason = "`Store::search` has to keep working")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use cresset_provenance::{AppendResponse, LogWriter, NewLeaf, Store};
 use zeroize::Zeroizing;
 
 use crate::support::flaky::Flaky;
-use crate::support::{HUB, LOG, brisk, keys, opening, private, publish, store, writer, writer_with};
+use crate::support::{HUB, LOG, brisk, keys, opening, private, publish, search, store, writer, writer_with};
 
 const KEY: PublishKey = PublishKey([1; 32]);
 const UUID: ObjectUuid = ObjectUuid([9; 16]);
@@ -74,7 +73,7 @@ fn assert_is_at(store: &Store, index: u64, n: u64) {
     assert_eq!(store.publish_state(&KEY).unwrap().unwrap().index, Some(index));
     assert_eq!(store.logs.locate_header(&publish(n).leaf.binding.0.into()).unwrap(), Some((LOG, index)));
     assert_eq!(store.queues.deliveries(9).unwrap().iter().map(|(_, d)| d.index).collect::<Vec<_>>(), [Some(index)]);
-    let found = store.search("198.51.100.7", 9).unwrap();
+    let found = search(&store, "198.51.100.7", 9);
     assert_eq!(found.iter().map(|(_, record)| record.object.index).collect::<Vec<_>>(), [index]);
     assert_eq!(store.objects.payload(&found[0].1.object).unwrap().unwrap().as_slice(), b"payload");
 }
@@ -100,7 +99,7 @@ fn what_was_never_signed_is_cut_and_queued_again() {
         assert_eq!(store.logs.frontier(&LOG).unwrap(), before, "{signed} signed, {pending} pending");
         assert_eq!(store.logs.entries(&LOG, 0..2_000).unwrap().len() as u64, signed);
         assert_eq!(store.publish_state(&KEY).unwrap().unwrap().index, None);
-        assert!(store.queues.deliveries(9).unwrap().is_empty() && store.search("198.51.100.7", 9).unwrap().is_empty());
+        assert!(store.queues.deliveries(9).unwrap().is_empty() && search(&store, "198.51.100.7", 9).is_empty());
         assert!(!store.is_incomplete(&LOG).unwrap());
         assert_eq!(store.set_aside_unsigned(&LOG).unwrap(), 0);
 
@@ -202,7 +201,7 @@ fn a_closed_generation_gives_back_what_it_did_not_keep() {
         assert_eq!(store.close_generation(&LOG, TreeSize(300)).unwrap(), cut);
         assert_eq!(store.logs.frontier(&LOG).unwrap(), frontier);
         assert_eq!(store.logs.head(&LOG).unwrap().unwrap().head.size, TreeSize(300));
-        assert!(store.queues.deliveries(9).unwrap().is_empty() && store.search("198.51.100.7", 9).unwrap().is_empty());
+        assert!(store.queues.deliveries(9).unwrap().is_empty() && search(&store, "198.51.100.7", 9).is_empty());
         assert!(store.publish_state(&KEY).unwrap().is_none());
     }
     let numbers = store.closed_publishes().unwrap();

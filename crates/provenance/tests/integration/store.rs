@@ -1,6 +1,5 @@
 //! Committed data survives a reopen, erased data is gone, and invalid data is rejected.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
-#![allow(deprecated, reason = "`Store::search` has to keep working")]
 
 use cresset_protocol::ids::{
     AudienceId, GrantSerial, HeaderDigest, HubId, LeafIndex, LogId, NodeHash, ObjectRoot, ObjectUuid, ObjectVersion,
@@ -24,7 +23,7 @@ use cresset_provenance::store::StoreIdentity;
 use cresset_provenance::{ProcessedLeaf, Store, StoreError, StoreOptions};
 use zeroize::Zeroizing;
 
-use crate::support::{CONSORTIUM, HUB, LOG, keys, name, opening, private, public, publish, store};
+use crate::support::{CONSORTIUM, HUB, LOG, keys, name, opening, private, public, publish, search, store};
 
 const MIRROR: LogId = LogId([9; 32]);
 
@@ -202,9 +201,9 @@ fn objects_are_found_opened_and_erased_for_good() {
         let with_object = |n| ProcessedLeaf { object: Some(object(n)), ..ProcessedLeaf::nothing(LOG, LeafIndex(n)) };
         store.receive((0..5).map(with_object).collect()).unwrap();
         assert_eq!(store.objects.payload(&name_of(3)).unwrap().unwrap().as_slice(), b"canary-payload-3");
-        assert_eq!(store.search("198.51.100.", 10).unwrap().len(), 5);
-        assert_eq!(store.search("198.51.100.2", 10).unwrap()[0].1.title, "canary-title-2");
-        assert_eq!(store.search("beacon.example.org", 3).unwrap().len(), 3);
+        assert_eq!(search(&store, "198.51.100.", 10).len(), 5);
+        assert_eq!(search(&store, "198.51.100.2", 10)[0].1.title, "canary-title-2");
+        assert_eq!(search(&store, "beacon.example.org", 3).len(), 3);
         assert_eq!(store.objects.objects_since(UnixSeconds(103), 10).unwrap().len(), 2);
         store.objects.set_status(&name_of(1), ObjectStatus::Held).unwrap();
         assert_eq!(store.objects.object_versions(&ObjectUuid([1; 16])).unwrap()[0].standing, ObjectStatus::Held);
@@ -213,7 +212,7 @@ fn objects_are_found_opened_and_erased_for_good() {
         store.logs.put_evidence(&LOG, TreeSize(2), b"deep").unwrap();
         store.logs.put_evidence(&LOG, TreeSize(3), b"between").unwrap();
         assert_eq!(store.logs.evidence(&LOG).unwrap(), [(TreeSize(2), b"deep".to_vec())]);
-        let standings = store.search("198.51.100.", 10).unwrap().into_iter().map(|(_, record)| record.standing);
+        let standings = search(&store, "198.51.100.", 10).into_iter().map(|(_, record)| record.standing);
         let [admitted, held] = [ObjectStatus::Admitted, ObjectStatus::Held];
         assert_eq!(standings.collect::<Vec<_>>(), [admitted, held, held, held, held]);
         assert_eq!(store.objects.object(&name_of(2)).unwrap().unwrap().standing, held);
@@ -221,7 +220,7 @@ fn objects_are_found_opened_and_erased_for_good() {
         store.objects.erase_object(&name_of(3)).unwrap();
         store.objects.erase_object(&name_of(3)).unwrap();
         assert!(matches!(store.objects.payload(&name_of(3)), Err(StoreError::Erased)));
-        assert_eq!(store.search("198.51.100.3", 10).unwrap().len(), 0);
+        assert_eq!(search(&store, "198.51.100.3", 10).len(), 0);
         assert_eq!(store.objects.object(&name_of(3)).unwrap().unwrap().title, "");
     }
     let store = store(dir.path());
@@ -483,7 +482,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
     assert!(matches!(store.objects.payload(&refs[0]), Err(StoreError::Erased)));
     assert!(store.objects.object(&refs[0]).unwrap().unwrap().title.is_empty());
     assert!([1, 2].iter().all(|at| store.objects.payload(&refs[*at]).unwrap().is_some()));
-    assert_eq!(store.search("192.0.2.7", 9).unwrap().len(), 2);
+    assert_eq!(search(&store, "192.0.2.7", 9).len(), 2);
     assert!(store.keys.audience_key(&MIRROR, &AudienceId([1; 32])).unwrap().is_none());
     assert!(store.keys.audience_key(&LOG, &AudienceId([1; 32])).unwrap().is_some());
     assert!(store.envelopes.envelope(&HeaderDigest([1; 32])).unwrap().is_none());

@@ -164,3 +164,20 @@ pub(crate) fn bound(n: u64) -> Entry {
     entry.header = Some(wire);
     entry
 }
+
+/// The records with an observable that starts with `prefix`, at most `limit`, in the order of those observables.
+pub(crate) fn search(
+    store: &Store,
+    prefix: &str,
+    limit: usize,
+) -> Vec<(String, cresset_provenance::objects::ObjectRecord)> {
+    let mut found = Vec::new();
+    for record in store.objects.objects_from(&cresset_protocol::ids::ObjectUuid([0; 16])) {
+        let record = record.unwrap();
+        let values = record.observables.iter().filter(|value| value.starts_with(prefix));
+        found.extend(values.map(|value| (value.clone(), record.clone())));
+    }
+    found.sort_by(|a, b| a.0.cmp(&b.0));
+    found.truncate(limit);
+    found
+}

@@ -22,8 +22,6 @@ pub use network::AddressRange;
 pub use product::{Product, ProductNotation};
 pub use victims::{UnitVisibility, VictimUnits};
 
-pub use self::{ProductNotation as Notation, UnitVisibility as Exposure}; // former names
-
 const ENTRY_BYTES_MAX: usize = 512;
 /// Maximum characters of an entry quoted in an error.
 const QUOTED_CHARS_MAX: usize = 80;

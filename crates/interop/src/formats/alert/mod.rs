@@ -18,5 +18,3 @@ pub use message::Message;
 pub(crate) use validate::TIME_MAX;
 pub use validate::{FieldError, FieldErrors, LIST_MAX, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
 pub use vocabulary::{AlertKind, MessageKind, SECTORS, Severity, tlp_label};
-
-pub use self::FieldErrors as Invalid; // former name

@@ -13,5 +13,3 @@ pub use key::{ContentKey, without_key};
 pub use manifest::{
     ATTACHMENT_BYTES_MAX, ATTACHMENT_MEDIA_TYPE, AttachmentDescription, AttachmentKind, Manifest, NAME_BYTES_MAX,
 };
-
-pub use self::AttachmentDescription as Description; // former name

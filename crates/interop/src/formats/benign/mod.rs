@@ -32,8 +32,6 @@ pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
 pub use lists::IndexedLists;
 pub use reason::{BenignCategory, BenignReason, BenignRelation};
 
-pub use self::{BenignCategory as Category, BenignReason as Reason, BenignRelation as Relation}; // former names
-
 /// The shortest IPv4 prefix allowed on a block list.
 pub const IPV4_PREFIX_MIN: u8 = 16;
 /// The shortest IPv6 prefix allowed on a block list: the size of one provider's allocation.

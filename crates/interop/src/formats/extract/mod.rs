@@ -31,8 +31,6 @@ pub(crate) use xml::unescaped_attributes;
 use crate::formats::intake::{is_gzip, is_tar};
 use crate::values::parser::ParserJob;
 
-pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
-
 /// Maximum nesting of archives, mail and embedded documents, such as a chart's workbook.
 const EMBEDDING_DEPTH_MAX: usize = 8;
 

@@ -14,10 +14,6 @@ pub use sample::FileSample;
 pub(crate) use sample::is_blank_or_json_or_xml;
 pub use summary::{Amendment, IntakeSummary, StatedLabel};
 
-pub use self::{
-    FileSample as Sample, IntakeContext as Context, IntakeSummary as Summary, NormalisedDocument as Normalised,
-}; // former names
-
 /// A document that is ready for parsing. It may hold several objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NormalisedDocument {

@@ -11,5 +11,3 @@ pub use message::{
     EncodedGroupElement, LIFETIME_S, MATCHABLE_PURPOSE, MatchBody, MatchMessage, MatchRejectionReason, QUERY_SIZES,
     TAGS_MAX, TAGS_MIN, answer_ids,
 };
-
-pub use self::{EncodedGroupElement as Element, MatchBody as Body, MatchRejectionReason as Cause}; // former names

@@ -59,8 +59,6 @@ pub use types::default_category;
 pub(crate) use types::find_known_type_name;
 pub(crate) use wrapper::FOREIGN_JSON;
 
-pub use self::{CorrectedDocument as Corrected, CorrectionError as CorrectError, MispReceiver as Receiver}; // former names
-
 /// Media type of MISP events.
 pub const MISP_MEDIA_TYPE: &str = "application/vnd.misp.event+json";
 

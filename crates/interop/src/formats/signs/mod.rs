@@ -38,8 +38,6 @@ pub(crate) use text::{
 
 use crate::values::labelling::Label;
 
-pub use self::{RestrictionSigns as Signs, SignVerdict as Verdict}; // former names
-
 /// The restriction hints found in a text or field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestrictionSigns {

@@ -57,11 +57,6 @@ pub use crate::formats::stix::well_known::{TlpVersion, is_well_known};
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement, escape_for_display};
 
-pub use self::{
-    ConvertedResults as Converted, InvalidStixObject as Invalid, SharedStixObjects as Shared,
-    StoredDependencies as Stored,
-}; // former names
-
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///
 /// # Errors

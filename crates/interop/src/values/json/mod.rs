@@ -23,7 +23,5 @@ pub use rebuild::{RebuiltMember, each_member, generalised_losses, rebuild};
 pub(crate) use steps::PathStepAllocator;
 pub use units::{DerivedUnit, Step, UnitSpec, cut, is_derived, keys};
 
-pub use self::{DerivedUnit as Derived, JsonErrorKind as JsonFault, RebuiltMember as Member, UnitSpec as Part}; // former names
-
 #[cfg(test)]
 mod tests;

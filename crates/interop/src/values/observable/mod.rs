@@ -53,8 +53,6 @@ pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spelling
 pub(crate) use unit::{parse_typed_value, split_composite};
 pub use web::WebAddress;
 
-pub use self::SearchValue as Sought; // former name
-
 /// Longer input is always treated as plain text.
 const RECOGNISED_BYTES_MAX: usize = 8 << 10;
 

@@ -29,12 +29,6 @@ use crate::log::checkpoint::SignedCheckpoint;
 use gate::{GateVerdict, StartupGate};
 use lanes::{LaneQueues, QueuedAppend};
 
-pub use self::{
-    AppendOutcome as Answer, AppendTicket as Ticket, GateOpenReason as GateOpening, LogWriterInput as Input,
-    LogWriterOutput as Output, PeerHeadReport as PeerView, UnsignedHead as Pending, WriterResumeState as Resume,
-    WriterStep as Step, WriterTime as Moment, WriterTiming as Pace,
-}; // former names
-
 enum FlushStage {
     Idle,
     Persisting(InFlightFlush),

@@ -77,11 +77,6 @@ impl ViewProof {
         self.decode_full_part().is_some()
     }
 
-    /// Whether the payload has a salt for each field, so that the proof grows with the view.
-    pub fn has_explicit_salts(&self) -> bool {
-        matches!(self.entries.first(), Some((REDACTED, _)))
-    }
-
     /// Whether the payload has a form that only readers of wire version 3 know.
     pub fn has_seed_tree(&self) -> bool {
         matches!(self.entries.first(), Some((TREE_FULL | SEEDED, _)))

@@ -43,10 +43,6 @@ use crate::sync::steady::SteadyClock;
 
 pub use self::fork_search::INQUIRY_S;
 pub use self::mirror::FETCH_STALL_S;
-pub use self::{
-    AnnouncementCheck as Examined, GossipVerdict as Verdict, MirrorCommit as Commit, ProtocolViolation as Offence,
-    StoredLogTrees as History, SyncEngine as Engine, SyncEngineInput as Input, SyncEngineOutput as Output,
-}; // former names
 
 /// Heads are compared with each peer at this interval, in seconds.
 pub const HEADS_COMPARE_S: u64 = 60;

@@ -18,7 +18,6 @@ use crate::pkcs11::profile::DeviceProfile;
 use crate::settings::{Pkcs11Config, TokenSelector};
 
 pub use self::check::{TokenCheck, TokenCheckStatus};
-pub use self::{TokenCheck as Check, TokenCheckStatus as Verdict, TokenDiagnostics as Examination}; // former names
 
 /// A token under examination.
 pub struct TokenDiagnostics {

@@ -25,8 +25,6 @@ use events::for_each_event;
 use fields::{NormaliseScope, Normaliser};
 use splice::EditCollector;
 
-pub use self::NormalisedDocument as Normalised; // former name
-
 /// Counts the events of a decoded file without changing it.
 ///
 /// # Errors

@@ -107,14 +107,6 @@ pub use taxonomy::{Taxonomy, TaxonomyError};
 pub use terms::CriteriaError;
 pub use tree::{Element, ElementKind};
 
-pub use self::{
-    AnnotationTarget as Target, CsvColumns as Table, ElementAddition as Addition, ElementEdit as Edit,
-    EventHistory as History, EventOutline as Outline, EventPortions as Portions, IndexFeature as Feature,
-    IndexSelection as Selection, MergeContext as Stamp, MergedEvent as Merged, PackedServedEvent as PackedShown,
-    RestSearchScope as Scope, ResultOrder as Order, SearchCriteria as Criteria, SightingReportSubject as Sighted,
-    UpdateSender as Sender,
-}; // former names
-
 /// An organisation as MISP shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Organisation {
@@ -134,10 +126,6 @@ pub struct ServerContext<'a> {
     /// When the event was stored on this server.
     pub published: UnixSeconds,
 }
-
-/// Former name of [`ServerContext`].
-#[deprecated = "use `ServerContext`"]
-pub type Shelf<'a> = ServerContext<'a>;
 
 impl ServedEvent {
     fn from_document(

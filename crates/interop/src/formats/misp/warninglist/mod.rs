@@ -20,7 +20,6 @@ use entries::EntryMatcher;
 use error::ENTRIES_MAX;
 use value::ValueForms;
 
-pub use self::WarningListMatch as Listed; // former name
 pub use entries::ListKind;
 pub use error::{LIST_BYTES_MAX, WarningListError};
 

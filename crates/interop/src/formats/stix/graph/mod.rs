@@ -36,11 +36,6 @@ use super::lattice::with_normalised_destroy_by;
 use super::stated_pap::unit_marks_pap_amber;
 use crate::values::json::keys;
 
-pub use self::{
-    BundleIdentity as Identity, IndexedMarkingClass as Class, LinkVariant as Variant, MarkingChange as Change,
-    MarkingContext as Context, StoredObjectTrust as Standing,
-}; // former names
-
 /// How a document's markings changed when it was re-marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MarkingChange {
