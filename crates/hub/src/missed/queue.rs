@@ -9,8 +9,10 @@ use crate::catalog::Change;
 use crate::publish::supersede::outdated_hubs::HubsBehind;
 use crate::publish::{PublishError, Publisher};
 
-/// Names of the rows: this prefix, the hub, a slash and the object's UUID.
-const ROWS: &str = "missed/";
+/// Names of the rows: a prefix, the hub, a slash and the object's UUID. This hub sends these by itself.
+pub(super) const QUEUED: &str = "missed/";
+/// Only an operator may send these.
+pub(super) const UNSENT: &str = "missed/unsent/";
 
 /// The hubs that are owed an update of one object.
 pub(super) struct OwedUpdate {
@@ -37,15 +39,17 @@ pub(super) fn find_owed_updates(publisher: &Publisher, changes: &[Change]) -> Re
 
 /// Brings the rows of one hub in line with `updates`.
 pub(super) fn sync_hub_update_queue(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
-    // Most hubs have no rows, which spares a bulk import one look-up for each object.
-    let has_rows = !updates.is_empty() && !load_page(store, hub, 1)?.is_empty();
-
     let mut changes = Vec::new();
-    for update in updates {
-        if update.hubs.contains(hub) {
-            changes.push((missed_update_row_key(hub, &update.uuid), Some(Vec::new())));
-        } else if has_rows && store.cursors.cursor(&missed_update_row_key(hub, &update.uuid))?.is_some() {
-            changes.push((missed_update_row_key(hub, &update.uuid), None));
+    for rows in [QUEUED, UNSENT] {
+        // Most hubs have no rows, which spares a bulk import one look-up for each object.
+        let has_rows = !updates.is_empty() && !load_page(store, rows, hub, 1)?.is_empty();
+
+        for update in updates {
+            if rows == QUEUED && update.hubs.contains(hub) {
+                changes.push((row_key(rows, hub, &update.uuid), Some(Vec::new())));
+            } else if has_rows && store.cursors.cursor(&row_key(rows, hub, &update.uuid))?.is_some() {
+                changes.push((row_key(rows, hub, &update.uuid), None));
+            }
         }
     }
 
@@ -55,17 +59,30 @@ pub(super) fn sync_hub_update_queue(store: &Store, hub: &HubId, updates: &[OwedU
     Ok(())
 }
 
-/// Takes objects out of a hub's queue.
-pub(super) fn remove(store: &Store, hub: &HubId, objects: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
-    store.cursors.change_cursors(objects.iter().map(|uuid| (missed_update_row_key(hub, uuid), None)))
+/// Takes objects out of a hub's queue, and notes those that it still lacks.
+pub(super) fn finish(publisher: &Publisher, hub: &HubId, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+    let engine = publisher.policy().current_engine();
+    let mut changes = Vec::new();
+    for uuid in objects {
+        changes.push((row_key(QUEUED, hub, uuid), None));
+        if HubsBehind::find(publisher, uuid)?.is_some_and(|behind| behind.find_skipped_hubs(&engine).contains(hub)) {
+            changes.push((row_key(UNSENT, hub, uuid), Some(Vec::new())));
+        }
+    }
+    Ok(publisher.store().cursors.change_cursors(changes)?)
 }
 
-/// The first `limit` objects of a hub's queue.
-pub(super) fn load_page(store: &Store, hub: &HubId, limit: usize) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let rows = store.cursors.cursors_from(&format!("{ROWS}{hub}/"), "", limit)?;
+/// The first `limit` objects of a hub's rows.
+pub(super) fn load_page(
+    store: &Store,
+    rows: &str,
+    hub: &HubId,
+    limit: usize,
+) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let rows = store.cursors.cursors_from(&format!("{rows}{hub}/"), "", limit)?;
     Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::parse_hyphenated(name).ok()).collect())
 }
 
-fn missed_update_row_key(hub: &HubId, uuid: &ObjectUuid) -> String {
-    format!("{ROWS}{hub}/{}", uuid.hyphenated())
+fn row_key(rows: &str, hub: &HubId, uuid: &ObjectUuid) -> String {
+    format!("{rows}{hub}/{}", uuid.hyphenated())
 }

@@ -31,6 +31,8 @@ crate::states! {
         Waiting = "waiting",
         /// They are being released.
         Sending = "sending",
+        /// They need a person: they have TLP:RED parts or a second person, or the policy has changed.
+        Unsent = "unsent",
     }
 }
 
@@ -43,10 +45,15 @@ impl fmt::Display for MissedUpdates {
         };
         let next = match self.state {
             MissedUpdatesState::Waiting => "this hub sends them by itself as soon as it may release to that hub again",
+            MissedUpdatesState::Unsent => "this hub may not send them by itself; publish them again, or withdraw them",
             MissedUpdatesState::Sending => {
                 "this hub now sends the current version of each, or a notice that it is superseded"
             }
         };
-        write!(f, "{} {} has missed updates of {objects}; {next}", self.country, self.domain)
+        write!(f, "{} {} has missed updates of {objects}; {next}", self.country, self.domain)?;
+        if self.state == MissedUpdatesState::Unsent {
+            write!(f, ", beginning with {}", self.objects.join(", "))?;
+        }
+        Ok(())
     }
 }

@@ -59,7 +59,12 @@ impl MissedUpdateService {
         let snapshot = publisher.membership().snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let objects = self.list_owed_objects(&hub.id, &unseen)?;
+            let mut objects = self.list_owed_objects(&hub.id, &unseen)?;
+            let mut state = self.determine_sending_state(&hub.id);
+            if objects.is_empty() {
+                objects = queue::load_page(publisher.store(), queue::UNSENT, &hub.id, COUNTED_MAX)?;
+                state = MissedUpdatesState::Unsent;
+            }
             if objects.is_empty() {
                 continue;
             }
@@ -69,7 +74,7 @@ impl MissedUpdateService {
                 domain: hub.domain.clone(),
                 count: objects.len().min(COUNTED_MAX),
                 objects: objects.iter().take(NAMED_MAX).map(ObjectUuid::hyphenated).collect(),
-                state: self.determine_sending_state(&hub.id),
+                state,
             });
         }
         Ok(report)
@@ -77,7 +82,7 @@ impl MissedUpdateService {
 
     /// The objects in a hub's queue, corrected by the updates that the queue has not seen.
     fn list_owed_objects(&self, hub: &HubId, unseen: &[OwedUpdate]) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        let mut objects = queue::load_page(self.publisher.store(), hub, COUNTED_MAX)?;
+        let mut objects = queue::load_page(self.publisher.store(), queue::QUEUED, hub, COUNTED_MAX)?;
         for update in unseen {
             if update.hubs.contains(hub) {
                 objects.insert(update.uuid);
@@ -92,7 +97,9 @@ impl MissedUpdateService {
     pub fn refresh_report_sending_states(&self, report: &mut [MissedUpdates]) {
         let snapshot = self.publisher.membership().snapshot();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            if let Some(missed) = report.iter_mut().find(|missed| missed.domain == hub.domain) {
+            if let Some(missed) = report.iter_mut().find(|missed| missed.domain == hub.domain)
+                && missed.state != MissedUpdatesState::Unsent
+            {
                 missed.state = self.determine_sending_state(&hub.id);
             }
         }
@@ -164,7 +171,7 @@ impl MissedUpdateService {
     /// Works off the start of a hub's queue, and returns whether there was anything.
     fn send_next_missed_updates(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
-        let objects = queue::load_page(publisher.store(), hub, STEP_OBJECTS)?;
+        let objects = queue::load_page(publisher.store(), queue::QUEUED, hub, STEP_OBJECTS)?;
         if objects.is_empty() {
             return Ok(false);
         }
@@ -176,7 +183,7 @@ impl MissedUpdateService {
         resend::send_notices_or_schedule_supersession(publisher, &objects)?;
 
         self.catch_up_and_check_ready(snapshot)?;
-        queue::remove(publisher.store(), hub, &objects)?;
+        queue::finish(publisher, hub, &objects)?;
         Ok(true)
     }
 

@@ -5,7 +5,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::sync::envelope_queue::EnvelopeQueue;
 use cresset_tasks::block_in_place;
 
-use super::MissedUpdatesState::{self, Waiting};
+use super::MissedUpdatesState::{self, Unsent, Waiting};
 use crate::ingest;
 use crate::log::two_person::OperatorApproval;
 use crate::policy::national::{self, NationalPolicyProposal};
@@ -112,7 +112,7 @@ async fn an_unblocked_hub_gets_only_the_new_objects_that_were_meant_for_it() {
     assert_eq!(served(at, &ee, id(1)), None);
 
     unblock(at, ee.log.me);
-    assert_eq!(settle(at), []);
+    assert_eq!(settle(at), [("EE".into(), 1, Unsent)]);
     assert_eq!([1, 2, 3, 4, 5].map(|number| served(at, &ee, id(number))), [Some(200), Some(100), None, None, None]);
 }
 
@@ -130,11 +130,12 @@ async fn a_missed_red_version_waits_until_it_is_published_again() {
     };
 
     unblock(at, ee.log.me);
-    assert_eq!(settle(at), []);
+    assert_eq!(settle(at), [("EE".into(), 1, Unsent)]);
     assert!(is_behind());
 
     publish(at, 1, 101, "tlp:red", Some("EE,LU")).await;
     assert!(!is_behind());
+    assert_eq!(settle(at), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,7 +184,7 @@ async fn catching_up_gives_no_other_hub_what_was_withheld_from_it() {
 
     adopt(at, &not_to_lu.replace("LU", "PT"));
     unblock(at, ee.log.me);
-    assert_eq!(settle(at), []);
+    assert_eq!(settle(at), [("EE".into(), 1, Unsent)]);
     assert_eq!([served(at, &ee, id(1)), served(at, &lu, id(1))], [Some(199), None]);
 }
 

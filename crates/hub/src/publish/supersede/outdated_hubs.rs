@@ -75,7 +75,7 @@ impl HubsBehind {
     }
 
     /// The hubs that lack the newest version only because they were blocked or suspended.
-    pub(in crate::publish) fn find_skipped_hubs(&self, engine: &Engine) -> BTreeSet<HubId> {
+    pub(crate) fn find_skipped_hubs(&self, engine: &Engine) -> BTreeSet<HubId> {
         if self.newest.standing != ObjectStatus::Own {
             return BTreeSet::new();
         }
