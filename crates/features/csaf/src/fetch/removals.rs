@@ -6,7 +6,7 @@
 use cresset_gateway::connector::is_mass_loss;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, SECONDS_PER_DAY};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
@@ -25,6 +25,8 @@ const CHECKS_MAX: usize = 1_000;
 struct Location {
     list: String,
     file: String,
+    /// The file is not asked for before this time, because it was still there although no list names it.
+    next_check: u64,
 }
 
 /// A shared advisory that the provider no longer lists.
@@ -32,12 +34,16 @@ struct UnlistedAdvisory {
     uuid: ObjectUuid,
     version: ObjectVersion,
     file: Url,
+    list: String,
 }
 
 impl CsafFetcher {
     pub(super) fn save_location(&self, uuid: &ObjectUuid, file: &ListedAdvisory) -> Result<()> {
-        let location = Location { list: file.list.clone(), file: file.url.to_string() };
-        let row = serde_json::to_vec(&location).map_err(|error| FetchError::Invalid(error.to_string()))?;
+        self.store_location(uuid, &Location { list: file.list.clone(), file: file.url.to_string(), next_check: 0 })
+    }
+
+    fn store_location(&self, uuid: &ObjectUuid, location: &Location) -> Result<()> {
+        let row = serde_json::to_vec(location).map_err(|error| FetchError::Invalid(error.to_string()))?;
         Ok(self.locations.set(&uuid.hyphenated(), &row)?)
     }
 
@@ -54,7 +60,11 @@ impl CsafFetcher {
                 // Object stores return 403 for a missing file. Access is not lost, because its list was readable.
                 Err(FetchError::Status { status: 403 | 404 | 410, .. }) => removed.push(advisory),
                 Err(error) if error.is_throttled() || error.is_outage() => return Err(error),
-                _ => {}
+                _ => {
+                    let next_check = self.hub.now().0 + SECONDS_PER_DAY;
+                    let location = Location { list: advisory.list, file: advisory.file.into(), next_check };
+                    cresset_tasks::block_in_place(|| self.store_location(&advisory.uuid, &location))?;
+                }
             }
         }
 
@@ -74,16 +84,19 @@ impl CsafFetcher {
         let mut unlisted = Vec::new();
         for (name, row) in self.locations.read_range("", "", usize::MAX)? {
             let Ok(uuid) = ObjectUuid::parse_hyphenated(&name) else { continue };
-            let Ok(Location { list, file }) = serde_json::from_slice(&row) else { continue };
+            let Ok(Location { list, file, next_check }) = serde_json::from_slice(&row) else { continue };
             let Ok(file) = Url::parse(&file) else { continue };
             if !inventory.complete_lists.contains(&list) || inventory.file_names.contains(extract_file_name(&file)) {
+                continue;
+            }
+            if self.hub.now().0 < next_check {
                 continue;
             }
 
             // One on hold is found again once it is released. An operator's own revision is not the provider's to remove.
             let Some(newest) = self.publisher.list_known_versions(&uuid)?.pop() else { continue };
             if newest.is_live_local() && self.state.get(&revision_row(&uuid, newest.version()))?.is_some() {
-                unlisted.push(UnlistedAdvisory { uuid, version: newest.version(), file });
+                unlisted.push(UnlistedAdvisory { uuid, version: newest.version(), file, list });
             }
             if unlisted.len() == CHECKS_MAX {
                 break;
