@@ -16,11 +16,10 @@ pub(super) fn check_content_allows_label(manifest: &Manifest, beginning: &[u8]) 
             .with_hint("add it with the label that it states, or take the restricted part out"));
     }
 
-    // Imagery and captures are never text, and a part of a file cannot be reviewed.
-    if signs.has_unread_file || manifest.size > beginning.len() as u64 {
-        return Ok(());
-    }
-    if signs.holds(Some(manifest.tlp)) || signs.victim || signs.pap == Some(Pap::Red) {
+    // Every capture has something that cannot be read, and a part of a file cannot be reviewed.
+    let is_unclear = !signs.has_unread_file && signs.holds(Some(manifest.tlp));
+    let is_whole = manifest.size <= beginning.len() as u64;
+    if signs.pap == Some(Pap::Red) || (is_whole && (is_unclear || signs.victim)) {
         return Err(ServiceError::usage_error(
             "the file has words that may restrict sharing, or seems to name a victim",
         )
