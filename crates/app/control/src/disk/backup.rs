@@ -104,8 +104,11 @@ fn write_and_check_backup(
     shortcomings.extend(describe_escrow_problem(data_dir, &directory.join(name), now));
     shortcomings.extend(describe_roster_archive_problem(data_dir, now));
 
-    // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
-    let attachment_copy = attachment_copy?;
+    // The rest of the backup is worth keeping even if the attachments do not fit.
+    shortcomings.extend(
+        attachment_copy.as_ref().err().map(|error| format!("attachments are missing: {}", error.problem().one_line())),
+    );
+    let attachment_copy = attachment_copy.unwrap_or_default();
 
     // Only a backup that was read back counts as good, and may replace older ones.
     let check = verify_backup(directory, name);

@@ -1,5 +1,6 @@
 //! Keeps the journal's copies in the backup directories current, so that they survive the loss of the data directory.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +21,9 @@ use crate::state::folder::{create_private_directory, make_io_error_mapper};
 const LOOK_PERIOD: Duration = Duration::from_millis(500);
 /// How long a change waits for its copies. A restriction must not wait for a file server that is down.
 const COPY_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Only the directories with the newest backups get each change. A script may use a new one every day.
+const DIRECTORIES_MAX: usize = 8;
 
 /// Held while a copy is written, because a backup could replace an entry by an older one.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -103,13 +107,17 @@ impl MirrorThread {
     /// Copies the pending entries to every directory. With a time, also renews the stamps.
     fn update_copies(&mut self, renewal: Option<UnixSeconds>) {
         let mut work = self.work.lock();
-        let directories = work.directories.clone();
+        let mut directories = work.directories.clone();
         let entry_ids = Vec::from_iter(std::mem::take(&mut work.entry_ids));
         drop(work);
 
         if directories.is_empty() {
             return;
         }
+
+        // The stamps of the others grow old, so a restore from one of those waits for an operator.
+        directories.sort_by_cached_key(|path| Reverse(std::fs::metadata(path).and_then(|found| found.modified()).ok()));
+        directories.truncate(DIRECTORIES_MAX);
 
         self.stamped = renewal.or(self.stamped);
         let _turn = ONE_AT_A_TIME.lock();
