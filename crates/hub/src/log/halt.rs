@@ -5,6 +5,7 @@ use cresset_protocol::membership::roster::HubStatus;
 use thiserror::Error;
 
 use super::LocalLog;
+use crate::state::journal::horizon::load_horizon;
 
 /// Why this hub must not release anything.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -49,6 +50,13 @@ impl Diagnostic for ReleaseHaltReason {
 }
 
 impl LocalLog {
+    /// Whether a restore may have revived an account or lifted a quarantine. Only the log, once it is back from the
+    /// peers, shows that a restored journal is current; if it is not, an operator must confirm.
+    pub fn is_restore_unconfirmed(&self) -> bool {
+        let is_unchecked = !self.writer.status().gate_open && load_horizon(self.data_dir.fence_dir()).is_some();
+        is_unchecked || self.membership.snapshot().is_restore_unconfirmed
+    }
+
     /// Whether content may leave this hub now.
     pub fn check_release_allowed(&self) -> Result<(), ReleaseHaltReason> {
         let snapshot = self.membership.snapshot();

@@ -1,6 +1,6 @@
 //! What gateways know about the hub that they run in.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use cresset_hub::activity::ActivityLog;
 use cresset_hub::log::LocalLog;
@@ -18,11 +18,13 @@ pub struct HubInfo {
     confirmed_clock: Arc<ConfirmedClock>,
     membership: Arc<Membership>,
     activity: Arc<ActivityLog>,
+    /// Weak, because the log keeps the database open.
+    log: Weak<LocalLog>,
 }
 
 impl HubInfo {
     /// Describes the hub that writes this log.
-    pub fn new(log: &LocalLog) -> Self {
+    pub fn new(log: &Arc<LocalLog>) -> Self {
         Self {
             id: log.me,
             origin: log.origin.to_string(),
@@ -30,6 +32,7 @@ impl HubInfo {
             confirmed_clock: log.confirmed_clock.clone(),
             membership: log.membership.clone(),
             activity: log.activity.clone(),
+            log: Arc::downgrade(log),
         }
     }
 
@@ -56,6 +59,11 @@ impl HubInfo {
     /// The roster and the sharing groups.
     pub fn membership(&self) -> Arc<MembershipSnapshot> {
         self.membership.snapshot()
+    }
+
+    /// Whether accounts and connectors [wait after a restore](LocalLog::is_restore_unconfirmed).
+    pub fn is_restore_unconfirmed(&self) -> bool {
+        self.log.upgrade().is_some_and(|log| log.is_restore_unconfirmed())
     }
 
     /// Country and domain of a hub in the roster.

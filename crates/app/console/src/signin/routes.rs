@@ -75,7 +75,7 @@ async fn show_link_confirmation(State(state): State<Arc<SignInState>>, query: Fo
         Some((account, _)) => {
             render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.build_sign_in_page() })
         }
-        None if state.site.context.hub.membership().is_restore_unconfirmed => state.render_refusal(ACCOUNTS_WAIT),
+        None if state.site.context.hub.is_restore_unconfirmed() => state.render_refusal(ACCOUNTS_WAIT),
         None => state.render_refusal(USED_LINK),
     }
 }
@@ -181,7 +181,7 @@ impl SignInState {
     }
 
     async fn start_session(&self, account: Arc<Account>, sign_in: SignIn, next: &str) -> PageResult {
-        if self.site.context.hub.membership().is_restore_unconfirmed {
+        if self.site.context.hub.is_restore_unconfirmed() {
             return self.render_refusal(ACCOUNTS_WAIT);
         }
         if Role::from_account(&account).is_none() {

@@ -40,5 +40,4 @@ pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, A
 pub(crate) use types::{AccountPage, DelegatedAccountRequest, KeyRequest};
 
 /// What every account is told while a restore may have revived disabled ones.
-pub const ACCOUNTS_WAIT: &str =
-    "The hub was restored from a backup, and accepts no account until its operator has checked them. Try again later.";
+pub const ACCOUNTS_WAIT: &str = "The hub was restored from a backup, and accepts no account until its peers or its operator have confirmed that. Try again later.";

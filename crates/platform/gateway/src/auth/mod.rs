@@ -120,7 +120,7 @@ impl Authenticator {
             return Err(self.count_failure_and_reject(info, identified.err()));
         };
 
-        if self.hub.membership().is_restore_unconfirmed {
+        if self.hub.is_restore_unconfirmed() {
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, ACCOUNTS_WAIT));
         }
         if !self.requests.try_acquire(&identity.account.id) {

@@ -21,6 +21,8 @@ pub struct ConnectorHandle(Arc<ConnectorHandleInner>);
 
 struct ConnectorHandleInner {
     clock: Clock,
+    /// `None` in tests of the schedule.
+    hub: Option<HubInfo>,
     is_manual: bool,
     state: Mutex<ConnectorRunState>,
     /// Held during a step or a command.
@@ -47,18 +49,29 @@ impl ConnectorHandle {
     ) -> Self {
         let status =
             TargetStatus { kind: kind.to_owned(), name: name.to_owned(), direction, ..TargetStatus::default() };
-        Self::with_clock(hub.clock.clone(), status, schedule)
+        Self::with_clock(hub.clock.clone(), Some(hub.clone()), status, schedule)
     }
 
-    pub(super) fn with_clock(clock: Clock, status: TargetStatus, schedule: ConnectorSchedule) -> Self {
+    pub(super) fn with_clock(
+        clock: Clock,
+        hub: Option<HubInfo>,
+        status: TargetStatus,
+        schedule: ConnectorSchedule,
+    ) -> Self {
         let timer = ConnectorTimer::new(schedule, Instant::now());
         Self(Arc::new(ConnectorHandleInner {
             clock,
+            hub,
             is_manual: schedule.is_manual(),
             state: Mutex::new(ConnectorRunState { timer, status, problem: None }),
             step_lock: AsyncMutex::new(()),
             rescheduled: Notify::new(),
         }))
+    }
+
+    /// A restore may have revived the connector's account, or values that were in quarantine.
+    pub(super) fn must_wait_after_restore(&self) -> bool {
+        self.0.hub.as_ref().is_some_and(HubInfo::is_restore_unconfirmed)
     }
 
     /// The connector's status, with the last attempt's error or else the one from [`Self::set_item_problem`].

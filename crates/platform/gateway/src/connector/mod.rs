@@ -73,6 +73,10 @@ pub async fn run_connectors_until_stopped<C: Connector>(
 /// Runs a connector's steps whenever they are due, until its task is aborted.
 async fn run_steps<C: Connector>(handle: ConnectorHandle, mut connector: C) {
     loop {
+        while handle.must_wait_after_restore() {
+            tokio::time::sleep(BACKLOG_INTERVAL).await;
+        }
+
         let step_guard = handle.lock_step().await;
         if let Some(trigger) = handle.take_trigger() {
             // A panic on one peer's data must neither stop the hub nor end this connector unnoticed.

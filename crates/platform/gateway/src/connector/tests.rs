@@ -104,6 +104,7 @@ fn retry_after_is_read_as_seconds_or_date_and_limited() {
 fn handle(every: u64) -> ConnectorHandle {
     ConnectorHandle::with_clock(
         Arc::new(|| UnixSeconds(1_000)),
+        None,
         TargetStatus::default(),
         ConnectorSchedule::from_interval_s(every),
     )
@@ -164,4 +165,25 @@ async fn commands_count_in_the_health_and_a_problem_outlasts_a_success() {
     assert_eq!(handle.status().error, Some(Problem::new("refused")));
     assert_eq!(handle.run_operator_command(async { Ok(7) }).await, Ok(7));
     assert_eq!((handle.status().error, handle.last_failure()), (Some(Problem::new("one item is rejected")), None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_step_runs_until_a_restore_is_confirmed() {
+    let hub = cresset_hub::startup::fixture::TestHub::start(|_| ()).await;
+    let log = &hub.services.log;
+    let set_wait =
+        |at| log.membership.update_restrictions(log.now(), |orders| orders.unconfirmed_restore = at).unwrap();
+    set_wait(Some(log.now()));
+
+    let info = crate::HubInfo::new(log);
+    let direction = crate::targets::ConnectorDirection::Push;
+    let handle = ConnectorHandle::new(&info, "siem", "soc", direction, ConnectorSchedule::from_interval_s(1));
+    let (seen, mut steps) = mpsc::unbounded_channel();
+    let connector = Scripted { handle: handle.clone(), script: Vec::new().into_iter(), seen };
+    let stop = tokio_util::sync::CancellationToken::new();
+    cresset_tasks::spawn(run_connectors_until_stopped(vec![(handle, connector)], stop));
+    assert!(tokio::time::timeout(std::time::Duration::from_millis(1_500), steps.recv()).await.is_err());
+
+    set_wait(None);
+    assert!(steps.recv().await.is_some());
 }

@@ -215,7 +215,7 @@ impl Sessions {
         let entry =
             serde_json::from_slice::<StoredSession>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
         let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();
-        let is_allowed = account.is_enabled() && !self.hub.membership().is_restore_unconfirmed;
+        let is_allowed = account.is_enabled() && !self.hub.is_restore_unconfirmed();
         is_allowed.then_some((account, entry.sign_in))
     }
 }
