@@ -5,14 +5,12 @@
 use std::net::IpAddr;
 
 use cresset_protocol::object::marking::Tlp;
-use cresset_protocol::object::schema::{MispSchema, Schema};
-use cresset_protocol::object::view::VerifiedView;
+use cresset_protocol::object::schema::MispSchema;
 use ipnet::IpNet;
 
 use crate::formats::benign::Guard;
-use crate::formats::indicator::{Indicator, extract_observables, indicators};
-use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, build_rules_for_value, can_build_rules};
-use crate::formats::misp::warninglist::WarningLists;
+use crate::formats::indicator::{Indicator, extract_observables};
+use crate::formats::misp::server::{RULE_VALUE_TYPES, build_rules_for_value, can_build_rules};
 use crate::values::labelling::choose_tlp_to_write;
 use crate::values::observable::{DomainName, Observable, plain_value};
 
@@ -33,19 +31,6 @@ pub enum BlockListSyntax {
 
 /// The kinds of value by which a list can be filtered.
 pub const KINDS: [&str; 7] = ["ip", "domain", "url", "email", "md5", "sha1", "sha256"];
-
-/// What one value adds to a list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BlockListEntry {
-    /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
-    pub kind: &'static str,
-    /// The TLP, made stricter if the value has other recipient limits, which a list cannot express.
-    pub tlp: Tlp,
-    /// When it expires, in POSIX seconds.
-    pub valid_until: Option<u64>,
-    /// The value's lines in the block list; `None` if the value is on a warning list or must not be blocked.
-    pub lines: Option<Box<str>>,
-}
 
 /// A value of an indicator, from which its lines in every syntax can be written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,36 +211,6 @@ impl BlockListSyntax {
             Self::Suricata => format!("# {tlp}\n"),
         }
     }
-
-    /// The entries for an object's detection indicators, without the built-in benign lists and scores that a hub applies.
-    pub fn entries(self, schema: &dyn Schema, view: &VerifiedView, warnings: &WarningLists) -> Vec<BlockListEntry> {
-        let mut entries = Vec::new();
-        for indicator in indicators(schema, view).filter(|indicator| indicator.to_detect) {
-            let is_harmless = is_false_positive(&indicator, warnings);
-            let tlp = listed_tlp(&indicator);
-            let valid_until = indicator.valid_until;
-            for (kind, lines) in self.render_lines(&indicator) {
-                entries.push(BlockListEntry { kind, tlp, valid_until, lines: (!is_harmless).then(|| lines.into()) });
-            }
-        }
-        entries
-    }
-
-    fn render_lines(self, indicator: &Indicator) -> Vec<(&'static str, String)> {
-        let written = |BlockListValue { text, pattern, form }: BlockListValue| {
-            let mut lines = String::new();
-            self.write(form, &text, &pattern, &mut lines);
-            (!lines.is_empty()).then(|| (form.kind(), lines))
-        };
-        values(indicator).into_iter().filter_map(written).collect()
-    }
-}
-
-/// Whether machines must not act on an indicator: it is a local address, a very wide network, or on a warning list.
-pub fn is_false_positive(indicator: &Indicator, warnings: &WarningLists) -> bool {
-    indicator.observables.iter().any(is_reserved_or_too_wide)
-        || indicator.wildcard_domain().is_some_and(|domain| !warnings.find("domain", domain.as_str()).is_empty())
-        || !warnings.find(&indicator.type_name, &indicator.value).is_empty()
 }
 
 /// The TLP of an indicator in a list, made stricter if it has other recipient limits, which a list cannot express.
@@ -278,21 +233,6 @@ fn classify_list_value(value: &Observable) -> Option<&'static str> {
         Observable::Mailbox(_) => "email",
         Observable::Digest(digest) => KINDS.into_iter().find(|kind| *kind == digest.misp_type())?,
         _ => return None,
-    })
-}
-
-/// Whether the value is a local or reserved address, or a very wide network.
-fn is_reserved_or_too_wide(value: &Observable) -> bool {
-    strip_port(value).to_network().is_some_and(|network| match network.network() {
-        IpAddr::V4(first) => {
-            let is_local =
-                first.is_private() || first.is_link_local() || matches!(first.octets(), [0 | 127 | 224.., ..]);
-            is_local || network.prefix_len() < RULES_PREFIX_MIN.0
-        }
-        // Only 2000::/3 is public.
-        IpAddr::V6(first) => {
-            !matches!(first.segments(), [0x2000..0x4000, ..]) || network.prefix_len() < RULES_PREFIX_MIN.1
-        }
     })
 }
 
@@ -325,8 +265,9 @@ mod tests {
 
     use super::*;
     use crate::Format;
+    use crate::formats::indicator::indicators;
     use crate::formats::misp::MispFormat;
-    use crate::formats::misp::warninglist::WarningList;
+    use cresset_protocol::object::view::VerifiedView;
 
     fn written(syntax: BlockListSyntax, type_name: &str, value: &str) -> String {
         let event = json!({ "Event": {
@@ -335,10 +276,12 @@ mod tests {
         }});
         let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
         let view = VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new([3; 32])).unwrap();
-        let resolvers =
-            json!({ "name": "resolvers", "version": 1, "description": "", "type": "cidr", "list": ["9.9.9.9"] });
-        let warnings = WarningLists::new(vec![WarningList::parse(resolvers.to_string().as_bytes()).unwrap()]);
-        syntax.entries(&MispSchema, &view, &warnings).into_iter().filter_map(|entry| entry.lines).collect()
+
+        let mut lines = String::new();
+        for value in indicators(&MispSchema, &view).flat_map(|indicator| values(&indicator)) {
+            syntax.write(value.form, &value.text, &value.pattern, &mut lines);
+        }
+        lines
     }
 
     #[test]
@@ -419,13 +362,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_blocks_local_addresses_wide_networks_or_warned_values() {
+    fn nothing_blocks_local_addresses_wide_networks_or_public_resolvers() {
         for value in
             ["127.0.0.1", "10.1.2.3", "0.0.0.0/0", "128.0.0.0/1", "255.255.255.255", "::1", "fe80::1", "9.9.9.9"]
         {
-            for syntax in [BlockListSyntax::Text, BlockListSyntax::Rpz, BlockListSyntax::Suricata] {
-                assert_eq!(written(syntax, "ip-dst", value), "", "{syntax:?} {value}");
-            }
+            let listed = to_list_value(&Observable::read(value), "ip-dst").unwrap();
+            assert!(listed.form.is_benign(&listed.text, &Guard::default()), "{value}");
         }
     }
 

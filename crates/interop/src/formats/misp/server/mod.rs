@@ -100,7 +100,7 @@ pub use revision::{Revision, stated_version};
 pub use served_event::ServedEvent;
 pub use sighting::{ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, pushed_sightings};
 pub use split::{EventMember, SplitEvent, join_event, member_of};
-pub(crate) use suricata::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, build_rules_for_value, can_build_rules};
+pub(crate) use suricata::{RULE_VALUE_TYPES, build_rules_for_value, can_build_rules};
 pub use suricata::{RULES_HEADING, suricata_rules};
 pub use table::CsvColumns;
 pub use taxonomy::{Taxonomy, TaxonomyError};

@@ -181,7 +181,7 @@ fn build_incoming_signature(value: &str, port: &str) -> Option<RuleSignature> {
 }
 
 /// The shortest IPv4 and IPv6 prefixes that get rules. Wider networks would match too many unrelated hosts.
-pub(crate) const RULES_PREFIX_MIN: (u8, u8) = (8, 16);
+const RULES_PREFIX_MIN: (u8, u8) = (8, 16);
 
 fn normalise_network(value: &str) -> Option<String> {
     let (address, prefix) = value.split_once('/').map_or((value, None), |(address, prefix)| (address, Some(prefix)));
