@@ -201,6 +201,11 @@ impl Submission {
             return Ok(false);
         }
 
+        // An empty edition discloses no value, and must end those of the last.
+        if self.edition.values.is_empty() {
+            return Ok(false);
+        }
+
         // The hold covers the labels of all rows, so compare the edition without it.
         let plans = parse_and_plan(service, &without_hold_for_text(&request.native.bytes()), parameters)?;
         let comparison = self.compare(service, &plans, self.last.open(service)?)?;
