@@ -383,9 +383,9 @@ mod tests {
 
     const KEY: &[u8] = b"-----BEGIN PRIVATE KEY-----\ncanary\n-----END PRIVATE KEY-----\n";
 
-    fn back_up_at(hub: &TestHub, directory: &Path, time: u64) -> Result<BackupResponse, StoreError> {
+    fn back_up_at(hub: &TestHub, directory: &Path, time: UnixSeconds) -> Result<BackupResponse, StoreError> {
         let attachments = hub.config.data_dir.join("attachments");
-        back_up(&hub.services.store, &hub.services.log.data_dir, &attachments, directory, UnixSeconds(time), None)
+        back_up(&hub.services.store, &hub.services.log.data_dir, &attachments, directory, time, None)
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -401,7 +401,7 @@ mod tests {
         assert_eq!(folder.read_and_migrate_secret("key.pem", KEY.len()).unwrap().unwrap(), KEY);
 
         let backups = tempfile::tempdir().unwrap();
-        let made = back_up_at(&hub, backups.path(), 1).unwrap();
+        let made = back_up_at(&hub, backups.path(), hub.services.log.now()).unwrap();
         assert!(!made.faulty, "{:?}", made.warnings);
         for path in cresset_test_support::files_under(backups.path()) {
             assert!(!String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("canary"), "{path:?}");
@@ -425,13 +425,14 @@ mod tests {
     async fn a_failed_backup_removes_itself() {
         let hub = TestHub::start(|_| ()).await;
         let backups = tempfile::tempdir().unwrap();
-        let first = back_up_at(&hub, backups.path(), 1).unwrap();
+        let first = back_up_at(&hub, backups.path(), hub.services.log.now()).unwrap();
 
         // A file in the place of a folder makes the second backup fail half way.
-        let second = backups.path().join(format_backup_name(UnixSeconds(2)));
+        let later = UnixSeconds(hub.services.log.now().0 + 60);
+        let second = backups.path().join(format_backup_name(later));
         fs::create_dir(&second).unwrap();
         fs::write(second.join("roster"), "").unwrap();
-        back_up_at(&hub, backups.path(), 2).unwrap_err();
+        back_up_at(&hub, backups.path(), later).unwrap_err();
 
         let checks = verify_all_backups(backups.path()).unwrap();
         assert_eq!(Vec::from_iter(checks.iter().map(|check| (&check.name, check.faults.len()))), [(&first.name, 0)]);

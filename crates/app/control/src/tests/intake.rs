@@ -260,7 +260,9 @@ async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
         hub.objects.wait_for_and_load_object(&object.uuid, ObjectQuery::default()).await.unwrap()
     };
     let list = publish(hub, b"evil[.]example\nask Bob\n".to_vec(), "--label green --title Wave").await;
-    assert!(is_released(&list) && list.warnings.iter().any(|it| it.starts_with("line 2 ")), "{:?}", list.warnings);
+    assert!(!is_released(&list) && list.warnings.iter().any(|it| it.starts_with("line 2 ")), "{:?}", list.warnings);
+    let list = publish(hub, b"wave[.]example\n".to_vec(), "--label green --title Wave").await;
+    assert!(is_released(&list), "{:?}", list.warnings);
     assert_eq!(shown(&list).await.native["Event"]["info"], "Wave");
 
     // The rule is held until a reviewer states whose e-mail address it contains.
