@@ -161,7 +161,7 @@ fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> 
 }
 
 /// The tags for what the posted text restricts. Only its values are kept, so no later check sees its words, and unclear
-/// ones count as the strictest label that they may mean.
+/// ones keep the values within this organisation until their author has changed the tag.
 fn derive_restricting_tags(params: &Fields) -> Result<Vec<Value>> {
     let signs = signs::in_text(params.get("value").and_then(Value::as_str).unwrap_or_default());
     if signs.victim {
@@ -171,7 +171,8 @@ fn derive_restricting_tags(params: &Fields) -> Result<Vec<Value>> {
     }
 
     let mut names = Vec::new();
-    if let Some(tlp) = signs.tlp.max(signs.suspected).filter(|tlp| *tlp > Tlp::Clear) {
+    let unclear = if signs.holds(None) { signs.suspected.max(Some(Tlp::AmberStrict)) } else { None };
+    if let Some(tlp) = signs.tlp.max(unclear).filter(|tlp| *tlp > Tlp::Clear) {
         names.push(tlp.to_string().to_lowercase());
     }
     if let Some(pap) = signs.pap.filter(|pap| *pap >= Pap::Amber) {

@@ -96,7 +96,7 @@ async fn indicators_in_a_text_become_attributes_once() {
         ("TLP:RED", "red.example", "tlp:red"),
         ("TLP:AMBER+STRICT", "strict.example", "tlp:amber+strict"),
         ("PAP:RED", "passive.example", "PAP:RED"),
-        ("Do not share this.", "prose.example", "tlp:amber"),
+        ("Do not share this.", "prose.example", "tlp:amber+strict"),
     ] {
         let added = import(json!({ "value": format!("{heading}\n\nDomains:\n{value}") })).await;
         assert!(added[0]["Tag"].as_array().unwrap().iter().any(|found| found["name"] == tag), "{added:?}");
