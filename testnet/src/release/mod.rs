@@ -144,7 +144,10 @@ fn load_corrected_transcripts(
 ) -> Result<Vec<(String, Transcript)>> {
     let mut selected = load_transcripts(release)?;
     for replacement in corrections.iter().filter_map(|line| line.strip_prefix(INSTEAD)) {
-        let is_used = selected.iter_mut().any(|(_, recorded)| recorded.add_required_fact(replacement));
+        let mut is_used = false;
+        for (_, recorded) in &mut selected {
+            is_used |= recorded.add_required_fact(replacement);
+        }
         ensure!(is_used, "{CORRECTIONS}: no transcript has the call of `{replacement}`");
     }
 
