@@ -103,14 +103,14 @@ impl<'a> TreeBuilder<'a> {
         let path = self.paths.tile(tile, row.hashes.len() as u64);
         let bytes = self.bundle.require(&path)?;
         let same = bytes.len() == row.hashes.len() * NodeHash::LEN
-            && bytes.chunks_exact(NodeHash::LEN).zip(&row.hashes).all(|(found, hash)| found == hash.0);
+            && bytes.as_chunks().0.iter().zip(&row.hashes).all(|(found, hash)| *found == hash.0);
         if same { Ok(()) } else { Err(TreeReplayError::Tile(path)) }
     }
 }
 
 /// Splits an already validated file of log entries into its encoded leaves.
 pub(crate) fn split_encoded_leaves(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
-    bytes.chunks_exact(2 + LEAF_BYTES).filter_map(|entry| entry.get(2..))
+    bytes.as_chunks::<{ 2 + LEAF_BYTES }>().0.iter().filter_map(|entry| entry.get(2..))
 }
 
 /// Reads the Merkle tree nodes of a replayed log from its tiles.
@@ -206,7 +206,7 @@ impl Tile {
 
 fn read_tile(bundle: &Bundle<'_>, paths: LogPaths, tile: TileId, width: u64) -> Option<Vec<NodeHash>> {
     let bytes = bundle.require(&paths.tile(tile, width)).ok()?;
-    bytes.chunks_exact(NodeHash::LEN).map(|hash| NodeHash::try_from(hash).ok()).collect()
+    Some(bytes.as_chunks().0.iter().copied().map(NodeHash).collect())
 }
 
 /// An error in rebuilding the Merkle tree or comparing its tiles.

@@ -133,7 +133,7 @@ impl JoinedLog {
         }
 
         while !level.is_empty() {
-            let above = level.chunks_exact(TILE_WIDTH as usize).map(root_over).collect();
+            let above = level.as_chunks::<{ TILE_WIDTH as usize }>().0.iter().map(|tile| root_over(tile)).collect();
             self.upper_levels.push(std::mem::replace(&mut level, above));
         }
         Ok(())

@@ -29,7 +29,8 @@ static HONEST: LazyLock<(ConsortiumId, InMemoryBundle)> = LazyLock::new(|| {
 fn mutated(script: &[u8]) -> InMemoryBundle {
     let mut bundle = HONEST.1.clone();
     let paths: Vec<String> = bundle.0.keys().cloned().collect();
-    let edits = script.chunks_exact(EDIT_BYTES).map(|edit| (&paths[usize::from(edit[0]) % paths.len()], edit));
+    let edits =
+        script.as_chunks::<EDIT_BYTES>().0.iter().map(|edit| (&paths[usize::from(edit[0]) % paths.len()], &edit[..]));
     let (of_manifest, of_files): (Vec<_>, Vec<_>) = edits.partition(|(path, _)| *path == MANIFEST_PATH);
     for (path, edit) in of_files {
         apply(bundle.0.get_mut(path).unwrap(), edit);

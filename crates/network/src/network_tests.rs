@@ -266,7 +266,7 @@ async fn announcements_travel_only_after_a_verdict() {
     let is_announcement = |event: &NetworkEvent| matches!(event, NetworkEvent::Announcement { .. });
     let publisher = nodes[0].network.handle.clone();
     let sending = cresset_tasks::spawn(async move {
-        for round in 0u8.. {
+        for round in 0..=u8::MAX {
             publisher.publish_announcement(vec![round; 900_000]).await.unwrap();
             tokio::time::sleep(Duration::from_millis(200)).await;
         }

@@ -239,13 +239,14 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
             return Err(OpenError::StanzaCount { found: params.count, hubs: hubs.len() });
         }
         let position = stanza_position(hubs, me).ok_or(OpenError::NotAddressed)?;
-        let stanza = self.stanza_block.chunks_exact(STANZA_BYTES).nth(position).ok_or(OpenError::Stanza)?;
-        Stanza::try_from(stanza).map_err(|_| OpenError::Stanza)
+        let stanza = self.stanza_block.as_chunks::<STANZA_BYTES>().0.get(position).ok_or(OpenError::Stanza)?;
+        Stanza::try_from(&stanza[..]).map_err(|_| OpenError::Stanza)
     }
 
     /// Tries to decrypt each stanza (encrypted key) in turn, which costs at most `STANZAS_MAX` decapsulations.
     fn decrypt_any_stanza(&self, pair: &EncryptionKeyPair, context: &[u8]) -> Result<Zeroizing<[u8; 32]>, OpenError> {
-        let stanzas = self.stanza_block.chunks_exact(STANZA_BYTES).filter_map(|bytes| Stanza::try_from(bytes).ok());
+        let stanzas = self.stanza_block.as_chunks::<STANZA_BYTES>().0.iter();
+        let stanzas = stanzas.filter_map(|bytes| Stanza::try_from(&bytes[..]).ok());
         let mut opened = stanzas.filter_map(|stanza| decrypt_own_stanza(pair, context, &stanza).ok());
         opened.next().ok_or(OpenError::NotAddressed)
     }

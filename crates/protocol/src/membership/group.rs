@@ -207,7 +207,8 @@ impl<'a> SealedDocument<'a> {
         let (stanzas, ciphertext) = rest.split_at_checked(stanzas * STANZA_BYTES).ok_or(GroupDocumentError::Layout)?;
         ensure(ciphertext.len() == PLAINTEXT_BYTES + TAG_BYTES, GroupDocumentError::Layout)?;
         let sealed_at = UnixSeconds(u64::from_be_bytes(*sealed_at));
-        Ok(Self { sealed_at, stanzas: stanzas.chunks_exact(STANZA_BYTES).collect(), ciphertext })
+        let stanzas = stanzas.as_chunks::<STANZA_BYTES>().0.iter().map(|stanza| &stanza[..]).collect();
+        Ok(Self { sealed_at, stanzas, ciphertext })
     }
 
     /// Serialises the document.

@@ -155,7 +155,7 @@ fn prove(store: &Store, leaves: u64) -> f64 {
 fn entry(n: u64) -> Entry {
     let mut noise = [0; 64 + HEADER_BYTES + 4];
     let mut state = n.wrapping_mul(0x2545_f491_4f6c_dd1d);
-    for chunk in noise.chunks_exact_mut(8) {
+    for chunk in noise.as_chunks_mut::<8>().0 {
         state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let word = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         chunk.copy_from_slice(&(word ^ (word >> 27)).to_le_bytes());

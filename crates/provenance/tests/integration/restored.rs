@@ -73,7 +73,7 @@ fn assert_is_at(store: &Store, index: u64, n: u64) {
     assert_eq!(store.publish_state(&KEY).unwrap().unwrap().index, Some(index));
     assert_eq!(store.logs.locate_header(&publish(n).leaf.binding.0.into()).unwrap(), Some((LOG, index)));
     assert_eq!(store.queues.deliveries(9).unwrap().iter().map(|(_, d)| d.index).collect::<Vec<_>>(), [Some(index)]);
-    let found = search(&store, "198.51.100.7", 9);
+    let found = search(store, "198.51.100.7", 9);
     assert_eq!(found.iter().map(|(_, record)| record.object.index).collect::<Vec<_>>(), [index]);
     assert_eq!(store.objects.payload(&found[0].1.object).unwrap().unwrap().as_slice(), b"payload");
 }

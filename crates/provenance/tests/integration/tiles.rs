@@ -57,7 +57,7 @@ fn check(dir: &Path) -> usize {
             let tile = read(dir, &number.to_string(), start / 256, width);
             assert_eq!(tile, level[start..start + width].concat(), "tile {number}/{start}");
         }
-        level = level.chunks_exact(256).map(root).collect();
+        level = level.as_chunks::<256>().0.iter().map(|tile| root(tile)).collect();
         if level.is_empty() {
             return size;
         }

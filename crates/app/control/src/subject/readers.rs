@@ -1,6 +1,7 @@
 //! Finds the accounts that may read a data subject's value. Most reads are not recorded, so each of them may have it.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::AccountIndex;
@@ -56,14 +57,16 @@ fn can_read_value(
 ) -> Result<bool, ServiceError> {
     for Version { handle, shows_value } in versions {
         let Some(grant) = reader.resolve_visibility(handle)?.grant() else { continue };
-        let digest = grant.digest();
-        if !shows_value.contains_key(&digest) {
-            let shown = reader.open_version_unlogged(handle)?;
-            let has_value = shown.is_some_and(|shown| shown.view().units().iter().any(|unit| needle.is_in_unit(&unit)));
-            shows_value.insert(digest, has_value);
-        }
+        let has_value = match shows_value.entry(grant.digest()) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(unknown) => {
+                let shown = reader.open_version_unlogged(handle)?;
+                *unknown
+                    .insert(shown.is_some_and(|shown| shown.view().units().iter().any(|unit| needle.is_in_unit(&unit))))
+            }
+        };
 
-        if shows_value.get(&digest) == Some(&true) {
+        if has_value {
             return Ok(true);
         }
     }

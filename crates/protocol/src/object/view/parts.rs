@@ -11,9 +11,7 @@ use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Decoder, Encode, decode};
 
 use super::items::CborItemReader;
-use super::wire::{
-    FULL, FullPart, MARKINGS, REDACTED, SEEDED, TREE_FULL, UNITS, UnitOpening, ViewUnit, encode_framing,
-};
+use super::wire::{FULL, FullPart, MARKINGS, SEEDED, TREE_FULL, UNITS, UnitOpening, ViewUnit, encode_framing};
 use super::write::View;
 use super::{ReadError, VerifiedView, ViewError};
 use crate::codec::{self, CodecError, encode};
