@@ -10,7 +10,6 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use jiff::Timestamp;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::seniority::HOLDERS_MAX;
@@ -136,23 +135,6 @@ impl Catalog {
             replaced.extend(comparison.find_replaced_content(object, &holders, except)?);
         }
         Ok(replaced)
-    }
-
-    /// The ids of other hubs' indicators that a sequence of normalised bundles would end.
-    pub(crate) fn find_ended_foreign_indicators(&self, bundles: &[u8]) -> Result<Vec<String>, StoreError> {
-        #[derive(Deserialize)]
-        struct Bundle<'j> {
-            #[serde(borrow, default)]
-            objects: Vec<&'j RawValue>,
-        }
-        let bundles = serde_json::Deserializer::from_slice(bundles).into_iter::<Bundle<'_>>().map_while(Result::ok);
-        let objects = bundles.flat_map(|bundle| bundle.objects).map(RawValue::get);
-
-        // The filter spares a catalogue without indicators the comparison.
-        let mut replaced =
-            self.find_replaced_stix(objects.filter(|json| json.contains("indicator--")), Some(Owner::Operator))?;
-        replaced.retain(|content| content.is_ended && !Owner::Operator.may_change(content.owner));
-        Ok(replaced.into_iter().map(|content| content.id).collect())
     }
 
     /// Finds the objects with an element id, for when the index cannot list them at once.

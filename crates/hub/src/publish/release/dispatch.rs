@@ -47,11 +47,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_interop::Format;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::report::{describe_held_publish, describe_outcome, describe_planned_object};
 use super::unconfirmed;
 use crate::activity::WriteAction;
+use crate::catalog::ownership::Owner;
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
@@ -171,7 +173,9 @@ pub(in crate::publish) fn forecast_affected_objects(
 /// Refuses the revocation, earlier end or new pattern of another hub's indicator. Every hub follows only the owner's
 /// versions, so the publish would seem to succeed while the value stays blocked.
 fn check_ends_no_foreign_indicator(service: &Publisher, native: &[u8]) -> Result<(), ServiceError> {
-    let mut ids = service.catalog.find_ended_foreign_indicators(native)?;
+    let mut replaced = service.find_replaced_content(Some(STIX_MEDIA_TYPE), native)?;
+    replaced.retain(|content| content.is_ended && !Owner::Operator.may_change(content.owner));
+    let mut ids = Vec::from_iter(replaced.into_iter().map(|content| content.id));
     if ids.is_empty() {
         return Ok(());
     }
