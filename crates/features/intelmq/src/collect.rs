@@ -223,9 +223,9 @@ fn repeat_previous_page(
     progress: &ConsumerProgress,
     limit: usize,
 ) -> Result<String, HttpError> {
-    let ConsumerProgress { previous: (cursor, events), deferred: (deferred_before, _), .. } = progress;
+    let ConsumerProgress { previous: (cursor, events), deferred: (before, after), .. } = progress;
     let page = if *events > 0 { read_at_cursor(pager, cursor, *events)? } else { None };
-    let due = pager.read_due_events(deferred_before, limit)?;
+    let due = pager.read_due_events(&(before - after), limit)?;
     Ok(due.text + &page.unwrap_or_default().text)
 }
 

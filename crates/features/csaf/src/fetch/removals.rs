@@ -19,6 +19,8 @@ use super::source::RemoteProvider;
 
 /// Maximum unlisted files that one run asks the provider for.
 const CHECKS_MAX: usize = 1_000;
+/// Beyond this many, a file that is still there is asked for only once a day.
+const EVERY_RUN_MAX: usize = 100;
 
 /// Where the provider last offered an advisory.
 #[derive(Serialize, Deserialize)]
@@ -55,16 +57,19 @@ impl CsafFetcher {
         report: &mut FetchSummary,
     ) -> Result<()> {
         let mut removed = Vec::new();
-        for advisory in cresset_tasks::block_in_place(|| self.find_unlisted_advisories(inventory))? {
+        let unlisted = cresset_tasks::block_in_place(|| self.find_unlisted_advisories(inventory))?;
+        let are_many = unlisted.len() > EVERY_RUN_MAX;
+        for advisory in unlisted {
             match source.download(&advisory.file, DOCUMENT_BYTES_MAX).await {
                 // Object stores return 403 for a missing file. Access is not lost, because its list was readable.
                 Err(FetchError::Status { status: 403 | 404 | 410, .. }) => removed.push(advisory),
                 Err(error) if error.is_throttled() || error.is_outage() => return Err(error),
-                _ => {
+                _ if are_many => {
                     let next_check = self.hub.now().0 + SECONDS_PER_DAY;
                     let location = Location { list: advisory.list, file: advisory.file.into(), next_check };
                     cresset_tasks::block_in_place(|| self.store_location(&advisory.uuid, &location))?;
                 }
+                _ => {}
             }
         }
 
