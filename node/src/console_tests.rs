@@ -148,8 +148,8 @@ async fn red_opens_only_on_request_and_into_the_reading_log() {
 
     assert!(person.post(&object, &[]).await.text().contains("host1-0[.]example[.]org"));
     assert!(person.post(&contribution, &[("open", "yes")]).await.text().contains("host2-0[.]example[.]org"));
-    let search = person.post("/search", &[("values", "host1-0[.]example.org"), ("red", "yes")]).await;
-    assert!(search.text().contains("1 of 1 value"));
+    let search = person.follow("/search", &[("values", "host1-0[.]example.org"), ("red", "yes")]).await;
+    assert!(search.contains("1 of 1 value"));
     assert_eq!(bench.red_reads(), 3);
     let log = auditor.get("/log/access").await.text();
     assert!(log.matches("<td>Read</td>").count() == 3 && !log.contains(&uuid(1)));

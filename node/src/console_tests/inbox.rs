@@ -98,9 +98,13 @@ mod slow {
         for number in 0..WAITING {
             let event = json!({ "Event": {
                 "uuid": format!("5f1c2d8e-0d3c-4a3d-9f5e-{number:012}"), "info": "Heron", "timestamp": "1790000000",
-                "distribution": "3",
+                "distribution": "3", "Attribute": [{ "type": "domain", "value": "unlabelled.example.org" }],
             }});
-            bench.publish(event.to_string(), 0).await;
+            let publishing = &bench.hub.node.control.publishing;
+            publishing
+                .publish(crate::console_tests::OPERATOR, event.to_string().into(), Default::default())
+                .await
+                .unwrap();
         }
         assert_eq!(bench.hub.node.control.reviews.list_cases().unwrap().cases.len(), WAITING);
 

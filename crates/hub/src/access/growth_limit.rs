@@ -1,13 +1,10 @@
 //! Lets every output learn what the growth limit holds back, without depending on the feature that applies it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_provenance::StoreError;
 
-use super::reader::Reader;
-use super::service::AccessService;
 use crate::error::ServiceError;
 
 /// An object whose new values exceeded the limit. They wait for an operator, unless they are rejected.
@@ -25,19 +22,4 @@ pub type HeldBackObjects = Arc<BTreeMap<ObjectUuid, HeldBackObject>>;
 pub trait GrowthLimit: Send + Sync {
     /// The objects that it holds back. Without `needs_waiting`, those that only wait may be missing, which is cheaper.
     fn list_held_back(&self, needs_waiting: bool) -> Result<HeldBackObjects, ServiceError>;
-}
-
-impl AccessService {
-    /// Sets the limit. Only the first call counts.
-    pub fn register_growth_limit(&self, limit: Weak<dyn GrowthLimit>) {
-        self.growth_limit.get_or_init(|| limit);
-    }
-}
-
-impl Reader<'_> {
-    /// See [`GrowthLimit::list_held_back`]. It includes hidden objects, and is never to be served.
-    pub(crate) fn list_held_back(&self, needs_waiting: bool) -> Result<HeldBackObjects, StoreError> {
-        let Some(limit) = self.access.growth_limit.get().and_then(Weak::upgrade) else { return Ok(Arc::default()) };
-        limit.list_held_back(needs_waiting).map_err(|error| StoreError::Database { detail: error.message })
-    }
 }

@@ -12,6 +12,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::decision::AccessDecider;
 use super::grant::ReadGrant;
+use super::growth_limit::HeldBackObjects;
 use super::handle::ObjectHandle;
 use super::output::OutputTarget;
 use super::principal::Principal;
@@ -76,6 +77,12 @@ impl AccessService {
 }
 
 impl Reader<'_> {
+    /// What the growth limit holds back. It includes hidden objects, and is never to be served.
+    pub(crate) fn list_held_back(&self, needs_waiting: bool) -> Result<HeldBackObjects, StoreError> {
+        let Some(limit) = self.access.growth_limit.get().and_then(Weak::upgrade) else { return Ok(Arc::default()) };
+        limit.list_held_back(needs_waiting).map_err(|error| StoreError::Database { detail: error.message })
+    }
+
     /// Reads objects of one media type only. No other reader sees those of an [internal](FormatCategory::Internal) format.
     pub fn restrict_to_format(self, media_type: &'static str) -> Self {
         Self { media_type: Some(media_type), ..self }

@@ -61,6 +61,11 @@ impl AccessService {
         Self { log, policy, catalog, sources, default_pap, cache, permits, growth_limit: OnceLock::new() }
     }
 
+    /// Sets the limit. Only the first call counts.
+    pub fn register_growth_limit(&self, limit: Weak<dyn GrowthLimit>) {
+        self.growth_limit.get_or_init(|| limit);
+    }
+
     /// Waits for a permit for a [look-up](ReadLane::Lookup); hold it while reading.
     pub async fn acquire_lookup_permit(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
         self.acquire_permit(ReadLane::Lookup).await

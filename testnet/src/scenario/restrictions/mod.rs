@@ -34,7 +34,7 @@ const EE: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Exit code: nothing was released, as when an object waits for review.
 const NOT_RELEASED: i32 = 4;
-const WAIT_WARNING: &str = "wait for an operator";
+const WAIT_WARNING: &str = "releases wait for an operator";
 const ACCOUNTS: [&str; 4] = ["reader", "disabled", "removed", "rotated"];
 
 /// End-to-end test that restoring a backup never silently lifts a restriction, such as a disabled account or a
@@ -150,7 +150,9 @@ impl<'a> RestrictionsScenario<'a> {
 
         let mut clients = BTreeMap::new();
         for name in ACCOUNTS {
-            clients.insert(name, Client::create_account(&network.hub(AT), name, "--kind constituent --need-to-know")?);
+            // Only an account that writes sees its organisation's contributions.
+            let rights = "--kind constituent --need-to-know --contributes";
+            clients.insert(name, Client::create_account(&network.hub(AT), name, rights)?);
         }
 
         let author = Client::create_account(&network.hub(AT), "author", "--kind constituent --contributes")?;

@@ -230,15 +230,17 @@ async fn an_answer_for_all_holders_does_not_name_the_request() {
 async fn a_hub_that_is_brought_in_gets_the_earlier_entries_that_may_go_to_it() {
     let net = Net::start().await;
     let case = net.at.open_case("amber", "EE").await;
-    let open = net.ee.event("Lure", ["green"; 2], "AT").await;
-    let closed = net.ee.event("Victims", ["amber"; 2], "AT").await;
+    let open = net.at.event("Lure", ["green"; 2], "EE").await;
+    let closed = net.at.event("Victims", ["amber"; 2], "EE").await;
     net.step();
+
+    // Only the owner of a case knows its hubs without a mirrored log, so it writes every entry here.
     let mut entries = Vec::new();
     for (hub, form) in [
         (&net.at, note(&case, "Ours", "")),
-        (&net.ee, note(&case, "Theirs", &open)),
-        (&net.ee, note(&case, "Not shared", &closed)),
-        (&net.ee, NoteForm { label: "amber+strict".into(), ..note(&case, "Stricter", "") }),
+        (&net.at, note(&case, "Added", &open)),
+        (&net.at, note(&case, "Not shared", &closed)),
+        (&net.at, NoteForm { label: "amber+strict".into(), ..note(&case, "Stricter", "") }),
         (&net.at, NoteForm { label: "red".into(), ..note(&case, "Strictest", "") }),
         (&net.at, note(&case, "Wrong", "")),
     ] {
@@ -250,7 +252,7 @@ async fn a_hub_that_is_brought_in_gets_the_earlier_entries_that_may_go_to_it() {
 
     net.at.change_case(&case, "amber", "EE,LU").await;
     net.follow(&case);
-    assert_eq!(net.lu.texts(&case), ["Ours", "Theirs"]);
+    assert_eq!(net.lu.texts(&case), ["Ours", "Added"]);
     assert_eq!(net.at.read(&case).unwrap().timeline, before);
     assert_eq!(net.lu.read(&case).unwrap().timeline[1].at, before[1].at);
     for entry in &entries[2..] {

@@ -147,7 +147,9 @@ mod tests {
         let contributions = Arc::new(Contributions::new(context.hub.clone(), context.publisher.clone(), queue));
         let gateway = Arc::new(MispGateway::open(&context, contributions, hub.directory(), None, Vec::new()).unwrap());
         hub.mount(gateway.clone());
-        let keys = [AccountKind::Person, AccountKind::Constituent].map(|kind| hub.account(kind, &[]));
+        // Accounts that cannot write have arrival times, which move with each policy.
+        let rights = [cresset_gateway::fixture::TestPermission::Contributes];
+        let keys = [AccountKind::Person, AccountKind::Constituent].map(|kind| hub.account(kind, &rights));
         hub.publish_mixed_markings().await;
         let mut rounds = [Vec::new(), Vec::new()];
         for lists in &mut rounds {

@@ -19,7 +19,7 @@ async fn nobody_finds_out_which_address_of_a_network_is_meant() {
     event["Attribute"] =
         json!([{ "uuid": uuid(0), "type": "ip-dst", "category": "Targeting data", "value": "192.0.2.7" }]);
     bench.publish(event).await;
-    let key = bench.account(AccountKind::Constituent, &["need to know"]);
+    let key = bench.account(AccountKind::Organisation, &["need to know"]);
     let events = async |value: &str| {
         let (_, text) = bench.ask(&key, "POST", "/search", &json!({ "value": [value] })).await;
         serde_json::from_str::<Value>(&text).unwrap()["values"][0]["events"].clone()

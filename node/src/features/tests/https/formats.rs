@@ -15,12 +15,13 @@ async fn a_stix_bundle_has_what_the_caller_sees() {
     let bench = Bench::open().await;
     bench.publish(layered()).await;
     bench.publish(event(SECRET, SECRET_TITLE, "tlp:amber+strict")).await;
+    // They write, because a look-up of a value has the authors' timestamps, and so must the search that it is compared with.
     let callers = [
-        (bench.account(AccountKind::Constituent, &[]), 1),
-        (bench.account(AccountKind::Constituent, &["need to know"]), 2),
-        (bench.account(AccountKind::Organisation, &["need to know"]), 3),
+        (bench.account(AccountKind::Constituent, &["contributes"]), 1),
+        (bench.account(AccountKind::Constituent, &["contributes", "need to know"]), 2),
+        (bench.account(AccountKind::Organisation, &["contributes", "need to know"]), 3),
         // A cleared person may read TLP:RED, but it is never exported.
-        (bench.account(AccountKind::Person, &["need to know", "cleared"]), 3),
+        (bench.account(AccountKind::Person, &["contributes", "need to know", "cleared"]), 3),
     ];
     for (key, sees) in &callers {
         for scope in ["events", "attributes"] {

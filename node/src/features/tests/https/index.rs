@@ -242,7 +242,9 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_request_opens_only_the_events_that_it_returns() {
-        let (mut bench, key) = Bench::filled(EVENTS).await;
+        let (mut bench, _) = Bench::filled(EVENTS).await;
+        // Arrival times, which other accounts get, read every summary once.
+        let key = bench.account(AccountKind::Organisation, &["contributes"]);
         let (_, event) = bench.call(&key, "GET", &format!("/events/view/{}", event_uuid(8)), Value::Null).await;
         let [event_id, attribute_id] =
             [&event["Event"], &event["Event"]["Attribute"][0]].map(|it| it["id"].as_str().unwrap());

@@ -39,6 +39,11 @@ impl Client {
         Self { key: bench.account(AccountKind::Organisation, &["need to know"]), bench }
     }
 
+    /// An account that writes gets the authors' timestamps, and not arrival times.
+    fn with_authors_timestamps(self) -> Self {
+        Self { key: self.bench.account(AccountKind::Organisation, &["need to know", "contributes"]), ..self }
+    }
+
     async fn ask(&self, target: &str, body: &Value) -> (ResponseParts, String) {
         self.bench.ask(&self.key, if body.is_null() { "GET" } else { "POST" }, target, body).await
     }
@@ -189,7 +194,7 @@ async fn urls_work_as_in_misp() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn parameters_are_honoured_or_refused() {
-    let client = Client::of(tagged_events()).await;
+    let client = Client::of(tagged_events()).await.with_authors_timestamps();
     let [a, b, address, c, d] = ["a.example.org", "b.example.org", "198.51.100.6", "c.example.org", "d.example.org"];
     for (asked, expected) in [
         (json!({ "type": "ip-dst||hostname" }), vec![address, c]),
@@ -324,6 +329,7 @@ async fn reading_part_of_a_large_event_gives_the_results_of_reading_all() {
     let object = |n: u32| json!({ "name": "domain-ip", "Attribute": [host(n), host(n + 2)] });
     let objects = json!([object(500), with(object(510), "deleted", true.into())]);
     let client = Client::of([with(actionable(EVENT, (0..300).map(host).collect()), "Object", objects)]).await;
+    let client = client.with_authors_timestamps();
     for (n, count) in [(200, 1), (201, 0), (202, 1), (204, 0), (502, 1), (510, 0)] {
         let search =
             |value: String| client.json("/attributes/restSearch", json!({ "value": value, "includeContext": 1 }));

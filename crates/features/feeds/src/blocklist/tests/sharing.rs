@@ -42,7 +42,7 @@ fn principal(hub: &TestGateway, organisation: &str) -> Principal {
 
 /// The domains `a.example` to `c.example`, whose UUIDs are their first bytes.
 fn domains() -> [Value; 3] {
-    *b"abc".map(|name| {
+    b"abc".map(|name| {
         let mut domain = attribute("domain", &format!("{}.example", char::from(name)));
         domain["uuid"] = json!(uuid(name).hyphenated());
         domain
