@@ -33,7 +33,7 @@ pub struct NewObject {
     pub record: ObjectRecord,
     /// The payload, made from plaintext or by [`Objects::payload_writer`] for this object.
     pub payload: NewPayload,
-    /// Values under which [`Store::search`](crate::Store::search) finds it. The catalog takes its terms from [`NewPayload::with_entry`] instead.
+    /// Its main values. The catalog takes its terms from [`NewPayload::with_entry`] instead.
     pub observables: Vec<String>,
 }
 

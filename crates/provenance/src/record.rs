@@ -102,7 +102,7 @@ pub struct ObjectRecord {
     /// The payload's data key; set by the store.
     #[n(10)]
     pub data_key: Option<DataKeyId>,
-    /// Values for [`Store::search`](crate::Store::search), stored encrypted; set by the store.
+    /// Its main values, stored encrypted; set by the store.
     #[n(11)]
     pub observables: Vec<String>,
     /// End of retention, if the publisher set one.

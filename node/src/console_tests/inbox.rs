@@ -109,6 +109,6 @@ mod slow {
         assert_eq!(bench.hub.node.control.reviews.list_cases().unwrap().cases.len(), WAITING);
 
         let inbox = bench.person(&[Publishes]).await.get("/inbox").await.text();
-        assert!(inbox.replace(',', "").contains(&format!(">{WAITING}<")), "{inbox}");
+        assert!(inbox.contains("950 more are waiting"), "beside the hundred that are shown: {inbox}");
     }
 }

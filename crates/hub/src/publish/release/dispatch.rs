@@ -47,6 +47,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_interop::Format;
+use cresset_interop::convert::to_stix;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
@@ -173,7 +174,16 @@ pub(in crate::publish) fn forecast_affected_objects(
 /// Refuses the revocation, earlier end or new pattern of another hub's indicator. Every hub follows only the owner's
 /// versions, so the publish would seem to succeed while the value stays blocked.
 fn check_ends_no_foreign_indicator(service: &Publisher, native: &[u8]) -> Result<(), ServiceError> {
-    let mut replaced = service.find_replaced_content(Some(STIX_MEDIA_TYPE), native)?;
+    let catalog = &service.catalog;
+    let mut replaced = Vec::new();
+    for view in service.parse_draft_views(Some(STIX_MEDIA_TYPE), native)? {
+        // Other objects, such as an author, are in every file of a source, and would cost more with each.
+        let stix = to_stix(&catalog.formats, &view).map_err(ServiceError::internal)?;
+        let indicators = stix.objects.iter().filter(|object| object.id.starts_with("indicator--"));
+        replaced
+            .extend(catalog.find_replaced_stix(indicators.map(|object| object.json.as_str()), Some(Owner::Operator))?);
+    }
+
     replaced.retain(|content| content.is_ended && !Owner::Operator.may_change(content.owner));
     let mut ids = Vec::from_iter(replaced.into_iter().map(|content| content.id));
     if ids.is_empty() {

@@ -55,7 +55,7 @@ pub(super) fn values(event: &Value) -> Vec<&str> {
 async fn a_draft_is_for_its_organisation_and_there_for_those_whom_policy_serves() {
     let bench = Bench::open().await;
     let writer = bench.account(AccountKind::Person, &["publishes", "need to know", "cleared"]);
-    let colleague = bench.account(AccountKind::Person, &["need to know"]);
+    let colleague = bench.account(AccountKind::Person, &["contributes", "need to know"]);
     let server = bench.account(AccountKind::Organisation, &["need to know"]);
     let stranger = bench.stranger(&["contributes", "need to know"]);
     let added = bench.done(&writer, "/events/add", draft()).await;
