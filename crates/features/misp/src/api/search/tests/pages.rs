@@ -74,7 +74,8 @@ async fn a_later_page_follows_withdrawals_policy_drafts_and_sightings() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deep_page_opens_only_its_own_events() {
     let hub = Hub::start().await;
-    let key = hub.0.account(AccountKind::Organisation, &[]);
+    // Other accounts get arrival times, and both objects can arrive in one second.
+    let key = hub.0.account(AccountKind::Organisation, &[TestPermission::Publishes]);
     hub.publish_stix(3_000).await;
     hub.publish_feed(0..600).await;
 
