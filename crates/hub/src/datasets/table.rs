@@ -68,13 +68,11 @@ datasets! {
     ConsolePlans = "plans in the console" at "":
         ErasedByFeature, Rebuilt, Local("they are in memory, and must be made again after a failover");
     ConsoleSessions = "console sessions" at "console/":
-        Absent("holds only digests, account ids and times"),
-        RolledBack("a session that was ended after the backup is valid again until it expires"),
-        Shared;
+        Absent("holds only digests, account ids and times"), Rebuilt, Shared;
     ConsoleVisits = "visits to the console" at "console-visits/":
         Absent("holds only account ids and times"), Rebuilt, Shared;
     CsafKey = "the CSAF provider's key" at "csaf/provider/":
-        Absent("holds only a key"), RolledBack("if replaced after the backup, run `cresset csaf key --replace` again"), Shared;
+        Absent("holds only a key"), Replayed, Shared;
     CsafSources = "polling positions of CSAF sources" at "csaf/source/":
         Absent("holds only identifiers, URLs and revisions of advisories"), Rebuilt, Shared;
     Exploited = "lists of exploited vulnerabilities" at "exploited/":
@@ -150,7 +148,7 @@ datasets! {
         RolledBack("ask partners to resend what `cresset transfer status` lacks"),
         Shared;
     TransferKey = "the transfer key" at "transfer-key/":
-        Absent("a key"), RolledBack("if created or replaced after the backup, replace it and send partners the new key"), Shared;
+        Absent("a key"), Replayed, Shared;
     TransferMembers = "suspensions of partners' hubs" at "transfer-members/":
         RowsReported("the value is in a suspension that a partner's officer has signed"), Replayed, Shared;
     WorkNotes = "owners and notes in the inbox" at "work/":

@@ -35,7 +35,6 @@ use crate::ingest;
 use crate::lifecycle::renewal::recovery_key;
 use crate::lifecycle::{current_log, restored_journal, succession};
 use crate::policy;
-use crate::publish::hold::queue;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key_name};
@@ -98,8 +97,7 @@ impl HubServices {
             &dependencies.clock,
         )?;
         if was_restored {
-            // A restored queue of delayed publishes may hold some that were cancelled since.
-            queue::stop_restored_holds(&store)?;
+            replay::end_holds_and_sessions(&store)?;
             // The restored database may hold values that were erased since.
             store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
             // The journal may have restored blocks and revocations.
@@ -129,7 +127,7 @@ impl HubServices {
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
         let unapplied = replay::reapply_withdrawals_and_erasures(&services)?;
         ingest::requeue_deferred_envelopes(&services.ingest)?;
-        replay::detect_restores_and_stop_holds(&mut tasks, &services, config)?;
+        replay::detect_and_handle_restores(&mut tasks, &services, config)?;
         server.attach_replicator(services.sync.clone());
         writer::start_or_request_recovery(&services.lifecycle, &manifest)?;
 

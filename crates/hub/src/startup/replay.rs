@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use cresset_network::transport::Clock;
-use cresset_provenance::Store;
+use cresset_provenance::{Store, StoreError};
 use cresset_token::KeyStore;
 
 use super::error::StartError;
 use super::services::HubServices;
 use crate::config::HubConfig;
+use crate::datasets::Dataset;
 use crate::lifecycle::rebuild;
 use crate::log::erasures;
 use crate::publish::hold::queue;
@@ -51,20 +52,28 @@ pub(super) fn reapply_withdrawals_and_erasures(services: &HubServices) -> Result
     Ok(unapplied)
 }
 
-/// Stops the publishes on hold if the database was restored, because they may have been cancelled after its backup.
-pub(super) fn detect_restores_and_stop_holds(
+/// Stops the publishes on hold and ends the console's sessions, because either may have been ended after the backup.
+pub(super) fn end_holds_and_sessions(store: &Store) -> Result<(), StoreError> {
+    queue::stop_restored_holds(store)?;
+
+    let prefix = Dataset::ConsoleSessions.declaration().key;
+    let sessions = store.cursors.cursor_names(prefix)?;
+    store.cursors.change_cursors(sessions.iter().map(|name| (format!("{prefix}{name}"), None)))
+}
+
+pub(super) fn detect_and_handle_restores(
     tasks: &mut Supervisor,
     services: &HubServices,
     config: &HubConfig,
 ) -> Result<(), StartError> {
     let HubServices { store, log, .. } = services;
-    store.after_restore(&config.data_keys_dir(), || queue::stop_restored_holds(store))?;
+    store.after_restore(&config.data_keys_dir(), || end_holds_and_sessions(store))?;
 
     // PostgreSQL is restored with its own tools, so the hub has to detect that.
     let Some(detector) = RestoreDetector::from_backend(&services.backend, config) else { return Ok(()) };
     if detector.was_database_rolled_back()? {
         tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");
-        queue::stop_restored_holds(store)?;
+        end_holds_and_sessions(store)?;
     }
 
     detector.advance_counters(log.now())?;
