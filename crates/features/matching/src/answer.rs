@@ -23,7 +23,7 @@ enum ReplyAction {
     Answer(ObjectUuid, Vec<EncodedGroupElement>),
     Refuse(MatchRejectionReason),
     AskPerson,
-    /// Retry later: this hub's offer (its set of hashed values) is still being built or revalidated.
+    /// Retry later: this hub's offer (its set of hashed values) is outdated, or still being built.
     Wait,
 }
 
@@ -194,8 +194,8 @@ impl MatchingService {
             return self.choose_action_without_offer(asker);
         };
 
-        // Do not answer from an offer that has not been checked lately, because it may be out of date.
-        if !self.is_recently_validated(&offered) {
+        // An answer would confirm a value that has been withdrawn or restricted since.
+        if !self.is_offer_current(config, &offered)? {
             return Ok(ReplyAction::Wait);
         }
 

@@ -15,16 +15,14 @@ use crate::oprf::OprfKey;
 use crate::records::{OfferRecord, to_delete_change};
 use crate::secrets::new_seed;
 use crate::send::OutgoingMatchObject;
-use crate::service::{MatchableCandidates, MatchingService, new_id};
+use crate::service::{MatchingService, new_id};
 use crate::sources::{OfferSource, OfferTags};
 use crate::views::OwnOffer;
 
 /// How often the offer is checked against the stored objects for changes.
 const SURVEY_EVERY_S: u64 = 300;
-/// Maximum age at which a large offer is rebuilt after a withdrawal, so that the value stops matching within an hour.
+/// Maximum age at which a large offer is rebuilt after a withdrawal. Queries wait until then.
 const CHANGE_PAUSE_S: u64 = 1_800;
-/// How long queries are answered without revalidating the offer. The three intervals add up to less than an hour.
-const UNTENDED_S_MAX: u64 = 900;
 
 impl MatchingService {
     /// Replaces key and offer now.
@@ -44,11 +42,11 @@ impl MatchingService {
     /// Rebuilds the offer if it is due or `is_forced` is set, and returns the current offer. On failure the old key is still
     /// destroyed, because its offer may contain a value that must no longer match.
     pub(crate) fn refresh_or_destroy_offer(&self, is_forced: bool) -> Result<Option<OfferRecord>, ServiceError> {
-        let mut candidates = self.offering.lock();
-        let offered = self.config.as_ref().map(|config| self.replace_offer_if_due(config, &mut candidates, is_forced));
-        if matches!(offered, Some(Ok(_))) {
-            self.offer_validated_at.store(self.now(), Ordering::Relaxed);
-        } else if let Some(old) = self.records.get::<OfferRecord>("")? {
+        let _offering = self.offering.lock();
+        let offered = self.config.as_ref().map(|config| self.replace_offer_if_due(config, is_forced));
+        if !matches!(offered, Some(Ok(_)))
+            && let Some(old) = self.records.get::<OfferRecord>("")?
+        {
             self.secrets.destroy(&[old.key])?;
             self.records.commit_changes(vec![to_delete_change(&old)])?;
         }
@@ -61,9 +59,18 @@ impl MatchingService {
         Ok(self.secrets.load_seed(offered.key)?.map(|seed| (offered, OprfKey::from_seed(&seed))))
     }
 
-    /// Whether the offer was built or revalidated recently. After downtime it may contain values that were withdrawn long ago.
-    pub(crate) fn is_recently_validated(&self, offered: &OfferRecord) -> bool {
-        self.now().saturating_sub(self.offer_validated_at.load(Ordering::Relaxed).max(offered.at)) <= UNTENDED_S_MAX
+    /// Whether the objects and rules that `offer` was built from are unchanged, so that all its values may still match.
+    pub(crate) fn is_offer_current(&self, config: &MatchingConfig, offer: &OfferRecord) -> Result<bool, ServiceError> {
+        let reader = self.pin_account_and_create_reader(config.account.as_deref())?;
+        if self.candidates.lock().scanned_at.is_none() {
+            self.collect_new_matchable_objects(&reader)?;
+        }
+
+        let is_current = self.digest_offer_inputs(&self.list_offer_sources(&reader)?, offer.newest) == offer.basis;
+        if !is_current {
+            self.surveyed_at.store(0, Ordering::Relaxed);
+        }
+        Ok(is_current)
     }
 
     /// The hubs that would receive an offer now. Policy depends only on the marking, so planning an empty offer is enough.
@@ -92,34 +99,24 @@ impl MatchingService {
         OwnOffer { id: offered.id.clone(), at, values, held_back, is_cut, recipients }
     }
 
-    fn replace_offer_if_due(
-        &self,
-        config: &MatchingConfig,
-        candidates: &mut MatchableCandidates,
-        is_forced: bool,
-    ) -> Result<OfferRecord, ServiceError> {
+    fn replace_offer_if_due(&self, config: &MatchingConfig, is_forced: bool) -> Result<OfferRecord, ServiceError> {
         let recipients = self.plan_offer_recipients()?;
         if !is_forced
             && let Some((offered, _)) = self.load_live_offer_and_key()?
             && offered.recipients == to_id_strings(&recipients)
             && (offered.per_day, offered.needs_approval) == (config.per_day, self.needs_approval())
-            && !self.is_offer_outdated(config, candidates, &offered)?
+            && !self.is_offer_outdated(config, &offered)?
         {
             return Ok(offered);
         }
         self.check_can_publish()?;
-        self.replace_offer(config, candidates, recipients)
+        self.replace_offer(config, recipients)
     }
 
     /// Whether the offer must be rebuilt, because it is a day old or its source objects have changed.
     ///
     /// The offer is the set of keyed hashes that this hub publishes of its values, for private matching.
-    fn is_offer_outdated(
-        &self,
-        config: &MatchingConfig,
-        candidates: &mut MatchableCandidates,
-        offer: &OfferRecord,
-    ) -> Result<bool, ServiceError> {
+    fn is_offer_outdated(&self, config: &MatchingConfig, offer: &OfferRecord) -> Result<bool, ServiceError> {
         // Renew one check interval before the day is over, so that the renewal is not late.
         let now = self.now();
         let age = self.now().abs_diff(offer.at);
@@ -128,14 +125,11 @@ impl MatchingService {
         }
 
         // Comparing with the stored objects takes a scan, so it is done only every few minutes.
-        if age < SURVEY_EVERY_S || candidates.scanned_at.is_some_and(|scanned| now.abs_diff(scanned) < SURVEY_EVERY_S) {
+        if now.abs_diff(self.surveyed_at.load(Ordering::Relaxed)) < SURVEY_EVERY_S {
             return Ok(false);
         }
 
-        let sources = self.refresh_and_list_offer_sources(
-            &self.pin_account_and_create_reader(config.account.as_deref())?,
-            candidates,
-        )?;
+        let sources = self.survey_offer_sources(&self.pin_account_and_create_reader(config.account.as_deref())?)?;
         let has_changed = self.is_offer_stale_or_gone(offer, &sources)?;
 
         // Sources are listed newest first, so the first shows whether any has arrived since.
@@ -157,20 +151,15 @@ impl MatchingService {
         Ok(self.message_reader().current_handle(&id)?.is_none())
     }
 
-    /// Builds and sends a new offer. Queries are answered with the old key while the new keyed hashes are computed.
+    /// Builds and sends a new offer. While its keyed hashes are computed, the old one answers if it is current.
     ///
     /// The offer is the set of keyed hashes (tags) of this hub's values. With it, `recipients` can learn through a
     /// blinded query whether this hub knows a value, and neither side shows its values.
-    fn replace_offer(
-        &self,
-        config: &MatchingConfig,
-        candidates: &mut MatchableCandidates,
-        recipients: BTreeSet<HubId>,
-    ) -> Result<OfferRecord, ServiceError> {
+    fn replace_offer(&self, config: &MatchingConfig, recipients: BTreeSet<HubId>) -> Result<OfferRecord, ServiceError> {
         // List the objects whose values may be offered. `newest` and the digest `basis` record this state, so that
         // a later check can tell whether the offer is outdated.
         let reader = self.pin_account_and_create_reader(config.account.as_deref())?;
-        let sources = self.refresh_and_list_offer_sources(&reader, candidates)?;
+        let sources = self.survey_offer_sources(&reader)?;
         let seed = new_seed()?;
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
         let basis = self.digest_offer_inputs(&sources, newest);

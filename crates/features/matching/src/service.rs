@@ -48,9 +48,10 @@ pub struct MatchingService {
     /// Maps each `account` setting to the account id that it first resolved to.
     pub(crate) pins: KeyValueStore,
     /// Held while the offer is checked or made.
-    pub(crate) offering: Mutex<MatchableCandidates>,
-    /// When this process last validated the offer.
-    pub(crate) offer_validated_at: AtomicU64,
+    pub(crate) offering: Mutex<()>,
+    pub(crate) candidates: Mutex<MatchableCandidates>,
+    /// When the offer was last compared with the stored objects; 0 if that is due now.
+    pub(crate) surveyed_at: AtomicU64,
     /// Held from reading a quota to sending the reply.
     pub(crate) answering: Mutex<()>,
     /// Held while the record of a sent query is modified.
@@ -96,7 +97,8 @@ impl MatchingService {
             secrets: MatchSecretStore::new(storage),
             pins: storage.key_value_store(Dataset::MatchingAccounts),
             offering: Mutex::default(),
-            offer_validated_at: AtomicU64::new(0),
+            candidates: Mutex::default(),
+            surveyed_at: AtomicU64::new(0),
             answering: Mutex::default(),
             asking: Mutex::default(),
             results: watch::Sender::new(()),

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use cresset_api::reading::internal_principal;
 use cresset_gateway::connector::AccountPin;
@@ -20,7 +21,7 @@ use cresset_protocol::object::schema::{Schema, UnitRole};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::oprf::OprfKey;
-use crate::service::{MatchableCandidates, MatchingService};
+use crate::service::MatchingService;
 use crate::values::{compute_keyed_hash, to_matching_key};
 
 /// Overlap between scans, because an object is timestamped before it is committed.
@@ -94,15 +95,16 @@ impl MatchingService {
         Ok(account.principal())
     }
 
-    /// Lists the objects whose values other hubs may match privately, the most recently stored first. `candidates`
-    /// caches their ids between calls, and loses those that no longer qualify.
-    pub(crate) fn refresh_and_list_offer_sources(
-        &self,
-        reader: &Reader<'_>,
-        candidates: &mut MatchableCandidates,
-    ) -> Result<Vec<OfferSource>, ServiceError> {
-        self.collect_new_matchable_objects(reader, candidates)?;
+    /// Looks for new matchable objects, and lists all.
+    pub(crate) fn survey_offer_sources(&self, reader: &Reader<'_>) -> Result<Vec<OfferSource>, ServiceError> {
+        self.surveyed_at.store(self.now(), Ordering::Relaxed);
+        self.collect_new_matchable_objects(reader)?;
+        self.list_offer_sources(reader)
+    }
 
+    /// Lists the known objects whose values other hubs may match privately, the most recently stored first.
+    pub(crate) fn list_offer_sources(&self, reader: &Reader<'_>) -> Result<Vec<OfferSource>, ServiceError> {
+        let mut candidates = self.candidates.lock();
         let mut sources = Vec::new();
         for id in candidates.ids.clone() {
             // Forget an object that was withdrawn, or is no longer marked for matching.
@@ -130,14 +132,12 @@ impl MatchingService {
         Ok(sources)
     }
 
-    /// Adds to `candidates` this hub's objects that were stored since the last scan and are marked as matchable,
+    /// Adds to the candidates this hub's objects that were stored since the last scan and are marked as matchable,
     /// meaning that other hubs may privately test their values against them. Remembering the ids saves scanning all
     /// objects every few minutes.
-    fn collect_new_matchable_objects(
-        &self,
-        reader: &Reader<'_>,
-        candidates: &mut MatchableCandidates,
-    ) -> Result<(), ServiceError> {
+    pub(crate) fn collect_new_matchable_objects(&self, reader: &Reader<'_>) -> Result<(), ServiceError> {
+        let mut candidates = self.candidates.lock();
+
         // Continue from the last scan, with some overlap. The first scan of each day starts from zero, in case the
         // clock went back or a publish was very slow.
         let now = self.now();

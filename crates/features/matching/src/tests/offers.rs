@@ -73,7 +73,7 @@ async fn beyond_the_limit_the_newest_values_are_taken() {
     net.hold(&["new.example"]).await;
     let reader = net.at.pin_account_and_create_reader(None).unwrap();
     let key = OprfKey::from_seed(&[1; 32]);
-    let sources = net.at.refresh_and_list_offer_sources(&reader, &mut net.at.offering.lock()).unwrap();
+    let sources = net.at.survey_offer_sources(&reader).unwrap();
     let tagged = net.at.compute_offer_keyed_hashes((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
     assert_eq!(
         (tagged.tags, tagged.is_cut),
@@ -88,6 +88,21 @@ async fn the_key_is_destroyed_when_no_offer_can_be_made() {
     net.at = Hub::new(&net.gateway.context, Some(config));
     assert!(net.at.replace_key_and_offer().await.unwrap_err().message.contains("`nobody`"));
     assert_eq!(net.at.secrets.count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_value_stops_matching_at_once() {
+    let net = Net::start(MatchingConfig::default()).await;
+    let object = net.hold(&["gone.example"]).await;
+    assert_eq!(matched(&net.ask(&["gone.example"]).await), ["gone.example"]);
+
+    let order = LocalWithdrawalRequest { uuid: object, class: Class::Error, reason: "wrong".into(), by: "anna".into() };
+    block_in_place(|| net.gateway.context.withdrawals.withdraw(&order)).unwrap();
+    let id = net.send(&["gone.example"]).await;
+    assert_eq!(net.result(id).await.hubs[0].state, HolderState::Waiting);
+
+    tended(&net, 90);
+    assert_eq!(net.result(id).await.verdict, Verdict::NoMatch);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,12 +149,6 @@ async fn a_message_about_a_matchable_object_is_no_source() {
     let text = "Seen it?".to_owned();
     let form = MessageForm { kind, about, text, ..MessageForm::default() };
     net.at.alerts.send_message(&AlertAuthor::operator(), form).await.unwrap();
-    let sources = net
-        .at
-        .refresh_and_list_offer_sources(
-            &net.at.pin_account_and_create_reader(None).unwrap(),
-            &mut net.at.offering.lock(),
-        )
-        .unwrap();
+    let sources = net.at.survey_offer_sources(&net.at.pin_account_and_create_reader(None).unwrap()).unwrap();
     assert_eq!(Vec::from_iter(sources.iter().map(|source| source.handle.object.uuid)), [id]);
 }
