@@ -29,6 +29,9 @@ pub enum Warning {
         /// The labelled element.
         place: String,
     },
+    /// The hub's own tag for words that it does not understand.
+    #[error("the words around this {place} may restrict sharing: held for review")]
+    HeldText { place: String },
     /// A PAP label that does not exist.
     #[error("label `{label}` on this {place} is not a PAP label: read as PAP:RED")]
     UnknownPap {

@@ -4,7 +4,8 @@ use std::mem::take;
 
 use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
-use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::schema::{MispSchema, Schema};
+use cresset_protocol::object::units::Units;
 
 use super::field::FileTexts;
 use super::known_roles::KnownRoles;
@@ -15,7 +16,7 @@ use super::role_tags::RoleTags;
 use super::split::{MarkedUnit, UnitSplitter};
 use super::{
     DetectorError, Detectors, RepeatedValue, RepeatedValueReport, coarser, object_kind, refuse_classified,
-    refuse_classified_files,
+    refuse_classified_file,
 };
 
 impl Detectors {
@@ -46,7 +47,7 @@ impl Detectors {
     ) -> Result<RepeatedValueReport, DetectorError> {
         // Officially classified material must not be shared at all.
         refuse_classified(&object.units)?;
-        refuse_classified_files(files)?;
+        files.values().try_for_each(|text| refuse_classified_file(text))?;
         object.kind = object_kind::classify_object(schema, object, &self.sources);
 
         // A unit can depend on any other, so first gather what the whole object says about its values:
@@ -73,6 +74,20 @@ impl Detectors {
         let detector = RoleDetector { schema, internal: &self.internal, known: &known, files };
         let splitter = UnitSplitter::new(detector, &restricted, &role_tags);
         Ok(self.split_off_sensitive_fields(schema, object, unchanged, splitter))
+    }
+
+    /// The most protected role among the identifiers in the text of a file that no object carries.
+    ///
+    /// # Errors
+    /// The text contains a classification mark.
+    pub fn examine_file(&self, text: &str) -> Result<IdentifierRole, DetectorError> {
+        refuse_classified_file(text)?;
+
+        let units = Units::default();
+        let known = KnownRoles::new(&MispSchema, &units);
+        let detector =
+            RoleDetector { schema: &MispSchema, internal: &self.internal, known: &known, files: &FileTexts::new() };
+        Ok(detector.detect_role_in_lone_file(text))
     }
 
     /// Rebuilds the units of `object`, the parts that can be shared separately, so that each sensitive field gets a

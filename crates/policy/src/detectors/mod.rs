@@ -116,8 +116,8 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
     Ok(())
 }
 
-fn refuse_classified_files(files: &FileTexts) -> Result<(), DetectorError> {
-    match files.values().find_map(|text| classified::find_classification_authority(text)) {
+fn refuse_classified_file(text: &str) -> Result<(), DetectorError> {
+    match classified::find_classification_authority(text) {
         Some(authority) => Err(DetectorError::classified_error(authority, "a file")),
         None => Ok(()),
     }

@@ -23,9 +23,10 @@ pub(super) struct RoleDetector<'a> {
 }
 
 /// What is known about the field in which identifiers are searched.
+#[derive(Default)]
 struct FieldContext<'a> {
-    unit: &'a Unit,
-    attribute: &'a Attribute,
+    /// `None` for a file that no object carries.
+    place: Option<(&'a Unit, &'a Attribute)>,
     /// The field is the unit's main value, whose role follows from the unit's type.
     is_judged_by_type: bool,
     /// The field is a version number, which can look like an IPv4 address.
@@ -46,9 +47,7 @@ impl RoleDetector<'_> {
     ) -> IdentifierRole {
         // An encoded file may count as public only because Base64 gives false matches. Its text does not.
         if let Some(text) = self.files.get(&attribute.path) {
-            let field = self.build_field_context(unit, attribute, None, text);
-            let roles = decode_variants(text).map(|reading| self.detect_role_in_text(&reading, &field));
-            return roles.max().unwrap_or_default();
+            return self.detect_role_in_any_form(text, &self.build_field_context(unit, attribute, None, text));
         }
 
         let Some(text) = decode_text(attribute) else { return IdentifierRole::Attacker };
@@ -64,10 +63,16 @@ impl RoleDetector<'_> {
         }
 
         let field = self.build_field_context(unit, attribute, subject, &text);
-        match decode_variants(&text).map(|reading| self.detect_role_in_text(&reading, &field)).max() {
-            Some(role) if role > IdentifierRole::Attacker && !is_public() => role,
-            _ => IdentifierRole::Attacker,
-        }
+        let role = self.detect_role_in_any_form(&text, &field);
+        if role > IdentifierRole::Attacker && !is_public() { role } else { IdentifierRole::Attacker }
+    }
+
+    pub(super) fn detect_role_in_lone_file(&self, text: &str) -> IdentifierRole {
+        self.detect_role_in_any_form(text, &FieldContext::default())
+    }
+
+    fn detect_role_in_any_form(&self, text: &str, field: &FieldContext<'_>) -> IdentifierRole {
+        decode_variants(text).map(|reading| self.detect_role_in_text(&reading, field)).max().unwrap_or_default()
     }
 
     /// Gathers what the unit says about an attribute, whose decoded value is `text`.
@@ -81,8 +86,7 @@ impl RoleDetector<'_> {
         let is_subject = subject.is_some_and(|subject| std::ptr::eq(subject, attribute));
         let look_up_roles = || (self.schema.unit_role(unit), self.schema.roles(unit, attribute));
         FieldContext {
-            unit,
-            attribute,
+            place: Some((unit, attribute)),
             is_version: is_subject && is_dotted_number(text) && self.has_version_type(unit),
             is_judged_by_type: is_subject && infer_personal_data_from_type(self.schema, unit).is_some(),
             is_published: is_written_for_public(&unit.marking, look_up_roles),
@@ -170,7 +174,8 @@ impl RoleDetector<'_> {
 
     /// Whether the field is the source text of a detection rule, which names its author.
     fn is_detection_rule_source(&self, field: &FieldContext<'_>) -> bool {
-        let roles = self.schema.roles(field.unit, field.attribute);
+        let Some((unit, attribute)) = field.place else { return false };
+        let roles = self.schema.roles(unit, attribute);
         roles.has(FieldRoles::BODY) && roles.has(FieldRoles::ATTRIBUTION) && !roles.has(FieldRoles::PROSE)
     }
 }

@@ -263,3 +263,29 @@ async fn content_that_restricts_itself_beyond_its_label_is_refused() {
     let request = b"Minutes of the call. Do not share this document.\n";
     assert!(finish(request, "green").await.unwrap_err().hint.unwrap().contains("--format file"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_document_with_a_person_or_an_unread_part_is_refused() {
+    let hub = TestHub::start(|_| ()).await;
+    let side = Side::of(&hub);
+    let finish = async |bytes: &[u8], kind: AttachmentKind| {
+        let mut new = new_upload(bytes.len());
+        new.description.kind = kind;
+        let id = side.uploads().begin_or_resume(OPERATOR, new).await.unwrap().id;
+        side.uploads().append(OPERATOR, &id, 0, body(bytes)).await.unwrap();
+        side.uploads().publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await
+    };
+
+    for (bytes, cause) in [
+        (&b"The mail went to anna.berger@clinic.example.\n"[..], "has a mailbox"),
+        (b"7z\xbc\xaf\x27\x1c\0\x04\0\0\0\0", "an archive of a kind that is not opened"),
+        (b"PK\x03\x04\x14\0\0\0\x08\0\0\0\0\0", "it is damaged"),
+    ] {
+        let error = finish(bytes, AttachmentKind::Other).await.unwrap_err();
+        assert!(error.message.contains(cause), "{error}");
+        finish(bytes, AttachmentKind::Sample).await.unwrap();
+    }
+
+    finish(b"The loader calls 203.0.113.9 every minute.\n", AttachmentKind::Other).await.unwrap();
+    finish(b"\0\x01\x02\x03\xff\0\0\x80", AttachmentKind::Other).await.unwrap();
+}

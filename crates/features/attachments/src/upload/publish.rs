@@ -13,7 +13,7 @@ use cresset_tasks::block_in_place;
 use super::manifest::{encode_manifest, manifest_from_request};
 use super::registry::UploadSecret;
 use super::request::{FinishUploadOptions, UploadStatus, Uploader};
-use super::screening::{SCREENED_BYTES_MAX, check_content_allows_label};
+use super::screening::{SCREENED_BYTES_MAX, check_content};
 use super::{UploadGuard, UploadService, upload_not_found_error};
 use crate::directory::FileEntry;
 
@@ -83,7 +83,7 @@ impl UploadService {
 
         let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
         let manifest = manifest_from_request(id, &secret.upload, digests)?;
-        check_content_allows_label(&manifest, &beginning)?;
+        check_content(&manifest, &beginning, self.context.publisher.detectors())?;
         Ok((manifest, secret))
     }
 

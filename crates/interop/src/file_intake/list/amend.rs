@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::date;
-use super::labels::HELD;
 use crate::formats::intake::IntakeError;
+use crate::values::labelling::HELD;
 use crate::values::labelling::escape_for_display;
 
 /// A JSON object whose members stay unparsed, because a list can have half a million attributes.

@@ -6,9 +6,7 @@ use serde::Serialize;
 use super::cell::sanitise_and_shorten_name;
 use crate::formats::extract::{CodePage, LegacyText};
 use crate::formats::signs::{self, RestrictionSigns};
-
-/// A deliberately invalid TLP tag, which holds its element until a reviewer assigns a label.
-pub(super) const HELD: &str = "tlp:unreadable";
+use crate::values::labelling::HELD;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ListLabels {

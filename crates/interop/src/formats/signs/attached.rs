@@ -26,16 +26,23 @@ pub struct AttachmentScanner {
     pub(super) texts: FileTexts,
 }
 
+/// What the hub could read of a file.
+pub struct ScannedFile {
+    pub signs: RestrictionSigns,
+    pub text: String,
+    pub unread: Option<ExtractionError>,
+}
+
 impl AttachmentScanner {
-    /// The signs in the next file. One that cannot be read could have any label.
-    pub fn find_signs(&mut self, file: &[u8]) -> RestrictionSigns {
-        self.read_file(file, false).0
+    /// Reads the next file. One that cannot be read could have any label.
+    pub fn scan(&mut self, file: &[u8]) -> ScannedFile {
+        self.read_file(file, false)
     }
 
-    /// Like [`Self::find_signs`], for a malware sample that is about to be encrypted. The later checks for victims and erased
+    /// The signs in a malware sample that is about to be encrypted. The later checks for victims and erased
     /// values cannot read it, so any host or mailbox in its text counts as a possible victim.
     pub fn find_signs_before_encryption(&mut self, file: &[u8]) -> RestrictionSigns {
-        let (signs, text) = self.read_file(file, true);
+        let ScannedFile { signs, text, .. } = self.read_file(file, true);
         let names_somebody = observable::in_text(&text.replace('=', " "))
             .any(|value| matches!(value, Observable::Address(_) | Observable::Domain(_) | Observable::Mailbox(_)));
         RestrictionSigns { victim: signs.victim || names_somebody, ..signs }
@@ -49,7 +56,7 @@ impl AttachmentScanner {
             return if may_stay_unread { in_text(encoded) } else { signs_of_unread_file() };
         };
 
-        let (signs, text) = self.read_file(&file, may_stay_unread);
+        let ScannedFile { signs, text, .. } = self.read_file(&file, may_stay_unread);
         if !stays_home {
             self.texts.insert(field.path.clone(), text);
         }
@@ -67,8 +74,7 @@ impl AttachmentScanner {
         in_text(&extracted.text())
     }
 
-    /// Returns a file's signs and its text.
-    fn read_file(&mut self, file: &[u8], may_stay_unread: bool) -> (RestrictionSigns, String) {
+    fn read_file(&mut self, file: &[u8], may_stay_unread: bool) -> ScannedFile {
         let extracted = self.extractor.extract_text(file);
         let signs = in_text(&extracted.text()).and(find_signs_in_file(&extracted, false));
 
@@ -81,7 +87,7 @@ impl AttachmentScanner {
             Some(_) => !may_stay_unread && !PROGRAMS.iter().any(|signature| file.starts_with(signature)),
         };
         let signs = if needs_review { signs.and(signs_of_unread_file()) } else { signs };
-        (signs, extracted.text_without_noise())
+        ScannedFile { signs, text: extracted.text_without_noise(), unread: extracted.unread }
     }
 }
 

@@ -32,6 +32,8 @@ const REMEMBERED_BYTES_MAX: usize = 256;
 
 /// The length of the shortest label in Base64.
 const FILE_BYTES_MIN: usize = 8;
+/// The fields in which MISP, STIX and IntelMQ carry a file in Base64.
+const FILE_KEYS: [&str; 3] = ["data", "payload_bin", "raw"];
 
 pub(super) struct RestrictionFinding {
     pub(super) signs: RestrictionSigns,
@@ -198,11 +200,11 @@ impl<'f> RestrictionScanner<'f> {
         let text = fields::text(field);
         let value = text.as_deref().unwrap_or(field.value.as_str());
 
-        // Most fields have no hint, so return early. Base64 needs a closer look, since it could hide one.
+        // Most fields have no hint, so return early. A file needs a closer look, since it could hide one.
         let mut by_key = key.find_signs(name, value);
         let by_sibling = find_signs_in_name_value_pair(unit, name, value);
         let by_text = self.find_signs_in_text(index, value);
-        let may_be_file = may_be_base64(value) || is_signed_file(unit, name);
+        let may_be_file = (value.len() >= FILE_BYTES_MIN && FILE_KEYS.contains(&name)) || is_signed_file(unit, name);
         if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_file {
             return ScannedField::default();
         }
@@ -347,11 +349,6 @@ fn applies_to_whole_object(signs: RestrictionSigns, roles: FieldRoles, unit: &Un
 /// Whether the field `key` is the content of a file that is shared unchanged.
 fn is_signed_file(unit: &Unit, key: &str) -> bool {
     unit.type_name == "file" && matches!(key, "text" | "base64")
-}
-
-/// A capital letter beyond `F` tells Base64 from hashes and UUIDs.
-fn may_be_base64(value: &str) -> bool {
-    value.len() >= FILE_BYTES_MIN && value.contains(|c| matches!(c, 'G'..='Z')) && !value.contains(' ')
 }
 
 /// Removes the restriction hints that `marking` already covers.

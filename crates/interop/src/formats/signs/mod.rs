@@ -24,7 +24,7 @@ mod words;
 
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-pub use attached::{AttachmentScanner, FileTexts};
+pub use attached::{AttachmentScanner, FileTexts, ScannedFile};
 pub(crate) use file::find_signs_in_file;
 pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;

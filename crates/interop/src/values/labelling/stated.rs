@@ -13,6 +13,9 @@ use crate::values::labelling::iep_terms::{LIMITS, pap_from_permitted_actions};
 use crate::values::labelling::label::Label;
 use crate::values::warning::Warning;
 
+/// A deliberately invalid TLP tag, which holds its element until a reviewer assigns a label.
+pub(crate) const HELD: &str = "tlp:unreadable";
+
 /// Handling data as stated, defaults not filled in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StatedHandling {
@@ -179,7 +182,11 @@ impl<'r> LabelCollector<'r> {
             }
             Label::Held(reason) => {
                 self.merge_handling(&StatedHandling { held: Some(reason), ..StatedHandling::default() });
-                self.warn(Warning::HeldLabel { label: escape_for_display(written), place: self.place.to_owned() });
+                let place = self.place.to_owned();
+                self.warn(match written {
+                    HELD => Warning::HeldText { place },
+                    _ => Warning::HeldLabel { label: escape_for_display(written), place },
+                });
             }
             Label::Classified(scheme) => {
                 let held = Some(HeldReason::Classified);
