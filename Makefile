@@ -11,7 +11,7 @@ WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring test test-system test-long test-clients test-cluster guides reference lint clippy fuzz-check docs deny bench bench-postgres bench-documents bench-logs bench-micro bench-large oracle
+.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring check test test-system test-long test-clients test-cluster guides reference lint clippy fuzz-check docs deny bench bench-postgres bench-documents bench-logs bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -73,6 +73,9 @@ packages_of = $$(. .ci/jobs.bash && for job in $(1); do echo "$${job_packages[$$
 test: $(if $(P),setup,build) ## the quick tests and the demo; P=hub runs all tests of one crate, T=TEXT those so named
 	@./.ci/setup $(call packages_of,test)
 	@$(if $(P),./.ci/test-crate "$(P)" $(T),./.ci/test)
+
+check: setup ## the linters and tests that the changed paths need; BASE=main says what to compare with
+	@BASE="$(BASE)" ./.ci/check
 
 test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
 	@./.ci/run-jobs tooling slow-tests stress-tests console torture simulator short-scenarios model canaries oracle scenarios

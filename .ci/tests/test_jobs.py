@@ -43,6 +43,25 @@ class Rotation(unittest.TestCase):
         self.assertEqual(set.union(*reached), scenarios("all"))
 
 
+class Check(unittest.TestCase):
+    def plan(self, *paths):
+        lines = run(CI / "check", "--plan", *paths).stdout.splitlines()
+        return {kind: set(names.split()) for kind, names in (line.split(": ") for line in lines)}
+
+    def test_an_edit_of_the_hub_runs_its_tests_the_model_and_the_frozen_releases(self):
+        plan = self.plan("crates/hub/src/lib.rs")
+        self.assertEqual(plan["crates"], {"hub", "node", "testnet"})
+        self.assertEqual((plan["jobs"], plan["scenarios"]), ({"lint", "clippy", "model"}, {"restrictions"}))
+
+    def test_a_page_needs_no_build_unless_it_has_commands(self):
+        self.assertEqual(self.plan("docs/limits.md"), {"jobs": {"lint"}})
+        self.assertEqual(self.plan("docs/guides/search.md")["guides"], {"search.md"})
+
+    def test_every_selected_job_exists(self):
+        paths = subprocess.check_output(["git", "ls-files", "*.toml", "*.js", "*.steps", "Makefile"], cwd=CI.parent, text=True)
+        self.assertLessEqual(self.plan(*paths.split())["jobs"], set(run(CI / "run", "--list").stdout.split()))
+
+
 class Steps(unittest.TestCase):
     def test_a_step_keeps_its_result_when_bash_has_forgotten_its_process(self):
         # A bare `wait` makes Bash forget all statuses, as a reused process id does for one.
