@@ -28,6 +28,7 @@ tests:
       - {series: 'cresset_deadline_level{kind="issuing_service",subject=""}', values: 0+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 90000+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 0+0x3000}
+      - {series: 'cresset_jobs_failing', values: 0+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 0+0x3000}
       - {series: 'cresset_target_failing{kind="misp",name="national"}', values: 0+0x3000}
       - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 0+0x3000}
@@ -71,6 +72,7 @@ tests:
       - {series: 'cresset_deadline_level{kind="issuing_service",subject=""}', values: 1+0x3000}
       - {series: 'cresset_last_backup_timestamp_seconds', values: 0+0x3000}
       - {series: 'cresset_erasure_incomplete', values: 1+0x3000}
+      - {series: 'cresset_jobs_failing', values: 1+0x3000}
       - {series: 'cresset_time_stamps_failing', values: 1+0x3000}
       - {series: 'cresset_target_failing{kind="misp",name="national"}', values: 1+0x3000}
       - {series: 'cresset_target_failing{kind="lake",name="tables"}', values: 1+0x3000}
@@ -106,6 +108,7 @@ tests:
           - {labels: '{alertname="CressetDeadline"}', value: 1}
           - {labels: '{alertname="CressetBackupOld"}', value: 1}
           - {labels: '{alertname="CressetErasureIncomplete"}', value: 1}
+          - {labels: '{alertname="CressetJobFailing"}', value: 1}
           - {labels: '{alertname="CressetTimeStampsFailing"}', value: 1}
           - {labels: '{alertname="CressetDeliveryFailing"}', value: 1}
           - {labels: '{alertname="CressetSourceFailing"}', value: 1}

@@ -141,6 +141,13 @@ groups:
         annotations:
           summary: "PostgreSQL keeps erased keys or rows in its files."
           description: "`cresset status` has the cause, usually an old transaction. The hub tries again every minute."
+      - alert: CressetJobFailing
+        expr: cresset_jobs_failing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A background job keeps failing."
+          description: "`cresset status` has its name and the cause. The hub keeps trying."
       - alert: CressetTimeStampsFailing
         expr: cresset_time_stamps_failing == 1
         for: 30m

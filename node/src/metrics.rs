@@ -99,6 +99,12 @@ fn register_failure_metrics(registry: &mut Registry, figures: &HubMetricsSnapsho
         not_taken,
     );
 
+    let failing_jobs = Family::<Labels, Gauge>::default();
+    for job in &figures.failing_jobs {
+        failing_jobs.get_or_create(&vec![("name", job.name.clone()), ("reason", job.reason.clone())]).set(1);
+    }
+    registry.register("job_failing", "1 for a background job whose last step failed", failing_jobs);
+
     let refused = Family::<Labels, Counter>::default();
     // Network messages. Always export one series, even at zero: an empty family is omitted,
     // which a dashboard cannot distinguish from a failure.
@@ -211,6 +217,11 @@ fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot)
     );
 
     // Background work that could otherwise fail unnoticed.
+    gauge(
+        "jobs_failing",
+        "Background jobs whose last step failed; cresset_job_failing has each by name and reason",
+        figures.failing_jobs.len() as u64,
+    );
     gauge(
         "erasure_incomplete",
         "Whether the last attempt to take erased rows out of PostgreSQL's files failed",
@@ -348,6 +359,12 @@ mod tests {
             erasure_incomplete: false,
             last_time_stamp: 0,
             time_stamps_failing: false,
+            failing_jobs: vec![cresset_hub::jobs::FailingJob {
+                name: "retention".into(),
+                reason: "disk_full".into(),
+                cause: "the disk is full".into(),
+                failing_s: 60,
+            }],
             targets: vec![TargetStatus {
                 kind: "notify".into(),
                 name: "duty".into(),
@@ -400,6 +417,8 @@ mod tests {
             "cresset_last_backup_timestamp_seconds 1790000001",
             "cresset_backup_overdue 1",
             "cresset_unreadable_metrics 2",
+            "cresset_jobs_failing 1",
+            r#"cresset_job_failing{name="retention",reason="disk_full"} 1"#,
             "cresset_targets_failing 1",
             r#"cresset_target_backlog{kind="notify",name="duty"} 4"#,
             r#"cresset_target_last_success_timestamp_seconds{kind="notify",name="duty"} 1790000002"#,

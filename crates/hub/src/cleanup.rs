@@ -9,13 +9,14 @@ use cresset_provenance::queues::Queue;
 
 use crate::catalog::{Change, ChangeKind, CurrentVersion, Follower};
 use crate::error::ServiceError;
+use crate::jobs::Job;
 use crate::publish::Publisher;
 use crate::publish::hold::queue::{self, HoldError};
 use crate::review::{self, ReviewQueueCase};
 
-pub(crate) async fn run_erasure_cleanup(publisher: Arc<Publisher>) {
+pub(crate) async fn run_erasure_cleanup(publisher: Arc<Publisher>, job: Job<'_>) {
     let follower = Follower::new(publisher.catalog().clone(), "cleanup").only_removals();
-    follower.follow_changes(|changes| clean_up_erased_versions(&publisher, changes)).await;
+    follower.follow_changes(job, |changes| clean_up_erased_versions(&publisher, changes)).await;
 }
 
 /// Removes the held publishes, review cases and sightings of the erased versions among `changes`.

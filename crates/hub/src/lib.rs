@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`text`], [`duration`], [`http`], [`error`], [`inputs`], [`order`], [`compressed`], `parallel`, `counted_lock` | Small shared types and helpers |
 //! | [`datasets`] | What features keep, and how it is erased and restored |
+//! | [`jobs`] | Runs background jobs, and lists those that fail |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
 //! | [`state`] | The data directory, the journal and the clock |
@@ -55,6 +56,7 @@ pub mod http;
 pub mod imports;
 pub mod ingest;
 pub mod inputs;
+pub mod jobs;
 pub mod lifecycle;
 pub mod log;
 pub mod membership;

@@ -10,6 +10,9 @@ use thiserror::Error;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+use crate::error::ServiceError;
+use crate::jobs::Job;
+
 const RESTART_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(60);
 const ABORT_POLL_PERIOD: Duration = Duration::from_millis(5);
@@ -44,20 +47,12 @@ impl Supervisor {
         self.spawn_essential(name, async move { drop(task.await) });
     }
 
-    /// Runs a loop that keeps its state in the store. It is started again whenever it returns or panics.
-    pub fn spawn_restarting<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
+    /// Runs a job that keeps its state in the store. If it panics, it counts as failing and is started again.
+    pub fn spawn_job<F>(&mut self, job: Job<'static>, start: impl Fn(Job<'static>) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.spawn_boxed(restart_with_backoff(name, start, false));
-    }
-
-    /// Runs a job that returns when it is done. It is started again if it panics.
-    pub fn spawn_job<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        self.tasks.spawn_boxed(restart_with_backoff(name, start, true));
+        self.tasks.spawn_boxed(restart_after_panics(job, start));
     }
 
     /// Waits until an essential task ends. Cancel-safe.
@@ -94,18 +89,25 @@ impl Drop for Supervisor {
     }
 }
 
-/// Runs a task again whenever it ends, with a growing pause. With `may_return`, only a panic restarts it.
-async fn restart_with_backoff<F: Future<Output = ()>>(
-    name: &'static str,
-    start: impl Fn() -> F,
-    may_return: bool,
+/// Passes on the panic of one of a job's `workers`, so that all of them are started again.
+pub(crate) fn resume_worker_panic(workers: &mut JoinSet<()>) {
+    if let Some(Err(error)) = workers.try_join_next()
+        && let Ok(panic) = error.try_into_panic()
+    {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+/// Runs a job until it returns, and starts it again after each panic, with a growing pause.
+async fn restart_after_panics<F: Future<Output = ()>>(
+    job: Job<'static>,
+    start: impl Fn(Job<'static>) -> F,
 ) -> Option<TaskEnded> {
     let mut pause = RESTART_PAUSE_MIN;
     loop {
         let began = Instant::now();
-        let task = start();
-        let panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
-        if may_return && !panicked {
+        let task = start(job.to_restarted());
+        if AssertUnwindSafe(task).catch_unwind().await.is_ok() {
             return None;
         }
 
@@ -114,7 +116,9 @@ async fn restart_with_backoff<F: Future<Output = ()>>(
             pause = RESTART_PAUSE_MIN;
         }
 
-        tracing::error!(task = name, panicked, pause_s = pause.as_secs(), "a background task ended; restarting it");
+        job.record(
+            Err(ServiceError::internal("it panicked").with_hint("report the panic in the service log as a bug")),
+        );
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(RESTART_PAUSE_MAX);
     }
@@ -128,11 +132,12 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
+    use crate::jobs::JobFailures;
 
     #[tokio::test]
     async fn an_essential_task_that_returns_or_panics_is_reported() {
         let mut supervisor = Supervisor::default();
-        supervisor.spawn_job("finishes", || async {});
+        supervisor.spawn_job(Job::new(&JobFailures::default(), "finishes"), |_| async {});
         supervisor.spawn_essential("returns", async {});
         assert_eq!(supervisor.wait_for_failure().await, TaskEnded("returns"));
         supervisor.spawn_essential("panics", async { panic!("a bug") });
@@ -140,26 +145,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_loop_is_restarted_and_a_job_runs_until_it_succeeds() {
+    async fn a_job_that_panics_is_restarted_and_listed_until_it_succeeds() {
         let mut supervisor = Supervisor::default();
-        let (ran, mut runs) = mpsc::unbounded_channel();
-        supervisor.spawn_restarting("loop", move || {
-            ran.send(()).unwrap();
-            async {}
-        });
+        let failures = JobFailures::default();
         let attempts = Arc::new(AtomicUsize::new(0));
         let (done, mut finished) = mpsc::unbounded_channel();
-        supervisor.spawn_job("job", move || {
-            let attempt = attempts.fetch_add(1, Ordering::SeqCst);
-            let done = done.clone();
+        supervisor.spawn_job(Job::new(&failures, "sweep"), move |job| {
+            let (attempts, failures, done) = (attempts.clone(), failures.clone(), done.clone());
             async move {
-                assert!(attempt > 0, "the first attempt fails");
-                done.send(attempt).unwrap();
+                assert!(attempts.fetch_add(1, Ordering::SeqCst) > 0, "the first attempt fails");
+                let before = failures.list(std::time::Instant::now());
+                job.record_success();
+                done.send((before, failures.list(std::time::Instant::now()))).unwrap();
             }
         });
-        assert_eq!((runs.recv().await, runs.recv().await), (Some(()), Some(())));
-        assert_eq!((finished.recv().await, finished.recv().await), (Some(1), None));
-        supervisor.shutdown().await;
-        while runs.recv().await.is_some() {}
+
+        let (before, after) = finished.recv().await.unwrap();
+        assert!(before[0].name == "sweep" && before[0].cause.starts_with("it panicked"), "{before:?}");
+        assert_eq!((after, finished.recv().await), (vec![], None));
     }
 }

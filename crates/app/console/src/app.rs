@@ -13,6 +13,7 @@ use cresset_control::inbox::WorkQueue;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::Next;
 use cresset_notify::Notifier;
 use cresset_report::{ReportPlanner, ReportService};
 use cresset_ui::{ConsoleSite, DraftStore, Layout};
@@ -163,16 +164,13 @@ impl Console {
     }
 
     async fn delete_expired_rows_periodically(&self) {
-        loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
-            if let Err(error) =
-                cresset_tasks::block_in_place(|| self.site.sessions.delete_expired_or_disabled_secrets())
-            {
-                tracing::debug!(%error, "cannot delete expired sessions; they remain invalid");
-            }
-            if let Err(error) = cresset_tasks::block_in_place(|| DraftStore::new(&self.site.context).delete_expired()) {
-                tracing::debug!(%error, "cannot delete expired drafts; they remain closed");
-            }
-        }
+        let mut job = self.site.context.hub.create_job("console sessions");
+        job.wait(Next::After(SWEEP_INTERVAL)).await;
+        job.repeat(Next::After(SWEEP_INTERVAL), || {
+            let sessions = self.site.sessions.delete_expired_or_disabled_secrets();
+            DraftStore::new(&self.site.context).delete_expired()?;
+            sessions
+        })
+        .await;
     }
 }

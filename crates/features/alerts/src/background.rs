@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::jobs::Next;
 use cresset_tasks::JoinSetExt;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 
 use crate::service::AlertService;
 
@@ -30,7 +30,7 @@ impl AlertService {
     /// no data: subscribers read the alerts themselves. This task never waits for the hub's signed log, so a slow
     /// signature cannot delay a notification.
     async fn notify_subscribers_of_changes(self: &Arc<Self>) {
-        let mut commits = self.access.subscribe_to_commits();
+        let mut job = self.hub.create_job("alert changes").watching(self.access.subscribe_to_commits());
         let mut announced_generation = None;
         let mut next_deadline = None::<u64>;
 
@@ -39,24 +39,16 @@ impl AlertService {
             let change = self.run_blocking_with_service(move |alerts| {
                 alerts.detect_index_change_or_deadline(announced_generation, next_deadline)
             });
-            match change.await {
-                Ok(Some((generation, deadline))) => {
-                    // Remember what was announced, so that it is announced only once.
-                    announced_generation = Some(generation);
-                    next_deadline = deadline;
-                    self.changed.send_replace(());
-                }
-
-                Ok(None) => {}
-                Err(error) => {
-                    tracing::warn!(%error, "cannot read new alerts; trying again");
-                    sleep(ERROR_PAUSE).await;
-                }
+            let change = change.await;
+            if let Ok(Some((generation, deadline))) = change {
+                // Remember what was announced, so that it is announced only once.
+                announced_generation = Some(generation);
+                next_deadline = deadline;
+                self.changed.send_replace(());
             }
 
-            // Sleep until something is stored, but for one tick at most, because deadlines pass without any write.
-            // The channel cannot close: its sender, the catalog, lives as long as this service.
-            let _ = timeout(TICK, commits.changed()).await;
+            // Sleep for one tick at most, because deadlines pass without any write.
+            job.finish_step(change.map(|_| Next::NoticeOrAfter(TICK)), Next::After(ERROR_PAUSE)).await;
         }
     }
 
@@ -76,23 +68,12 @@ impl AlertService {
     }
 
     async fn run_receipt_loop(self: &Arc<Self>) {
-        let mut changed = self.subscribe();
-        let mut is_failing = false;
+        let mut job = self.hub.create_job("alert receipts").watching(self.subscribe());
         loop {
-            sleep(RECEIPT_PAUSE).await;
+            job.wait(Next::After(RECEIPT_PAUSE)).await;
             let round = self.run_blocking_with_service(Self::run_maintenance_round).await;
-
-            let was_failing = std::mem::replace(&mut is_failing, round.is_err());
-            match round {
-                Ok(true) => {}
-                Ok(false) => drop(changed.changed().await),
-                Err(error) => {
-                    if !was_failing {
-                        tracing::warn!(%error, "cannot send alert receipts or log alert steps; will retry");
-                    }
-                    sleep(ERROR_PAUSE).await;
-                }
-            }
+            let outcome = round.map(|has_more| if has_more { Next::Now } else { Next::Notice });
+            job.finish_step(outcome, Next::After(ERROR_PAUSE)).await;
         }
     }
 

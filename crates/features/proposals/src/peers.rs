@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cresset_api::http::run_blocking;
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::{Job, Next};
 use cresset_network::{ProposalHandler, RequestError, RequestRejection};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::proposals::ProposalMessage;
@@ -30,10 +31,12 @@ impl ProposalHandler for ProposalService {
 pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
     let mut tasks = JoinSet::new();
     let mut followed = BTreeMap::<HubId, AbortHandle>::new();
-    let mut last_error = None;
+    let mut job = Job::new(&service.log.jobs, "open proposals");
 
     loop {
-        last_error = refresh_parts_and_log_error(service.clone(), last_error).await;
+        let listing = service.clone();
+        let refreshed = run_blocking(move || listing.refresh_and_list_pending_digests()).await;
+        job.record(refreshed.map(drop));
 
         // Stop the tasks of disconnected hubs, and remove ended tasks from the set.
         let connected = service.connected_hubs();
@@ -48,17 +51,8 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
         for hub in connected {
             followed.entry(hub).or_insert_with(|| tasks.spawn_boxed(keep_peer_in_sync(service.clone(), hub)));
         }
-        sleep(POLL_PERIOD).await;
+        job.wait(Next::After(POLL_PERIOD)).await;
     }
-}
-
-/// Refreshes the open parts, and returns the error if that fails. A lasting error is logged only once.
-async fn refresh_parts_and_log_error(service: Arc<ProposalService>, last_error: Option<String>) -> Option<String> {
-    let message = run_blocking(move || service.refresh_and_list_pending_digests()).await.err()?.message;
-    if last_error.as_ref() != Some(&message) {
-        tracing::warn!(error = %message, "cannot store the officers' open proposals");
-    }
-    Some(message)
 }
 
 async fn keep_peer_in_sync(service: Arc<ProposalService>, hub: HubId) {

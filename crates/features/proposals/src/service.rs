@@ -36,7 +36,7 @@ const REVERIFY_SECONDS: u64 = 600;
 /// Carries open packet parts for the officers. Its methods may block.
 pub struct ProposalService {
     pub(crate) network: NetworkHandle,
-    log: Arc<LocalLog>,
+    pub(crate) log: Arc<LocalLog>,
     policy: Arc<PolicyService>,
     rows: KeyValueStore,
     state: Mutex<State>,

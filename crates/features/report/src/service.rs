@@ -9,6 +9,7 @@ use cresset_constituents::ConcernService;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Principal, ReadLane, Reader};
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::Next;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::activity::{ActivitySnapshot, ActivityTracker, HubCountries, OUTPUT};
@@ -229,12 +230,8 @@ impl ReportService {
 
     /// Destroys what the draft says about withdrawn objects. Runs until it is dropped.
     pub(crate) async fn run_draft_purge_loop(&self) {
-        loop {
-            if let Err(error) = cresset_tasks::block_in_place(|| self.draft.purge_withdrawn_and_inherit_markings()) {
-                tracing::warn!(%error, "cannot yet remove withdrawn objects from the report's draft; they are not shown");
-            }
-            tokio::time::sleep(SWEEP_PAUSE).await;
-        }
+        let job = self.context.hub.create_job("report draft");
+        job.repeat(Next::After(SWEEP_PAUSE), || self.draft.purge_withdrawn_and_inherit_markings()).await;
     }
 
     /// Returns one page of the selected objects. Fails like [`Self::build_report`].

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::jobs::Next;
 use cresset_tasks::block_in_place;
 use utoipa::openapi::OpenApi;
 
@@ -23,6 +24,7 @@ pub struct TaxiiGateway {
     pub(crate) server: Arc<TaxiiServerState>,
     pub(crate) pollers: Vec<Arc<Poller>>,
     accounts: Arc<Accounts>,
+    hub: HubInfo,
 }
 
 impl TaxiiGateway {
@@ -33,6 +35,7 @@ impl TaxiiGateway {
         let pollers = sources.iter().map(|source| Arc::new(Poller::new(source.clone(), context, writer.clone())));
         Self {
             accounts: context.accounts.clone(),
+            hub: context.hub.clone(),
             pollers: pollers.collect(),
             server: Arc::new(TaxiiServerState::new(context, library, writer)),
         }
@@ -50,31 +53,27 @@ impl TaxiiGateway {
 
     /// Covers the clients of every protocol, since they share one ledger.
     pub(crate) async fn forget_idle_clients(&self) {
+        let mut job = self.hub.create_job("idle clients");
         loop {
             let accounts = self.accounts.snapshot();
-            if let Err(error) = block_in_place(|| self.server.repository.endings.remove_idle_copies()) {
-                tracing::warn!(%error, "cannot delete the records of clients that no longer poll");
-            }
+            job.record(block_in_place(|| self.server.repository.endings.remove_idle_copies()));
 
             // A change of the accounts may be a removal.
             let finished = Instant::now();
             while finished.elapsed() < IDLE_CLIENTS_PAUSE && Arc::ptr_eq(&accounts, &self.accounts.snapshot()) {
-                tokio::time::sleep(UPKEEP_PAUSE).await;
+                job.wait(Next::After(UPKEEP_PAUSE)).await;
             }
         }
     }
 
     pub(crate) async fn run_maintenance(&self) {
-        let TaxiiServerState { repository: library, statuses, .. } = &*self.server;
-        loop {
-            match block_in_place(|| statuses.remove_expired().and_then(|()| library.timeline.process_next_changes())) {
-                Ok(true) => tokio::task::yield_now().await,
-                Ok(false) => tokio::time::sleep(UPKEEP_PAUSE).await,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot update the TAXII collections");
-                    tokio::time::sleep(FAILURE_PAUSE).await;
-                }
-            }
-        }
+        let TaxiiServerState { repository, statuses, .. } = &*self.server;
+        let job = self.hub.create_job("TAXII collections");
+        job.run(Next::After(FAILURE_PAUSE), || {
+            statuses.remove_expired()?;
+            let has_more = repository.timeline.process_next_changes()?;
+            Ok(if has_more { Next::Now } else { Next::After(UPKEEP_PAUSE) })
+        })
+        .await;
     }
 }

@@ -19,6 +19,7 @@ use super::handle::ObjectHandle;
 use super::lanes::{ReadLane, ReadPermits};
 use crate::activity::AccessRecord;
 use crate::catalog::{Catalog, CatalogSummary, Cursor, Follower};
+use crate::jobs::{Job, Next};
 use crate::log::LocalLog;
 use crate::log::anchoring::{AnchoringLevel, LogConfirmations};
 use crate::policy::PolicyService;
@@ -143,21 +144,11 @@ impl AccessService {
 
     /// Evicts withdrawn and erased objects so that their titles leave memory. Reads do not depend on this. Runs until dropped.
     pub async fn run_eviction_loop(self: Arc<Self>) {
-        let mut changes = self.catalog.subscribe();
+        let job =
+            Job::new(&self.log.jobs, "cache eviction").watching(self.catalog.subscribe()).gathering(EVICTION_PAUSE);
         let mut after = Cursor::START;
-        loop {
-            match cresset_tasks::block_in_place(|| self.evict_removed_in_page(&mut after)) {
-                Ok(true) => tokio::task::yield_now().await,
-                Ok(false) => {
-                    let _ = changes.changed().await;
-                    tokio::time::sleep(EVICTION_PAUSE).await;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot read the change feed: removed objects stay in the cache for now");
-                    let _ = changes.changed().await;
-                }
-            }
-        }
+        job.run(Next::Notice, || Ok(if self.evict_removed_in_page(&mut after)? { Next::Now } else { Next::Notice }))
+            .await;
     }
 
     /// Evicts the objects removed in one page of the change feed, and returns whether more pages follow.

@@ -14,6 +14,7 @@ use super::offline::FILE_SUFFIX;
 use super::record::{ActivityRecord, GapCause};
 use super::rows::{self, RECORDS};
 use super::service::ActivityLog;
+use crate::jobs::{Job, Next};
 use crate::state::data_dir::DataDirError;
 use crate::state::folder::StateDirectory;
 
@@ -94,36 +95,22 @@ impl ActivityLog {
     }
 
     /// Writes the buffer once a second. Runs until dropped.
-    pub(crate) async fn flush_periodically(self: Arc<Self>) {
-        let mut was_failing = false;
+    pub(crate) async fn flush_periodically(self: Arc<Self>, mut job: Job<'_>) {
         loop {
-            tokio::time::sleep(FLUSH_PERIOD).await;
+            job.wait(Next::After(FLUSH_PERIOD)).await;
             self.buffer.lock().queue_due_series(self.now());
-            if self.buffer.lock().queued_count() == 0 {
-                continue;
-            }
-
-            let flushed = block_in_place(|| self.flush());
-            if !was_failing && let Err(error) = &flushed {
-                tracing::error!(%error, "cannot write the activity record; new records wait in memory");
-            }
-            was_failing = flushed.is_err();
+            let is_empty = self.buffer.lock().queued_count() == 0;
+            job.record(if is_empty { Ok(()) } else { block_in_place(|| self.flush()) });
         }
     }
 
     /// Deletes the records whose time is over by the confirmed clock. Runs until dropped.
-    pub(crate) async fn expire_periodically(self: Arc<Self>, confirmed_clock: Clock) {
-        loop {
-            match block_in_place(|| self.delete_expired_page(confirmed_clock())) {
-                Ok(true) => {
-                    tokio::task::yield_now().await;
-                    continue;
-                }
-                Ok(false) => {}
-                Err(error) => tracing::warn!(%error, "cannot delete expired activity records yet"),
-            }
-            tokio::time::sleep(EXPIRY_PERIOD).await;
-        }
+    pub(crate) async fn expire_periodically(self: Arc<Self>, confirmed_clock: Clock, job: Job<'_>) {
+        job.run(Next::After(EXPIRY_PERIOD), || {
+            let has_more = self.delete_expired_page(confirmed_clock())?;
+            Ok(if has_more { Next::Now } else { Next::After(EXPIRY_PERIOD) })
+        })
+        .await;
     }
 }
 

@@ -9,6 +9,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
 use super::{Catalog, Change, ChangeKind, Cursor};
 use crate::error::{ErrorKind, ServiceError};
+use crate::jobs::{Job, Next};
 
 const PAGE: usize = 1_024;
 /// Lets a burst of changes gather into one page.
@@ -92,21 +93,13 @@ impl Follower {
     }
 
     /// Passes every change to `handle`, which may block, until this is dropped. A page that fails is tried again.
-    pub(crate) async fn follow_changes(&self, handle: impl Fn(&[Change]) -> Result<(), ServiceError>) {
-        let mut changed = self.catalog.subscribe();
+    pub(crate) async fn follow_changes(&self, job: Job<'_>, handle: impl Fn(&[Change]) -> Result<(), ServiceError>) {
+        let mut job = job.watching(self.catalog.subscribe()).gathering(GATHER_PAUSE);
         loop {
-            match cresset_tasks::block_in_place(|| self.process_next_page(&handle)) {
-                Ok(true) => tokio::task::yield_now().await,
-                Ok(false) => {
-                    let _ = changed.changed().await;
-                    tokio::time::sleep(GATHER_PAUSE).await;
-                }
-                Err(error) if error.kind == ErrorKind::Busy => tokio::time::sleep(BUSY_PAUSE).await,
-                Err(error) => {
-                    tracing::warn!(task = self.key, %error, "cannot follow the change feed; trying again");
-                    tokio::time::sleep(ERROR_PAUSE).await;
-                }
-            }
+            let outcome = cresset_tasks::block_in_place(|| self.process_next_page(&handle));
+            let is_busy = outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Busy);
+            let outcome = outcome.map(|has_more| if has_more { Next::Now } else { Next::Notice });
+            job.finish_step(outcome, Next::After(if is_busy { BUSY_PAUSE } else { ERROR_PAUSE })).await;
         }
     }
 
@@ -116,7 +109,7 @@ impl Follower {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
             stored.filter(|record| record.format == media_type).try_for_each(&handle)
         };
-        self.follow_changes(handle).await;
+        self.follow_changes(Job::new(&self.catalog.jobs, &self.key), handle).await;
     }
 
     /// Passes each withdrawal and erasure to `handle`, which may block. Runs until dropped. An error causes redelivery.
@@ -131,6 +124,6 @@ impl Follower {
             let removals = changes.iter().map(removal).collect::<Result<Vec<_>, _>>()?;
             if removals.is_empty() { Ok(()) } else { handle(&removals) }
         };
-        self.only_removals().follow_changes(handle).await;
+        self.only_removals().follow_changes(Job::new(&self.catalog.jobs, &self.key), handle).await;
     }
 }

@@ -17,9 +17,11 @@ use super::collector::{ObjectIdentity, TermCollector};
 use super::stored_view::{self, SMALL_BYTES_MAX};
 use super::summary::{CatalogSummary, VerificationRecord};
 use super::{Catalog, extract_short_title};
+use crate::jobs::{Job, Next};
 
 const BATCH: usize = 256;
 pub(super) const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_secs(600);
 
 /// Title, summary and index terms of an object, which depend on neither its attribute tree nor its payload.
 pub(crate) struct ObjectIndexData {
@@ -105,14 +107,18 @@ impl Catalog {
         self.is_indexing.load(Ordering::Relaxed)
     }
 
-    /// Indexes all objects that are unindexed or missing from the word index. If interrupted, it resumes at the next start.
-    pub async fn backfill_search_indexes(self: Arc<Self>) {
-        if let Err(error) = self.backfill_word_index().await {
-            tracing::error!(%error, "indexing words failed: searches by words stay slow until the next start");
-        }
-        match self.index_all_unindexed().await {
-            Ok(()) => self.is_indexing.store(false, Ordering::Relaxed),
-            Err(error) => tracing::error!(%error, "indexing failed: searches stay slow until the next start"),
+    /// Indexes all objects that are unindexed or missing from the word index. If interrupted, it resumes.
+    pub async fn backfill_search_indexes(self: Arc<Self>, mut job: Job<'_>) {
+        loop {
+            let words = self.backfill_word_index().await;
+            let values = self.index_all_unindexed().await;
+            if values.is_ok() {
+                self.is_indexing.store(false, Ordering::Relaxed);
+            }
+
+            let Err(error) = words.and(values) else { return job.record_success() };
+            job.record(Err(error));
+            job.wait(Next::After(RETRY_PAUSE)).await;
         }
     }
 

@@ -39,6 +39,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use crate::jobs::JobFailures;
 use cresset_interop::Formats;
 use cresset_interop::stix::graph::Graph;
 use cresset_protocol::codec;
@@ -101,6 +102,8 @@ pub struct Catalog {
     /// Views that were verified since the start.
     pub(crate) proven: VerifiedViewCache,
     changed: watch::Sender<()>,
+    /// Where the followers of the change feed report.
+    jobs: JobFailures,
     /// Counts the quarantines that this process has ordered or lifted.
     pub(crate) quarantine_changes: watch::Sender<u64>,
     /// Held while the notices of a quarantine are added to the feed.
@@ -133,7 +136,7 @@ pub struct CatalogCounters {
 impl Catalog {
     /// Creates the catalog, the index through which the objects in `store` are listed and searched. `me` is this
     /// hub.
-    pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats) -> Self {
+    pub(crate) fn new(me: HubId, store: Arc<Store>, formats: Formats, jobs: JobFailures) -> Self {
         // Wake the catalog's subscribers whenever the store changes.
         let changed = watch::Sender::new(());
         let sender = changed.clone();
@@ -150,6 +153,7 @@ impl Catalog {
             formats: formats.with(partner_rosters::PartnerRosters),
             proven: VerifiedViewCache::default(),
             changed,
+            jobs,
             quarantine_changes: watch::Sender::new(0),
             notice_lock: Mutex::default(),
             extracted: Mutex::default(),

@@ -167,7 +167,12 @@ mod tests {
         }
         // Simulate a pass that was interrupted after the first object.
         cursors.set_cursor(PROGRESS, uuid(2).as_bytes()).unwrap();
-        let waiting = Catalog::new(hub.services.catalog.me, hub.services.catalog.store.clone(), Default::default());
+        let waiting = Catalog::new(
+            hub.services.catalog.me,
+            hub.services.catalog.store.clone(),
+            Default::default(),
+            Default::default(),
+        );
         assert!(waiting.is_indexing_words() && candidates(&waiting, "heron") == [1, 2, 3]);
         assert_eq!(waiting.find_candidates_per_term(&[SearchTerm::Sector("energy".into())]).unwrap(), [None]);
         drop(waiting);

@@ -18,6 +18,7 @@ use super::progress::HistoryProgress;
 use super::selection::{Selection, Selector};
 use crate::catalog::{ChangeKind, Cursor};
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
 use crate::membership::history::HistoryRequest;
@@ -90,31 +91,16 @@ impl HistoryService {
         Ok(())
     }
 
-    pub(crate) async fn run_job_loop(self: Arc<Self>) {
-        let mut changes = self.publisher.membership().subscribe();
+    pub(crate) async fn run_job_loop(self: Arc<Self>, job: Job<'_>) {
+        let mut job = job.watching(self.publisher.membership().subscribe()).woken_by(&self.wake);
         loop {
             self.publisher.log().urgency.wait_for_urgent_work().await;
             let outcome = cresset_tasks::block_in_place(|| self.advance_jobs());
-            self.record_waiting_reason(outcome.as_ref().err().map(|error| error.message.clone()));
-            match outcome {
-                Ok(true) => tokio::task::yield_now().await,
-                Ok(false) => tokio::select! {
-                    _ = changes.changed() => {}
-                    () = self.wake.notified() => {}
-                },
-                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
-            }
-        }
-    }
+            *self.obstacle.lock() = outcome.as_ref().err().map(|error| error.message.clone());
 
-    fn record_waiting_reason(&self, obstacle: Option<String>) {
-        let mut known = self.obstacle.lock();
-        if let Some(reason) = &obstacle
-            && obstacle != *known
-        {
-            tracing::info!(%reason, "history for new members is waiting");
+            let outcome = outcome.map(|has_worked| if has_worked { Next::Now } else { Next::Notice });
+            job.finish_step(outcome, Next::After(RETRY_PAUSE)).await;
         }
-        *known = obstacle;
     }
 
     /// Does one page of each unfinished job, and returns whether there was any. After an error the page is repeated.

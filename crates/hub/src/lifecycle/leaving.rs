@@ -22,6 +22,8 @@ use cresset_provenance::{NewLeaf, StoreError};
 use thiserror::Error;
 
 use super::LifecycleService;
+use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::state::data_dir::DataDirError;
 use crate::state::orders::LeaveDecision;
@@ -33,7 +35,7 @@ const STATEMENTS_PER_READ: usize = 1_024;
 const STATED: &str = "leaving/stated";
 
 /// Waits for a request to leave, and carries it out.
-pub async fn await_request_and_leave(lifecycle: Arc<LifecycleService>) {
+pub async fn await_request_and_leave(lifecycle: Arc<LifecycleService>, mut job: Job<'_>) {
     let Some(decision) = lifecycle.log.leaving.wait_for_decision().await else { return };
 
     loop {
@@ -49,9 +51,9 @@ pub async fn await_request_and_leave(lifecycle: Arc<LifecycleService>) {
             Err(_) => "leaving stopped unexpectedly".to_owned(),
         };
 
-        tracing::warn!(trouble, "cannot finish leaving yet; retrying");
+        job.record(Err(ServiceError::internal(&trouble)));
         lifecycle.log.leaving.set_last_error(Some(trouble));
-        tokio::time::sleep(RETRY).await;
+        job.wait(Next::After(RETRY)).await;
     }
 }
 

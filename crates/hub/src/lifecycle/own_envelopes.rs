@@ -17,6 +17,7 @@ use cresset_provenance::{SpooledBytes, Store, StoreError};
 
 use super::LifecycleService;
 use crate::ingest::{self, ArrivalRoute, ReceivedBody, ReceivedEnvelope};
+use crate::jobs::{Job, Next, Wake};
 use crate::log::rebuild_queue;
 use crate::log::status::RecoveredEnvelopeCounts;
 use crate::sync::envelopes::fetch_envelope;
@@ -78,41 +79,40 @@ pub fn last_envelope_recovery_counts(
 
 /// Fetches this hub's lost envelopes from peers while the node runs. Each hub is asked once for each pending range
 /// of leaves, when it is connected.
-pub async fn run_envelope_recovery(lifecycle: Arc<LifecycleService>) {
+pub async fn run_envelope_recovery(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
+    let mut job = job.woken_by(&lifecycle.log.state.envelopes);
     let mut queried_hubs = BTreeSet::new();
     loop {
-        let has_new_range = tokio::time::timeout(LOOK_PERIOD, lifecycle.log.state.envelopes.notified()).await.is_ok();
+        let has_new_range = job.wait(Next::NoticeOrAfter(LOOK_PERIOD)).await == Wake::Notice;
         if has_new_range {
             queried_hubs.clear();
         }
 
-        let connected: BTreeSet<HubId> = lifecycle.network.peers().iter().map(|peer| peer.hub).collect();
-        if connected.is_subset(&queried_hubs) {
-            continue;
-        }
-
-        recover_pending_range(&lifecycle, connected, &mut queried_hubs).await;
+        let outcome = recover_pending_range(&lifecycle, &mut queried_hubs).await;
+        job.record(outcome);
     }
 }
 
-/// Tries to recover the pending range of leaves, if there is one, and adds the `connected` hubs to `queried_hubs`.
+/// Tries to recover the pending range of leaves if a connected hub is not among `queried_hubs` yet, and adds it.
 async fn recover_pending_range(
     lifecycle: &Arc<LifecycleService>,
-    connected: BTreeSet<HubId>,
     queried_hubs: &mut BTreeSet<HubId>,
-) {
-    match load_pending_range(&lifecycle.store) {
-        Ok(Some((first, end))) if first < end => {
-            queried_hubs.extend(connected);
-            if let Err(error) = recover_envelopes_and_save_progress(lifecycle, first..end, queried_hubs).await {
-                tracing::error!(%error, "cannot recover published objects from peers yet");
-                // Ask all hubs again: a gap in the leaves may be filled by then.
-                queried_hubs.clear();
-            }
-        }
-        Ok(_) => {}
-        Err(error) => tracing::error!(%error, "the range of recovered leaves cannot be read"),
+) -> Result<(), StoreError> {
+    let connected: BTreeSet<HubId> = lifecycle.network.peers().iter().map(|peer| peer.hub).collect();
+    if connected.is_subset(queried_hubs) {
+        return Ok(());
     }
+    let Some((first, end)) = load_pending_range(&lifecycle.store)?.filter(|(first, end)| first < end) else {
+        return Ok(());
+    };
+
+    queried_hubs.extend(connected);
+    let outcome = recover_envelopes_and_save_progress(lifecycle, first..end, queried_hubs).await;
+    if outcome.is_err() {
+        // Ask all hubs again: a gap in the leaves may be filled by then.
+        queried_hubs.clear();
+    }
+    outcome
 }
 
 /// Tries once to recover the envelope of each of `leaves`, and stores which of them are left for the next attempt.

@@ -7,20 +7,15 @@ use cresset_provenance::StoreError;
 
 use super::{LifecycleService, own_envelopes};
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::rebuild_queue;
 use crate::publish::rebuild::PublishLeaf;
 
 const RETRY: Duration = Duration::from_secs(10);
 /// Pages that are rebuilt before the hub serves. The rest of a long log must not delay the start.
 const PAGES_AT_START_MAX: usize = 4;
+/// The pause while the start-up check has not ended, or a withdrawal is under way.
 const LOG_PAUSE: Duration = Duration::from_millis(200);
-
-enum Progress {
-    More,
-    /// The start-up check has not ended, or a withdrawal is under way.
-    AwaitsLog,
-    Done,
-}
 
 /// Begins to repair a store that an earlier release may have recovered. [`run_rebuild_loop`] continues, and retries after an error.
 pub(crate) fn start_catalog_rebuild(lifecycle: &LifecycleService) {
@@ -30,18 +25,10 @@ pub(crate) fn start_catalog_rebuild(lifecycle: &LifecycleService) {
 }
 
 /// Rebuilds whatever is queued, for as long as the node runs.
-pub(crate) async fn run_rebuild_loop(lifecycle: Arc<LifecycleService>) {
-    loop {
-        match cresset_tasks::block_in_place(|| rebuild_page_or_reapply_withdrawals(&lifecycle)) {
-            Ok(Progress::More) => tokio::task::yield_now().await,
-            Ok(Progress::AwaitsLog) => tokio::time::sleep(LOG_PAUSE).await,
-            Ok(Progress::Done) => lifecycle.log.state.rebuild_queued.notified().await,
-            Err(error) => {
-                tracing::warn!(%error, "the records of recovered publishes cannot be rebuilt yet");
-                tokio::time::sleep(RETRY).await;
-            }
-        }
-    }
+pub(crate) async fn run_rebuild_loop(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
+    job.woken_by(&lifecycle.log.state.rebuild_queued)
+        .run(Next::After(RETRY), || rebuild_page_or_reapply_withdrawals(&lifecycle))
+        .await;
 }
 
 /// Rebuilds the rows of all of this hub's logs now.
@@ -61,15 +48,15 @@ pub(crate) fn is_complete(lifecycle: &LifecycleService) -> Result<bool, StoreErr
     Ok(own_envelopes::last_envelope_recovery_counts(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
 }
 
-fn rebuild_page_or_reapply_withdrawals(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {
+fn rebuild_page_or_reapply_withdrawals(lifecycle: &LifecycleService) -> Result<Next, ServiceError> {
     if rebuild_queued_log_pages(lifecycle, 1)? {
-        return Ok(Progress::More);
+        return Ok(Next::Now);
     }
 
     let _turn = lifecycle.log.state.rebuilding.lock();
     let sync = &lifecycle.sync;
     let is_done = sync.withdrawals.reapply_withdrawals_to_rebuilt_copies(&sync.ingest.ingest_lock)?;
-    Ok(if is_done { Progress::Done } else { Progress::AwaitsLog })
+    Ok(if is_done { Next::Notice } else { Next::After(LOG_PAUSE) })
 }
 
 /// Rebuilds up to `limit` pages, and returns whether there may be more.

@@ -13,6 +13,7 @@ use cresset_provenance::{StorageProblem, Store, StoreError};
 use thiserror::Error;
 
 use super::LifecycleService;
+use crate::jobs::{Job, Next};
 use crate::log::erasures;
 
 /// How often to check for work. That is usually one read of an empty column family.
@@ -21,27 +22,28 @@ const PERIOD: Duration = Duration::from_secs(5);
 const FILL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Periodically retries a full disk and fills the gaps in stored logs, until the node stops.
-pub async fn run_repair_loop(lifecycle: Arc<LifecycleService>) {
-    let mut tick = tokio::time::interval(PERIOD);
+pub async fn run_repair_loop(lifecycle: Arc<LifecycleService>, mut job: Job<'_>) {
     loop {
-        tick.tick().await;
-
-        if lifecycle.store.trouble() == Some(StorageProblem::Full) {
-            match cresset_tasks::block_in_place(|| lifecycle.store.try_writing()) {
-                Ok(()) => tracing::info!("there is room on the disk again"),
-                Err(error) => tracing::error!(%error, "cannot write to the disk"),
-            }
-        }
-
-        match cresset_tasks::block_in_place(|| lifecycle.store.logs.gaps()) {
-            Ok(gaps) => {
-                for (log, range) in gaps {
-                    repair_gap(&lifecycle, log, range).await;
-                }
-            }
-            Err(error) => tracing::error!(%error, "cannot check the logs for gaps"),
-        }
+        let written = retry_full_disk(&lifecycle);
+        let repaired = repair_gaps(&lifecycle).await;
+        job.record(written.and(repaired));
+        job.wait(Next::After(PERIOD)).await;
     }
+}
+
+fn retry_full_disk(lifecycle: &LifecycleService) -> Result<(), StoreError> {
+    if lifecycle.store.trouble() == Some(StorageProblem::Full) {
+        cresset_tasks::block_in_place(|| lifecycle.store.try_writing())?;
+        tracing::info!("there is room on the disk again");
+    }
+    Ok(())
+}
+
+async fn repair_gaps(lifecycle: &Arc<LifecycleService>) -> Result<(), StoreError> {
+    for (log, range) in cresset_tasks::block_in_place(|| lifecycle.store.logs.gaps())? {
+        repair_gap(lifecycle, log, range).await;
+    }
+    Ok(())
 }
 
 /// Fetches the leaves of one gap from peers.

@@ -15,6 +15,8 @@ use cresset_provenance::restored::ClosedPublish;
 
 use super::LifecycleService;
 use crate::catalog::stored_view;
+use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::plan::imported::{self, ForeignView};
@@ -24,18 +26,16 @@ const GATE_PERIOD: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(10);
 
 /// Repeats such publishes whenever there are any.
-pub async fn run_republish_loop(lifecycle: Arc<LifecycleService>) {
-    loop {
+pub async fn run_republish_loop(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
+    job.run(Next::After(RETRY), || {
         let is_open = lifecycle.log.writer.status().gate_open;
-        let waiting = if is_open { cresset_tasks::block_in_place(|| republish_pending(&lifecycle)) } else { Ok(0) };
-        let pause = if matches!(waiting, Ok(0)) { GATE_PERIOD } else { RETRY };
-        match waiting {
-            Ok(0) => {}
-            Ok(left) => tracing::warn!(left, "some objects are still waiting to be republished"),
-            Err(error) => tracing::error!(%error, "cannot read the objects to republish"),
+        let left = if is_open { republish_pending(&lifecycle)? } else { 0 };
+        if left > 0 {
+            return Err(ServiceError::retryable_error(format!("{left} objects are still waiting to be republished")));
         }
-        tokio::time::sleep(pause).await;
-    }
+        Ok(Next::After(GATE_PERIOD))
+    })
+    .await;
 }
 
 enum RepublishError {

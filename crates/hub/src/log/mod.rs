@@ -39,6 +39,7 @@ use self::records::LeafMaker;
 use self::status::LogState;
 use self::urgency::UrgentWorkTracker;
 use crate::activity::ActivityLog;
+use crate::jobs::JobFailures;
 use crate::membership::Membership;
 use crate::state::confirmed_clock::ConfirmedClock;
 use crate::state::data_dir::DataDir;
@@ -79,6 +80,8 @@ pub struct LocalLog {
     pub outbox: Notify,
     /// Pauses bulk transfers during urgent work.
     pub urgency: UrgentWorkTracker,
+    /// The background jobs that fail.
+    pub jobs: JobFailures,
 }
 
 impl LocalLog {

@@ -12,6 +12,7 @@ use super::queue::{self, OwedUpdate};
 use super::report::{COUNTED_MAX, MissedUpdates, MissedUpdatesState, NAMED_MAX};
 use crate::catalog::{Cursor, Follower};
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
 use crate::publish::revise::resend;
@@ -113,26 +114,15 @@ impl MissedUpdateService {
     }
 
     /// Sends missed updates for as long as the node runs.
-    pub(crate) async fn run_resend_loop(self: Arc<Self>) {
-        let mut membership = self.publisher.membership().subscribe();
-        let mut catalog = self.publisher.catalog().subscribe();
-        let mut last_error = String::new();
-
+    pub(crate) async fn run_resend_loop(self: Arc<Self>, job: Job<'_>) {
+        // Nothing is due until a hub returns or an object changes.
+        let job = job.watching(self.publisher.membership().subscribe()).watching(self.publisher.catalog().subscribe());
+        let mut job = job.gathering(GATHER_PAUSE);
         loop {
             self.publisher.log().urgency.wait_for_urgent_work().await;
-            match cresset_tasks::block_in_place(|| self.queue_and_send_next_page()) {
-                Ok(true) => tokio::task::yield_now().await,
-
-                // Nothing is due until a hub returns or an object changes.
-                Ok(false) => tokio::select! {
-                    _ = membership.changed() => {}
-                    _ = catalog.changed() => tokio::time::sleep(GATHER_PAUSE).await,
-                },
-                Err(error) => {
-                    log_error_if_changed(&error, &mut last_error);
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-            }
+            let outcome = cresset_tasks::block_in_place(|| self.queue_and_send_next_page());
+            let outcome = outcome.map(|has_more| if has_more { Next::Now } else { Next::Notice });
+            job.finish_step(outcome, Next::After(RETRY_PAUSE)).await;
         }
     }
 
@@ -206,13 +196,5 @@ impl MissedUpdateService {
             return Err(PublishError::RosterChanged.into());
         }
         Ok(())
-    }
-}
-
-/// Logs why a step failed, but only when the reason changes, because the step is retried every second.
-fn log_error_if_changed(error: &ServiceError, last_reason: &mut String) {
-    if error.message != *last_reason {
-        tracing::info!(reason = %error.message, "the check for updates that other hubs missed is waiting");
-        last_reason.clone_from(&error.message);
     }
 }

@@ -16,6 +16,7 @@ use cresset_provenance::log_writer::Lane;
 
 use super::selection::{self, PolicyBundleSelection};
 use super::{ActivePolicy, PolicyService, PolicyWriteGuard, distribution, history};
+use crate::jobs::{Job, Next, Wake};
 use crate::log::is_durable;
 use crate::log::records::LeafMaker;
 use crate::policy::error::PolicyError;
@@ -29,14 +30,14 @@ const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 
 /// Keeps the policy in force in line with the roster and the log, and fetches a missing consortium bundle. Runs
 /// until dropped.
-pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHandle) {
-    let mut rosters = policy.membership.subscribe();
+pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHandle, job: Job<'_>) {
+    let mut job = job.watching(policy.membership.subscribe());
     let mut gate_was_open = false;
     let mut fetcher = BundleFetcher { network, last_fetch: None };
     let mut last_history_update = Instant::now();
 
     loop {
-        let roster_is_new = tokio::time::timeout(CHECK_PERIOD, rosters.changed()).await.is_ok();
+        let roster_is_new = job.wait(Next::NoticeOrAfter(CHECK_PERIOD)).await == Wake::Notice;
         let gate_is_open = policy.log.writer.status().gate_open;
 
         // Also check when the log's write gate opens or closes: the start-up check may have recovered the log from peers.
@@ -49,7 +50,9 @@ pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHan
 
         if last_history_update.elapsed() >= HISTORY_PERIOD {
             last_history_update = Instant::now();
-            refresh_history_cache(&policy);
+            let changes =
+                cresset_tasks::block_in_place(|| history::load_and_cache_logged_changes(&policy.store, &policy.log.id));
+            job.record(changes.map(drop));
         }
     }
 }
@@ -74,15 +77,6 @@ impl BundleFetcher {
             // A remaining error is kept and retried.
             let _ = cresset_tasks::block_in_place(|| apply_required_policy(policy));
         }
-    }
-}
-
-/// Reading the history updates its cache, so that the next start reads little of the log.
-fn refresh_history_cache(policy: &PolicyService) {
-    if let Err(error) =
-        cresset_tasks::block_in_place(|| history::load_and_cache_logged_changes(&policy.store, &policy.log.id))
-    {
-        tracing::error!(%error, "the log cannot be read for changes of the policy");
     }
 }
 

@@ -13,6 +13,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::records::for_each_object;
 use crate::catalog::{ChangeKind, CurrentVersion};
+use crate::jobs::{Job, Next};
 use crate::publish::Publisher;
 use crate::state::orders::QuarantineTransition;
 
@@ -22,11 +23,8 @@ const OBJECTS_PER_WRITE: usize = 1_024;
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
 /// Adds the notices that an order could not write, for as long as the node runs.
-pub(crate) async fn retry_notices_periodically(publisher: Arc<Publisher>) {
-    loop {
-        cresset_tasks::block_in_place(|| append_pending_notices_or_warn(&publisher));
-        tokio::time::sleep(RETRY_PERIOD).await;
-    }
+pub(crate) async fn retry_notices_periodically(publisher: Arc<Publisher>, job: Job<'_>) {
+    job.repeat(Next::After(RETRY_PERIOD), || append_pending_notices(&publisher)).await;
 }
 
 /// Adds the notices that are due. A failure must not fail the order, which is in force.

@@ -18,6 +18,7 @@ use cresset_provenance::objects::ObjectRecord;
 use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
+use crate::jobs::{Job, Next};
 use crate::publish::Publisher;
 use crate::publish::erasure::eraser::UnitEdit;
 use crate::publish::revise::revision;
@@ -47,17 +48,12 @@ impl RetentionService {
         Self { publisher, withdrawals, follower, reviewed: parking_lot::Mutex::default() }
     }
 
-    pub(crate) async fn run_expiry_loop(self: Arc<Self>) {
-        loop {
-            match cresset_tasks::block_in_place(|| self.schedule_and_destroy_due()) {
-                Ok(true) => tokio::task::yield_now().await,
-                Ok(false) => tokio::time::sleep(TICK).await,
-                Err(error) => {
-                    tracing::error!(%error, "destroy-by times cannot be enforced at the moment");
-                    tokio::time::sleep(Duration::from_secs(RETRY_S)).await;
-                }
-            }
-        }
+    pub(crate) async fn run_expiry_loop(self: Arc<Self>, job: Job<'_>) {
+        job.run(Next::After(Duration::from_secs(RETRY_S)), || {
+            let has_more = self.schedule_and_destroy_due()?;
+            Ok(if has_more { Next::Now } else { Next::After(TICK) })
+        })
+        .await;
     }
 
     /// Schedules new versions and destroys what is due; returns whether there is more to do.

@@ -17,11 +17,11 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use parking_lot::Mutex;
-use tokio::time::MissedTickBehavior;
 
 use super::{ReportedSighting, SightingReporter, SightingService, find};
 use crate::catalog::SearchTerm;
 use crate::error::{ErrorKind, ServiceError};
+use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::versions::history::PublishedVersion;
@@ -34,24 +34,19 @@ const AUDIENCES_MAX: usize = 16;
 const HOUR_S: u64 = 3_600;
 
 /// Forwards sightings while the node runs.
-pub async fn run_forwarding_loop(service: Arc<SightingService>) {
+pub async fn run_forwarding_loop(service: Arc<SightingService>, mut job: Job<'_>) {
     if let Err(error) = cresset_tasks::block_in_place(|| service.backfill_false_positive_values()) {
         tracing::warn!(%error, "cannot store the values of earlier false positives; the next start tries again");
     }
 
-    let mut tick = tokio::time::interval(PERIOD);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let recent_audiences = Arc::new(Mutex::new(RecentAudiences::default()));
     loop {
-        tick.tick().await;
         let work = service.clone();
         let recent_audiences = recent_audiences.clone();
         let forward = move || forward_due_sightings(&work, &mut recent_audiences.lock());
-        match cresset_tasks::spawn_blocking(forward).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot forward sightings; retrying later"),
-            Err(_) => tracing::error!("forwarding sightings stopped unexpectedly"),
-        }
+        let outcome = cresset_tasks::spawn_blocking(forward).await;
+        job.record(outcome.map_err(ServiceError::internal).flatten());
+        job.wait(Next::After(PERIOD)).await;
     }
 }
 

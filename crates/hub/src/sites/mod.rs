@@ -11,12 +11,12 @@ use cresset_interop::ParsedObject;
 use cresset_interop::benign::SiteChecker;
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::HubId;
-use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 
 use crate::benign::{declaration, parse_site};
 use crate::catalog::VERSION_STEP;
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::versions::history::PublishedVersion;
@@ -154,35 +154,29 @@ impl SiteDeclarationService {
     }
 
     /// Loads declarations as they arrive or are withdrawn.
-    pub(crate) async fn reload_on_changes(self: Arc<Self>) {
-        let mut changes = self.publisher.catalog().subscribe();
-        loop {
-            if let Err(error) = block_in_place(|| self.publisher.benign().reload_declarations()) {
-                tracing::warn!(%error, "cannot read the declared sites");
-            }
-            let _ = changes.changed().await;
-            tokio::time::sleep(RELOAD_PAUSE).await;
-        }
+    pub(crate) async fn reload_on_changes(self: Arc<Self>, job: Job<'_>) {
+        let job = job.watching(self.publisher.catalog().subscribe()).gathering(RELOAD_PAUSE);
+        job.repeat(Next::Notice, || self.publisher.benign().reload_declarations()).await;
     }
 
     /// Resends the declaration after a start, and whenever members or policy have changed.
-    pub(crate) async fn resend_on_changes(self: Arc<Self>) {
+    pub(crate) async fn resend_on_changes(self: Arc<Self>, mut job: Job<'_>) {
         let publisher = &self.publisher;
         let mut sent = None;
-        loop {
-            tokio::time::sleep(RESEND_PERIOD).await;
+        job.wait(Next::After(RESEND_PERIOD)).await;
+        job.repeat(Next::After(RESEND_PERIOD), || -> Result<(), ServiceError> {
             let state = Some((
                 publisher.benign().own_declaration().map(|own| own.record.object.version),
                 publish::list_possible_recipients(&publisher.membership().snapshot(), &publisher.me()),
                 publisher.collect_release_rule_fingerprints(),
             ));
-            if state != sent {
-                match block_in_place(|| self.resend_declaration()) {
-                    Ok(()) => sent = state,
-                    Err(error) => tracing::debug!(%error, "cannot resend the declared sites yet"),
-                }
+            if state != sent && !publisher.log().leaving.is_requested() {
+                self.resend_declaration()?;
+                sent = state;
             }
-        }
+            Ok(())
+        })
+        .await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! The background tasks of a hub that are restarted when they fail.
+//! The background jobs of a hub, which are restarted after a panic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,10 @@ use crate::activity::ActivityLog;
 use crate::catalog::Catalog;
 use crate::cleanup;
 use crate::config::HubConfig;
+use crate::error::ServiceError;
 use crate::history::HistoryService;
 use crate::ingest;
+use crate::jobs::{Job, JobFailures, Next};
 use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish, restored_journal};
 use crate::log::LocalLog;
 use crate::log::audiences;
@@ -31,114 +33,126 @@ const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
 
 /// Starts the loops that run for as long as the node does.
-///
-/// The supervisor `tasks` restarts a loop that fails. For that, `bind_task` pairs a service with its loop function
-/// in a closure that can be called again. The string is the task's name.
 pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config: &HubConfig, peers: NetworkHandle) {
     let HubServices { log, policy, publisher, withdrawals, subjects, sightings, sync, lifecycle, .. } = services;
+    let mut jobs = Spawner { tasks, failures: &log.jobs };
 
     // Routine work: deleting expired data, keeping the sharing policy current, and sending delayed publishes.
     let relay_bytes = config.storage.relay_bytes;
-    tasks.spawn_restarting(
-        "housekeeping",
-        bind_task(log, move |log| prune_keys_and_envelopes_periodically(log, relay_bytes)),
-    );
-    tasks.spawn_restarting(
-        "policy",
-        bind_task(policy, move |policy| policy::keep_policy_current(policy, peers.clone())),
-    );
-    tasks.spawn_restarting("holds", bind_task(publisher, queue::run_hold_releases));
+    jobs.spawn("housekeeping", log, move |log, job| prune_keys_and_envelopes_periodically(log, relay_bytes, job));
+    jobs.spawn("policy", policy, move |policy, job| policy::keep_policy_current(policy, peers.clone(), job));
+    jobs.spawn("holds", publisher, queue::run_hold_releases);
 
     // The activity record.
-    tasks.spawn_restarting("activity record", bind_task(&log.activity, ActivityLog::flush_periodically));
-    tasks.spawn_restarting("activity expiry", bind_task(log, expire_activity_periodically));
+    jobs.spawn("activity record", &log.activity, ActivityLog::flush_periodically);
+    jobs.spawn("activity expiry", log, expire_activity_periodically);
 
     // Taking objects back, and destroying them.
-    tasks.spawn_restarting("withdrawals", bind_task(sync, withdrawals::run_withdrawal_loop));
-    tasks.spawn_restarting("receipts", bind_task(sync, withdrawals::run_receipt_polling_loop));
-    tasks.spawn_restarting("destruction", bind_task(withdrawals, withdrawal::destroy_when_due));
-    tasks.spawn_restarting("clean-up", bind_task(publisher, cleanup::run_erasure_cleanup));
+    jobs.spawn("withdrawals", sync, withdrawals::run_withdrawal_loop);
+    jobs.spawn("receipts", sync, withdrawals::run_receipt_polling_loop);
+    jobs.spawn("destruction", withdrawals, withdrawal::destroy_when_due);
+    jobs.spawn("clean-up", publisher, cleanup::run_erasure_cleanup);
     let retention = Arc::new(RetentionService::new(publisher.clone(), withdrawals.clone()));
-    tasks.spawn_restarting("retention", bind_task(&retention, RetentionService::run_expiry_loop));
-    tasks.spawn_restarting("erasures", bind_task(subjects, DataSubjectService::enforce_erasures));
-    tasks.spawn_restarting("stricter versions", bind_task(withdrawals, withdrawal::run_overshare_withdrawal_loop));
-    tasks.spawn_restarting("superseded versions", bind_task(withdrawals, withdrawal::run_supersession_logging_loop));
-    tasks.spawn_restarting("derived objects", bind_task(withdrawals, withdrawal::run_cascade_loop));
-    tasks.spawn_restarting("quarantine notices", bind_task(publisher, quarantine::retry_notices_periodically));
+    jobs.spawn("retention", &retention, RetentionService::run_expiry_loop);
+    jobs.spawn("erasures", subjects, DataSubjectService::enforce_erasures);
+    jobs.spawn("stricter versions", withdrawals, withdrawal::run_overshare_withdrawal_loop);
+    jobs.spawn("superseded versions", withdrawals, withdrawal::run_supersession_logging_loop);
+    jobs.spawn("derived objects", withdrawals, withdrawal::run_cascade_loop);
+    jobs.spawn("quarantine notices", publisher, quarantine::retry_notices_periodically);
 
     // Publishing without a request.
-    tasks.spawn_restarting(
-        "related objects",
-        bind_task(publisher, crate::publish::revise::republish::run_marking_propagation),
-    );
-    tasks.spawn_restarting("embargoes", bind_task(publisher, embargo::run_embargo_releases));
-    tasks.spawn_restarting("sightings", bind_task(sightings, sightings::run_forwarding_loop));
-    tasks.spawn_restarting("declared sites", bind_task(&services.sites, SiteDeclarationService::reload_on_changes));
-    tasks.spawn_restarting("own sites", bind_task(&services.sites, SiteDeclarationService::resend_on_changes));
+    jobs.spawn("related objects", publisher, crate::publish::revise::republish::run_marking_propagation);
+    jobs.spawn("embargoes", publisher, embargo::run_embargo_releases);
+    jobs.spawn("sightings", sightings, sightings::run_forwarding_loop);
+    jobs.spawn("declared sites", &services.sites, SiteDeclarationService::reload_on_changes);
+    jobs.spawn("own sites", &services.sites, SiteDeclarationService::resend_on_changes);
 
     // Exchanges with peers.
-    tasks.spawn_restarting("time check", bind_task(sync, time_check::run_time_checks));
-    tasks.spawn_restarting("start-up check", bind_task(sync, gate::poll_peers_about_own_log));
-    tasks.spawn_restarting("direct deliveries", bind_task(sync, deliver::run_outbox_loop));
-    tasks.spawn_restarting("patches", bind_task(sync, patches::run_patch_expansion));
-    tasks.spawn_restarting("waiting versions", bind_task(sync, waiting_versions::run_restriction_checks));
-    tasks.spawn_restarting("whole views", bind_task(publisher, whole_views::serve));
-    tasks.spawn_restarting("contacts", bind_task(sync, contacts::distribute_and_prune_cards));
+    jobs.spawn("time check", sync, time_check::run_time_checks);
+    jobs.spawn("start-up check", sync, gate::poll_peers_about_own_log);
+    jobs.spawn("direct deliveries", sync, deliver::run_outbox_loop);
+    jobs.spawn("patches", sync, patches::run_patch_expansion);
+    jobs.spawn("waiting versions", sync, waiting_versions::run_restriction_checks);
+    jobs.spawn_procedure("whole views", publisher, whole_views::serve);
+    jobs.spawn("contacts", sync, contacts::distribute_and_prune_cards);
 
     // Making up for what this hub or another one has lost or missed.
-    tasks.spawn_restarting("own envelopes", bind_task(lifecycle, own_envelopes::run_envelope_recovery));
-    tasks.spawn_restarting("rebuilding", bind_task(lifecycle, rebuild::run_rebuild_loop));
-    tasks.spawn_restarting("republishing", bind_task(lifecycle, republish::run_republish_loop));
-    tasks.spawn_restarting("history", bind_task(&services.history, HistoryService::run_job_loop));
-    tasks.spawn_restarting("missed updates", bind_task(&services.missed, MissedUpdateService::run_resend_loop));
-    tasks.spawn_restarting("repair", bind_task(lifecycle, repair::run_repair_loop));
+    jobs.spawn("own envelopes", lifecycle, own_envelopes::run_envelope_recovery);
+    jobs.spawn("rebuilding", lifecycle, rebuild::run_rebuild_loop);
+    jobs.spawn("republishing", lifecycle, republish::run_republish_loop);
+    jobs.spawn("history", &services.history, HistoryService::run_job_loop);
+    jobs.spawn("missed updates", &services.missed, MissedUpdateService::run_resend_loop);
+    jobs.spawn("repair", lifecycle, repair::run_repair_loop);
 
     // Keys and certificates.
-    tasks.spawn_restarting("key renewal", bind_task(lifecycle, renewal::run_key_rotation));
+    jobs.spawn("key renewal", lifecycle, renewal::run_key_rotation);
     let desk = renewal::issuing_service::DeskSettings::from_config(config);
-    let renew_certificate = move |service| renewal::issuing_service::poll_issuing_service(service, desk.clone());
-    tasks.spawn_restarting("issuing service", bind_task(lifecycle, renew_certificate));
-    tasks.spawn_restarting("certificate", bind_task(lifecycle, renewal::certificate::watch_certificate));
+    let renew_certificate =
+        move |service, job| renewal::issuing_service::poll_issuing_service(service, desk.clone(), job);
+    jobs.spawn("issuing service", lifecycle, renew_certificate);
+    jobs.spawn("certificate", lifecycle, renewal::certificate::watch_certificate);
 }
 
 /// Starts the tasks that end when their work is done. `unapplied` names the journaled withdrawals to complete.
 pub(super) fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices, unapplied: Vec<String>) {
-    let HubServices { catalog, ingest, withdrawals, lifecycle, .. } = services;
+    let HubServices { catalog, ingest, withdrawals, lifecycle, log, .. } = services;
+    let mut jobs = Spawner { tasks, failures: &log.jobs };
 
-    tasks.spawn_job("search index", bind_task(catalog, Catalog::backfill_search_indexes));
-    tasks.spawn_job("earlier refusals", bind_task(ingest, ingest::requeue_legacy_refusals_once));
-    let finish_unapplied = move |service| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone());
-    tasks.spawn_job("journaled withdrawals", bind_task(withdrawals, finish_unapplied));
-    tasks.spawn_job("cut-off withdrawals", bind_task(withdrawals, withdrawal::log_cut_off_withdrawals));
-    tasks.spawn_job("log recovery", bind_task(lifecycle, pull::run_log_recovery));
-    tasks.spawn_job("restored journal", bind_task(&services.log, restored_journal::trust_once_log_is_complete));
-    tasks.spawn_job("leaving", bind_task(lifecycle, leaving::await_request_and_leave));
+    jobs.spawn("search index", catalog, Catalog::backfill_search_indexes);
+    jobs.spawn_procedure("earlier refusals", ingest, ingest::requeue_legacy_refusals_once);
+    let finish_unapplied =
+        move |service, job| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone(), job);
+    jobs.spawn("journaled withdrawals", withdrawals, finish_unapplied);
+    jobs.spawn("cut-off withdrawals", withdrawals, withdrawal::log_cut_off_withdrawals);
+    jobs.spawn_procedure("log recovery", lifecycle, pull::run_log_recovery);
+    jobs.spawn_procedure("restored journal", log, restored_journal::trust_once_log_is_complete);
+    jobs.spawn("leaving", lifecycle, leaving::await_request_and_leave);
 }
 
-/// Binds a task to its service, so that it can be started again.
-fn bind_task<S, F, T: Fn(Arc<S>) -> F>(service: &Arc<S>, task: T) -> impl Fn() -> F + use<S, F, T> {
-    let service = service.clone();
-    move || task(service.clone())
+struct Spawner<'a> {
+    tasks: &'a mut Supervisor,
+    failures: &'a JobFailures,
 }
 
-/// Periodically destroys expired audience keys and deletes old relayed envelopes.
-async fn prune_keys_and_envelopes_periodically(local: Arc<LocalLog>, relay_bytes: u64) {
-    let mut tick = tokio::time::interval(HOUSEKEEPING_PERIOD);
-    loop {
-        tick.tick().await;
-        cresset_tasks::block_in_place(|| audiences::expiry::destroy_expired_keys(&local));
+impl Spawner<'_> {
+    fn spawn<S: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        name: &str,
+        service: &Arc<S>,
+        start: impl Fn(Arc<S>, Job<'static>) -> F + Send + 'static,
+    ) {
+        let service = service.clone();
+        self.tasks.spawn_job(Job::new(self.failures, name), move |job| start(service.clone(), job));
+    }
 
-        let expired = cresset_tasks::block_in_place(|| {
-            local.store.envelopes.expire_envelopes(local.confirmed_now(), relay_bytes, EXPIRED_PER_ROUND)
+    /// Starts work that has no steps. It counts as failing only from a panic to its restart.
+    fn spawn_procedure<S: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        name: &str,
+        service: &Arc<S>,
+        start: impl Fn(Arc<S>) -> F + Send + 'static,
+    ) {
+        self.spawn(name, service, move |service, job| {
+            job.record_success();
+            start(service)
         });
-        match expired {
-            Ok(0) => {}
-            Ok(count) => tracing::info!(count, "deleted expired relayed envelopes"),
-            Err(error) => tracing::error!(%error, "old envelopes cannot be dropped"),
-        }
     }
 }
 
-async fn expire_activity_periodically(local: Arc<LocalLog>) {
-    local.activity.clone().expire_periodically(Arc::new(move || local.confirmed_now())).await;
+/// Periodically destroys expired audience keys and deletes old relayed envelopes.
+async fn prune_keys_and_envelopes_periodically(local: Arc<LocalLog>, relay_bytes: u64, job: Job<'_>) {
+    job.repeat(Next::After(HOUSEKEEPING_PERIOD), || -> Result<(), ServiceError> {
+        audiences::expiry::destroy_expired_keys(&local);
+
+        let count = local.store.envelopes.expire_envelopes(local.confirmed_now(), relay_bytes, EXPIRED_PER_ROUND)?;
+        if count > 0 {
+            tracing::info!(count, "deleted expired relayed envelopes");
+        }
+        Ok(())
+    })
+    .await;
+}
+
+async fn expire_activity_periodically(local: Arc<LocalLog>, job: Job<'_>) {
+    local.activity.clone().expire_periodically(Arc::new(move || local.confirmed_now()), job).await;
 }

@@ -32,6 +32,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::catalog::unreadable;
 use crate::config::HubConfig;
 use crate::ingest;
+use crate::jobs::Job;
 use crate::lifecycle::renewal::recovery_key;
 use crate::lifecycle::{current_log, restored_journal, succession};
 use crate::policy;
@@ -143,9 +144,8 @@ impl HubServices {
         // Keep a copy of the software keys for a standby process that may have to take over.
         if let Some(shared_keys) = shared_keys {
             shared_keys.store_snapshot_if_changed(log.now())?;
-            let clock = log.clock.clone();
-            tasks
-                .spawn_essential("software keys", async move { shared_keys.store_snapshots_periodically(clock).await });
+            let job = Job::new(&log.jobs, "software keys");
+            tasks.spawn_essential("software keys", shared_keys.store_snapshots_periodically(log.clock.clone(), job));
         }
 
         // Wait briefly, so that even the first response can report unreadable objects.

@@ -10,6 +10,7 @@ use super::error::StartError;
 use super::services::HubServices;
 use crate::config::HubConfig;
 use crate::datasets::Dataset;
+use crate::jobs::Job;
 use crate::lifecycle::rebuild;
 use crate::log::erasures;
 use crate::publish::hold::queue;
@@ -48,7 +49,9 @@ pub(super) fn reapply_withdrawals_and_erasures(services: &HubServices) -> Result
 
     let unapplied = withdrawals.hide_copies_of_unapplied_requests()?;
     withdrawals.hide_superseded();
-    subjects.reapply_pending_erasures();
+    if let Err(error) = subjects.reapply_pending_erasures() {
+        tracing::warn!(%error, "cannot reapply an erasure yet");
+    }
     Ok(unapplied)
 }
 
@@ -77,7 +80,7 @@ pub(super) fn detect_and_handle_restores(
     }
 
     detector.advance_counters(log.now())?;
-    let clock = log.clock.clone();
-    tasks.spawn_essential("restore detection", async move { detector.advance_counters_periodically(clock).await });
+    let job = Job::new(&log.jobs, "restore detection");
+    tasks.spawn_essential("restore detection", detector.advance_counters_periodically(log.clock.clone(), job));
     Ok(())
 }

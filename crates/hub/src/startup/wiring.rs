@@ -25,6 +25,7 @@ use crate::config::HubConfig;
 use crate::history::HistoryService;
 use crate::imports::ImportService;
 use crate::ingest::IngestService;
+use crate::jobs::JobFailures;
 use crate::lifecycle::LifecycleService;
 use crate::log::LocalLog;
 use crate::log::audiences::AudienceKeyManager;
@@ -193,6 +194,7 @@ fn build_local_log(
         data_dir,
         outbox: Notify::new(),
         urgency: UrgentWorkTracker::default(),
+        jobs: JobFailures::default(),
     }))
 }
 
@@ -214,7 +216,7 @@ fn build_publisher(
     // This keeps a new hub from sharing until a majority of the hubs has confirmed its member list.
     let first_contact = FirstContactCheck::new(log.membership.clone(), network.clone());
     let policy = Arc::new(PolicyService::open(log.clone(), config.policy.second_person)?);
-    let catalog = Arc::new(Catalog::new(me, store.clone(), formats));
+    let catalog = Arc::new(Catalog::new(me, store.clone(), formats, log.jobs.clone()));
     let review =
         Arc::new(ReviewQueue { me, store: store.clone(), log: log.clone(), config: config.review.clone(), drafts });
 

@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::config::{BackendKind, HubConfig};
+use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 
 /// With less free space, no new content is accepted.
 const CONTENT_FLOOR_BYTES: u64 = 64 << 20;
@@ -79,21 +81,16 @@ impl DiskReserve {
     }
 
     /// Releases and rebuilds the ballast as free space changes. Never returns.
-    pub async fn maintain_ballast(self: Arc<Self>) {
+    pub async fn maintain_ballast(self: Arc<Self>, job: Job<'_>) {
         let started = Instant::now();
-        let mut was_failing = false;
-        loop {
-            let grown = cresset_tasks::block_in_place(|| {
-                self.refill();
-                self.grow_ballast(started.elapsed())
-            });
-            if !was_failing && let Err(error) = &grown {
-                tracing::warn!(%error, "cannot allocate the ballast file; withdrawals stop if another program fills the disk");
-            }
-
-            was_failing = grown.is_err();
-            tokio::time::sleep(TICK).await;
-        }
+        job.repeat(Next::After(TICK), || {
+            self.refill();
+            self.grow_ballast(started.elapsed()).map_err(|error| {
+                ServiceError::internal(format!("cannot allocate the ballast file: {error}"))
+                    .with_hint("withdrawals stop if another program fills the disk")
+            })
+        })
+        .await;
     }
 
     /// Shortens the ballast until `wanted_bytes` are free, but not below `kept_bytes`.

@@ -14,6 +14,7 @@ use super::folder::StateDirectory;
 use super::software_keys::{KeySnapshot, SoftwareKeys};
 use super::stamp::RestoreDetector;
 use crate::config::HubConfig;
+use crate::jobs::{Job, Next};
 
 const FILE: &str = "snapshot.cbor";
 const FILE_BYTES_MAX: usize = 4 << 20;
@@ -68,13 +69,9 @@ impl StandbyKeySync {
         Ok(())
     }
 
-    pub(crate) async fn store_snapshots_periodically(&self, clock: Clock) {
-        loop {
-            tokio::time::sleep(PERIOD).await;
-            if let Err(error) = cresset_tasks::block_in_place(|| self.store_snapshot_if_changed(clock())) {
-                tracing::warn!(%error, "cannot copy the wrapped ML-DSA keys to PostgreSQL; a standby may lack them");
-            }
-        }
+    pub(crate) async fn store_snapshots_periodically(self, clock: Clock, mut job: Job<'_>) {
+        job.wait(Next::After(PERIOD)).await;
+        job.repeat(Next::After(PERIOD), move || self.store_snapshot_if_changed(clock())).await;
     }
 }
 

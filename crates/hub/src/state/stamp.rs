@@ -13,6 +13,7 @@ use super::backend::StorageBackend;
 use super::error::DataDirError;
 use super::folder::{StateDirectory, create_private_directory};
 use crate::config::HubConfig;
+use crate::jobs::{Job, Next};
 
 const FILE: &str = "writer.stamp";
 const FILE_BYTES_MAX: usize = 16;
@@ -47,13 +48,9 @@ impl RestoreDetector {
         self.disk.write(FILE, &codec::encode(&next))
     }
 
-    pub(crate) async fn advance_counters_periodically(&self, clock: Clock) {
-        loop {
-            tokio::time::sleep(PERIOD).await;
-            if let Err(error) = cresset_tasks::block_in_place(|| self.advance_counters(clock())) {
-                tracing::warn!(%error, "cannot write the restore-detection counter; a restore of the database may be missed");
-            }
-        }
+    pub(crate) async fn advance_counters_periodically(self, clock: Clock, mut job: Job<'_>) {
+        job.wait(Next::After(PERIOD)).await;
+        job.repeat(Next::After(PERIOD), move || self.advance_counters(clock())).await;
     }
 }
 

@@ -11,6 +11,7 @@ use super::received::{CopyErasureOutcome, ErasureTrigger};
 use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
+use crate::jobs::{Job, Next};
 use crate::publish::plan::suppressed::OUTDATED;
 use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
@@ -21,19 +22,25 @@ const GATHER_PAUSE: Duration = Duration::from_millis(200);
 const CHANGES_PAGE: usize = 1_024;
 
 impl DataSubjectService {
-    pub(crate) async fn enforce_erasures(self: Arc<Self>) {
+    /// Runs three jobs in one task, so that their steps never overlap.
+    pub(crate) async fn enforce_erasures(self: Arc<Self>, job: Job<'_>) {
+        let failures = &self.publisher.log().jobs;
         let arrivals = Follower::new(self.publisher.catalog().clone(), "erased-values");
-        let erase_arrivals = arrivals.follow_changes(|changes| self.erase_values_from_arrivals(changes));
-        tokio::join!(self.reapply_ledger_on_changes(), erase_arrivals, self.run_outdated_withdrawal_loop());
+        let erase_arrivals = arrivals.follow_changes(job, |changes| self.erase_values_from_arrivals(changes));
+        let withdraw_outdated = Job::new(failures, "rejected successors")
+            .woken_by(&self.publisher.suppressions().outdated)
+            .repeat(Next::NoticeOrAfter(RETRY_PERIOD), || self.withdraw_versions_with_rejected_successor());
+        let reapply_ledger = self.reapply_ledger_on_changes(Job::new(failures, "erasure ledger"));
+        tokio::join!(reapply_ledger, erase_arrivals, withdraw_outdated);
     }
 
     /// Erases listed versions that arrive again, or whose legal hold has ended.
-    async fn reapply_ledger_on_changes(&self) {
-        let mut changed = self.publisher.catalog().subscribe();
+    async fn reapply_ledger_on_changes(&self, job: Job<'_>) {
+        let mut job = job.watching(self.publisher.catalog().subscribe());
         loop {
-            let _ = tokio::time::timeout(RETRY_PERIOD, changed.changed()).await;
-            cresset_tasks::block_in_place(|| self.reapply_pending_erasures());
-            tokio::time::sleep(GATHER_PAUSE).await;
+            job.wait(Next::NoticeOrAfter(RETRY_PERIOD)).await;
+            job.record(cresset_tasks::block_in_place(|| self.reapply_pending_erasures()));
+            job.wait(Next::After(GATHER_PAUSE)).await;
         }
     }
 
@@ -84,15 +91,6 @@ impl DataSubjectService {
             self.drop_if_fuller_copy_exists(copy)?;
         }
         Ok(())
-    }
-
-    async fn run_outdated_withdrawal_loop(&self) {
-        loop {
-            if let Err(error) = cresset_tasks::block_in_place(|| self.withdraw_versions_with_rejected_successor()) {
-                tracing::warn!(%error, "cannot yet withdraw a version that was shared too widely");
-            }
-            let _ = tokio::time::timeout(RETRY_PERIOD, self.publisher.suppressions().outdated.notified()).await;
-        }
     }
 
     /// Withdraws the served versions of objects whose next version is stricter, but was rejected.

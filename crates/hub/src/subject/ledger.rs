@@ -13,23 +13,20 @@ use crate::error::ServiceError;
 use crate::withdrawal::{DestructionOutcome, is_withdrawn};
 
 impl DataSubjectService {
-    /// Finishes an interrupted erasure, and erases the listed versions that are in the store.
-    pub(crate) fn reapply_pending_erasures(&self) {
-        let finished = self.finish_interrupted_replacement(&mut self.ledger.erasing.lock());
-        if let Err(error) = finished {
-            tracing::warn!(%error, "an interrupted erasure is not finished yet");
-        }
+    /// Finishes an interrupted erasure, and erases the listed versions that are in the store. One that fails does
+    /// not hold up the others.
+    pub(crate) fn reapply_pending_erasures(&self) -> Result<(), ServiceError> {
+        let mut outcome = self.finish_interrupted_replacement(&mut self.ledger.erasing.lock());
 
         let pending = self.ledger.pending.lock().clone();
         for object in pending {
             match self.repeat_erasure(&object) {
                 Ok(true) => drop(self.ledger.pending.lock().remove(&object)),
                 Ok(false) => {}
-                Err(error) => {
-                    tracing::warn!(object = object.uuid.hyphenated(), %error, "cannot reapply an erasure yet")
-                }
+                Err(error) => outcome = Err(error),
             }
         }
+        outcome
     }
 
     /// Keeps a copy that was erased here from hiding a fuller view of its version, which may arrive at any later time.

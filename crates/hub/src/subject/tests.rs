@@ -360,7 +360,7 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
                 _ => drop(subjects.destroy_copy(&record).unwrap()),
             }
         });
-        block_in_place(|| subjects.reapply_pending_erasures());
+        block_in_place(|| subjects.reapply_pending_erasures()).unwrap();
         let rest = served(&peer, &uuid);
         assert!(rest.matches("source.ip").count() == 9 && !needle.is_in_text(&rest), "{steps}: {rest}");
         assert_eq!(peer.log.store.cursors.cursor("subject/rest").unwrap(), None);
@@ -373,7 +373,7 @@ async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
     let uuid = publish(&hub.services, "intelmq", &batch(10, "nothing")).await;
     replicate(&hub.services, &peer);
     erase(&peer, "203.0.113.7");
-    block_in_place(|| peer.subjects.reapply_pending_erasures());
+    block_in_place(|| peer.subjects.reapply_pending_erasures()).unwrap();
     let object = peer.catalog.current_version(&uuid).unwrap().live().unwrap().object;
     let is_kept = || {
         peer.log
@@ -387,10 +387,10 @@ async fn a_second_erasure_that_a_legal_hold_delays_is_done_when_that_ends() {
 
     peer.withdrawals.place_hold(uuid, "a court order").unwrap();
     assert_eq!(erase(&peer, "203.0.113.8").objects[0].legal_hold.as_deref(), Some("a court order"));
-    block_in_place(|| peer.subjects.reapply_pending_erasures());
+    block_in_place(|| peer.subjects.reapply_pending_erasures()).unwrap();
     assert!(is_kept() && served(&peer, &uuid).is_empty());
     peer.withdrawals.release_hold(&uuid).unwrap();
-    block_in_place(|| peer.subjects.reapply_pending_erasures());
+    block_in_place(|| peer.subjects.reapply_pending_erasures()).unwrap();
     assert!(!is_kept());
 }
 

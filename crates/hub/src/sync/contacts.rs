@@ -24,6 +24,8 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::Replicator;
+use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::audiences::{AudienceError, encryption_keys_of_hubs, roster_key_context};
 use crate::log::is_durable;
 use crate::log::records::{LeafMaker, build_blinded_record};
@@ -59,22 +61,13 @@ struct ContactCardDeliveryState {
 }
 
 /// Sends this hub's contact card to whoever lacks it, and destroys those of hubs that have left, for as long as the node runs.
-pub async fn distribute_and_prune_cards(sync: Arc<Replicator>) {
-    let mut changes = sync.membership.subscribe();
-    loop {
-        let outcome = cresset_tasks::block_in_place(|| {
-            erase_stale_cards(&sync)?;
-            send_own_card(&sync)
-        });
-        if let Err(error) = outcome {
-            tracing::debug!(%error, "cannot update contact cards yet");
-        }
-        tokio::select! {
-            () = sync.contacts.notified() => {}
-            _ = changes.changed() => {}
-            () = tokio::time::sleep(LOOK_PERIOD) => {}
-        }
-    }
+pub async fn distribute_and_prune_cards(sync: Arc<Replicator>, job: Job<'_>) {
+    let job = job.watching(sync.membership.subscribe()).woken_by(&sync.contacts);
+    job.repeat(Next::NoticeOrAfter(LOOK_PERIOD), || {
+        erase_stale_cards(&sync)?;
+        send_own_card(&sync)
+    })
+    .await;
 }
 
 /// Replaces this hub's contact card and has it sent.
@@ -297,6 +290,16 @@ enum ContactsError {
     Randomness(#[from] RandomnessError),
     #[error("the log writer returned {0}")]
     NotWritten(String),
+}
+
+impl From<ContactsError> for ServiceError {
+    fn from(error: ContactsError) -> Self {
+        match error {
+            ContactsError::Store(error) => error.into(),
+            ContactsError::NotWritten(_) => Self::retryable_error(error),
+            _ => Self::internal(error),
+        }
+    }
 }
 
 #[cfg(test)]

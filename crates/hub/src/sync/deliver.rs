@@ -19,8 +19,10 @@ use tokio::task::JoinSet;
 
 use super::Replicator;
 use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope, WaitCause};
+use crate::jobs::{Job, Next};
 use crate::log::opening_backup;
 use crate::log::outbox::{self, NEVER, find_leaf_binding_header};
+use crate::supervisor::resume_worker_panic;
 
 /// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
 const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
@@ -37,15 +39,17 @@ const BACKOFF_S_MAX: u64 = 300;
 ///
 /// The outbox is the stored queue of messages for single hubs. This loop sends nothing itself: it wakes a sender
 /// task for each connected hub, whenever something is queued and at regular intervals.
-pub async fn run_outbox_loop(sync: Arc<Replicator>) {
+pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
+    let mut job = job.woken_by(&sync.log.outbox);
     let start = Instant::now();
     let mut connected = BTreeSet::new();
     let mut senders = BTreeMap::new();
     let mut tasks = JoinSet::new();
 
-    // A sender ends only by panicking. This loop then ends too, and the supervisor starts all of them again.
-    while tasks.try_join_next().is_none() {
-        let _ = tokio::time::timeout(OUTBOX_PERIOD, sync.log.outbox.notified()).await;
+    loop {
+        job.wait(Next::NoticeOrAfter(OUTBOX_PERIOD)).await;
+        resume_worker_panic(&mut tasks);
+        job.record_success();
         let snapshot = sync.membership.snapshot();
 
         // Send nothing while deliveries are stopped, or before the start-up check (the gate) has found our log up
@@ -101,14 +105,13 @@ pub(crate) fn reset_backoff(sync: &Replicator, hub: &HubId) -> Result<(), StoreE
 
 /// Sends one hub what is due, whenever it is woken.
 async fn run_sender_loop(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
+    let mut job = Job::new(&sync.log.jobs, format!("direct deliveries/{hub}")).woken_by(&wake);
     loop {
-        wake.notified().await;
-        let due = cresset_tasks::block_in_place(|| load_due_deliveries(&sync, &hub)).unwrap_or_else(|error| {
-            tracing::error!(%error, "the outbox cannot be read");
-            Vec::new()
-        });
+        job.wait(Next::Notice).await;
+        let due = cresset_tasks::block_in_place(|| load_due_deliveries(&sync, &hub));
+        job.record(due.as_ref().map(drop));
 
-        for (is_urgent, number, delivery) in due {
+        for (is_urgent, number, delivery) in due.unwrap_or_default() {
             let pauses: &[u64] = if is_urgent && delivery.attempts == 0 { &URGENT_PAUSES_MS } else { &[] };
             let mut pauses = pauses.iter();
             while let Some(pause) = attempt_delivery(&sync, number, delivery.clone(), pauses.next().copied()).await {

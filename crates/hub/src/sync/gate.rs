@@ -16,6 +16,7 @@ use cresset_tasks::JoinSetExt;
 use tokio::task::JoinSet;
 
 use super::Replicator;
+use crate::jobs::{Job, Next};
 use crate::log::status::LogStatus;
 
 /// How often one peer is asked. Heads are compared with all of them every minute; this finds a second node sooner.
@@ -30,12 +31,13 @@ const SUBSCRIPTION_PERIOD: Duration = Duration::from_millis(50);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks all peers until the start-up check passes, and then one peer at a time.
-pub async fn poll_peers_about_own_log(sync: Arc<Replicator>) {
+pub async fn poll_peers_about_own_log(sync: Arc<Replicator>, job: Job<'_>) {
+    let mut job = job.woken_by(&sync.log.state.heads_wanted);
     // Once a peer subscribes to this process, another node cannot be holding all sessions.
     let mut heard = false;
     loop {
         let period = if sync.log.writer.status().gate_open { WATCH_PERIOD } else { ROUND_PERIOD };
-        let _ = tokio::time::timeout(period, sync.log.state.heads_wanted.notified()).await;
+        job.wait(Next::NoticeOrAfter(period)).await;
         let is_open = sync.log.writer.status().gate_open;
         heard |= unrestricted_peers(&sync).iter().any(|peer| sync.network.listens(peer));
         // The start-up check may have passed before the first peer connected.
@@ -47,6 +49,7 @@ pub async fn poll_peers_about_own_log(sync: Arc<Replicator>) {
             resume_after_other_node(&sync);
             check_head_with_all_peers(&sync).await;
         }
+        job.record_success();
     }
 }
 

@@ -23,8 +23,10 @@ use zeroize::Zeroizing;
 
 use super::Replicator;
 use crate::ingest::{IngestOutcome, OpenedPatch, PatchFailure, ReceiveError, WaitingPatch, WholeView};
+use crate::jobs::{Job, Next};
 use crate::log::rebuild_queue;
 use crate::log::relay::is_log_owner;
+use crate::supervisor::resume_worker_panic;
 
 const TICK: Duration = Duration::from_secs(1);
 const PATCHES_PER_READ: usize = 256;
@@ -82,32 +84,28 @@ struct PassProgress {
 ///
 /// A patch is a new version of an object that was sent as its difference from an earlier one. It waits in the
 /// store until the whole version has been rebuilt or fetched.
-pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>) {
+pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>, job: Job<'_>) {
     // All workers share two limits: one patch is applied at a time (`turn`), and only a few downloads run at once.
     let expander =
         Arc::new(PatchExpander { sync: sync.clone(), turn: Mutex::new(()), downloads: Semaphore::new(DOWNLOADS_MAX) });
     let mut workers = BTreeMap::<LogId, Arc<Notify>>::new();
     let mut tasks = JoinSet::<()>::new();
 
-    // A worker ends only by panicking. This loop then ends too, and the supervisor starts all of them again.
-    while tasks.try_join_next().is_none() {
+    let mut job = job.woken_by(&sync.ingest.patch_arrived);
+    loop {
         // Wake up when a patch arrives, and after each tick for the retries.
-        let _ = tokio::time::timeout(TICK, sync.ingest.patch_arrived.notified()).await;
-        let logs = match block_in_place(|| WaitingPatch::list_logs(&sync.store)) {
-            Ok(logs) => logs,
-            Err(error) => {
-                tracing::error!(%error, "cannot read the waiting patches");
-                continue;
-            }
-        };
+        job.wait(Next::NoticeOrAfter(TICK)).await;
+        resume_worker_panic(&mut tasks);
 
+        let logs = block_in_place(|| WaitingPatch::list_logs(&sync.store));
+        job.record(logs.as_ref().map(drop));
         if sync.log.disk.is_full() {
             continue;
         }
 
         // Each sending hub's log has its own worker, so that a slow hub delays only its own patches. Wake those
         // that have work, starting them on first use.
-        for log in logs {
+        for log in logs.unwrap_or_default() {
             workers.entry(log).or_insert_with(|| spawn_worker(&expander, log, &mut tasks)).notify_one();
         }
     }
@@ -122,11 +120,11 @@ fn spawn_worker(expander: &Arc<PatchExpander>, log: LogId, tasks: &mut JoinSet<(
 
 impl PatchExpander {
     async fn run_log_worker(self: Arc<Self>, log: LogId, wake: Arc<Notify>) {
+        let mut job = Job::new(&self.sync.log.jobs, format!("patches/{log}")).woken_by(&wake);
         loop {
-            wake.notified().await;
-            if let Err(error) = self.expand_due_patches(&log).await {
-                tracing::error!(%log, %error, "cannot process the waiting patches");
-            }
+            job.wait(Next::Notice).await;
+            let outcome = self.expand_due_patches(&log).await;
+            job.record(outcome);
         }
     }
 

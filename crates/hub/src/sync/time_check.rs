@@ -11,6 +11,7 @@ use futures::future::join_all;
 
 use super::Replicator;
 use crate::ingest;
+use crate::jobs::{Job, Next};
 use crate::log::LocalLog;
 use crate::state::confirmed_clock::is_same_time;
 use crate::text::format_utc_time;
@@ -46,12 +47,12 @@ impl ClockReading {
 }
 
 /// Keeps the confirmed time current and stored, until the node stops.
-pub(crate) async fn run_time_checks(sync: Arc<Replicator>) {
+pub(crate) async fn run_time_checks(sync: Arc<Replicator>, mut job: Job<'_>) {
     let clock = &sync.log.confirmed_clock;
     let mut previous = ClockReading::take(&sync.log);
     let mut saved_at = previous.monotonic_s;
     loop {
-        tokio::time::sleep(TICK).await;
+        job.wait(Next::After(TICK)).await;
 
         let reading = ClockReading::take(&sync.log);
         let jump = reading.find_jump_since(&previous);
@@ -72,6 +73,7 @@ pub(crate) async fn run_time_checks(sync: Arc<Replicator>) {
             saved_at = reading.monotonic_s;
         }
         previous = reading;
+        job.record_success();
     }
 }
 

@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 use super::Replicator;
 use super::remote_body::RemoteBody;
 use crate::ingest::{self, ArrivalRoute, ReceiveError, ReceivedEnvelope, WaitCause};
+use crate::jobs::{Job, Next};
 use crate::log::relay::is_log_owner;
 
 /// The pause between rounds, and the time after which a log gives way to the next.
@@ -26,11 +27,11 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
 const QUARANTINED_PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Applies the restrictions of waiting versions for as long as the node runs.
-pub(crate) async fn run_restriction_checks(sync: Arc<Replicator>) {
+pub(crate) async fn run_restriction_checks(sync: Arc<Replicator>, mut job: Job<'_>) {
     let mut logs = BTreeMap::new();
     let mut last_causes = None;
     loop {
-        tokio::time::sleep(TICK).await;
+        job.wait(Next::After(TICK)).await;
 
         // What a version restricts depends on why it waits, so start again when that changes.
         let is_full = sync.log.disk.is_full();
@@ -42,12 +43,8 @@ pub(crate) async fn run_restriction_checks(sync: Arc<Replicator>) {
         }
 
         let has_quarantine = !sync.membership.snapshot().quarantines.is_empty();
-        if !is_full && !has_quarantine {
-            continue;
-        }
-        if let Err(error) = check_logs(&sync, &mut logs).await {
-            tracing::error!(%error, "cannot check the waiting versions for restrictions");
-        }
+        let outcome = if is_full || has_quarantine { check_logs(&sync, &mut logs).await } else { Ok(()) };
+        job.record(outcome);
     }
 }
 

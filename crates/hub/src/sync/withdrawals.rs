@@ -8,6 +8,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 
 use super::Replicator;
+use crate::jobs::{Job, Next, Wake};
 use crate::withdrawal::{ComplianceReport, WithdrawalRecord};
 
 /// How often the logs are read without a notification.
@@ -18,14 +19,14 @@ const ASK_PAUSE_MAX: Duration = Duration::from_secs(900);
 const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Applies the withdrawals in all logs, for as long as the node runs.
-pub(crate) async fn run_withdrawal_loop(sync: Arc<Replicator>) {
-    loop {
-        if apply_next_withdrawals(&sync) {
-            tokio::task::yield_now().await;
-        } else {
-            let _ = tokio::time::timeout(FOLLOW_PERIOD, sync.withdrawals.arrived.notified()).await;
-        }
-    }
+pub(crate) async fn run_withdrawal_loop(sync: Arc<Replicator>, job: Job<'_>) {
+    let idle = Next::NoticeOrAfter(FOLLOW_PERIOD);
+    job.woken_by(&sync.withdrawals.arrived)
+        .run(idle, || {
+            let has_more = sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)?;
+            Ok(if has_more { Next::Now } else { idle })
+        })
+        .await;
 }
 
 /// Returns whether there are more leaves to read.
@@ -38,20 +39,20 @@ pub(super) fn apply_next_withdrawals(sync: &Replicator) -> bool {
 }
 
 /// Polls hubs for receipts until each has sent its final one.
-pub(crate) async fn run_receipt_polling_loop(sync: Arc<Replicator>) {
+pub(crate) async fn run_receipt_polling_loop(sync: Arc<Replicator>, job: Job<'_>) {
+    let mut job = job.woken_by(&sync.withdrawals.recalled).gathering(ASK_PAUSE_MIN);
     let mut pause = ASK_PAUSE_MIN;
     loop {
-        if tokio::time::timeout(pause, sync.withdrawals.recalled.notified()).await.is_ok() {
+        if job.wait(Next::NoticeOrAfter(pause)).await == Wake::Notice {
             pause = ASK_PAUSE_MIN;
-            tokio::time::sleep(pause).await;
         }
         pause = (pause * 2).min(ASK_PAUSE_MAX);
-        match cresset_tasks::block_in_place(|| sync.withdrawals.list_pending_records()) {
-            Ok(recalls) => {
-                poll_peers_for_receipts(&sync, &recalls, |recall, hub| !recall.needs_no_further_receipt_from(hub)).await
-            }
-            Err(error) => tracing::error!(%error, "the register of withdrawals cannot be read"),
+
+        let recalls = cresset_tasks::block_in_place(|| sync.withdrawals.list_pending_records());
+        if let Ok(recalls) = &recalls {
+            poll_peers_for_receipts(&sync, recalls, |recall, hub| !recall.needs_no_further_receipt_from(hub)).await;
         }
+        job.record(recalls.map(drop));
     }
 }
 

@@ -18,6 +18,7 @@ use super::{Class, WithdrawalCase, Withdrawals, class_name, is_withdrawn, rows};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::{Change, ChangeKind, Cursor, Follower, superseded};
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::publish::derived::ALL_VERSIONS;
 use crate::publish::derived::dependents::{self, Dependent, Parent};
 
@@ -37,24 +38,13 @@ const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
 
 /// Withdraws derived objects for as long as the node runs.
-pub async fn run_cascade_loop(service: Arc<Withdrawals>) {
-    let mut changes = service.publisher.catalog().subscribe();
-    loop {
-        match cresset_tasks::block_in_place(|| service.propagate_withdrawals_to_derived_objects()) {
-            Ok(true) => tokio::task::yield_now().await,
-            Ok(false) => {
-                tokio::select! {
-                    _ = changes.changed() => {}
-                    () = service.cascading.notified() => {}
-                }
-                tokio::time::sleep(PAUSE).await;
-            }
-            Err(error) => {
-                tracing::warn!(%error, "derived objects cannot be withdrawn with their inputs yet");
-                tokio::time::sleep(RETRY).await;
-            }
-        }
-    }
+pub async fn run_cascade_loop(service: Arc<Withdrawals>, job: Job<'_>) {
+    let job = job.watching(service.publisher.catalog().subscribe()).woken_by(&service.cascading).gathering(PAUSE);
+    job.run(Next::After(RETRY), || {
+        let has_more = service.propagate_withdrawals_to_derived_objects()?;
+        Ok(if has_more { Next::Now } else { Next::Notice })
+    })
+    .await;
 }
 
 pub(super) fn queue_withdrawn_input(source: &LineageSource, class: Class, update: &mut WithdrawalBatch) {

@@ -11,25 +11,15 @@ use cresset_provenance::StoreError;
 use super::{Class, LocalWithdrawalRequest, WithdrawalRecord, Withdrawals};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::supersession::withdrawal_idempotency_key;
 
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
-const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Returns once the current log has each such withdrawal.
-pub(crate) async fn log_cut_off_withdrawals(service: Arc<Withdrawals>) {
-    let mut failure_pause = RETRY_PERIOD;
-    loop {
-        match cresset_tasks::block_in_place(|| service.try_log_cut_off_withdrawals()) {
-            Ok(true) => return,
-            Ok(false) => tokio::time::sleep(RETRY_PERIOD).await,
-            Err(error) => {
-                tracing::warn!(%error, "withdrawals from the previous log generation will be tried again");
-                tokio::time::sleep(failure_pause).await;
-                failure_pause = FAILURE_PAUSE_MAX.min(failure_pause * 2);
-            }
-        }
-    }
+pub(crate) async fn log_cut_off_withdrawals(service: Arc<Withdrawals>, job: Job<'_>) {
+    let retry = Next::After(RETRY_PERIOD);
+    job.run(retry, || Ok(if service.try_log_cut_off_withdrawals()? { Next::Done } else { retry })).await;
 }
 
 impl Withdrawals {

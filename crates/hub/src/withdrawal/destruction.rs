@@ -19,6 +19,7 @@ use cresset_provenance::{NewLeaf, StoreError};
 use super::order::LEAVES_PER_APPEND;
 use super::{Class, WithdrawalCase, Withdrawals, rows};
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 
 /// Key prefix for the last logged legal ground of a copy under a legal hold.
 const STATED_GROUND: &str = "private/withdrawal/kept/";
@@ -104,21 +105,14 @@ struct Erasure {
 }
 
 /// Destroys withdrawn copies when they are due, for as long as the node runs.
-pub async fn destroy_when_due(service: Arc<Withdrawals>) {
-    loop {
-        let pass = || {
+pub async fn destroy_when_due(service: Arc<Withdrawals>, job: Job<'_>) {
+    job.woken_by(&service.due)
+        .run(Next::NoticeOrAfter(PERIOD), || {
             service.backfill_suppression_list()?;
-            service.destroy_due_copies(service.list_open_cases()?)
-        };
-        let next = cresset_tasks::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
-            tracing::warn!(%error, "withdrawn copies cannot be destroyed yet");
-            None
-        });
-
-        let until_next =
-            next.map(|next| Duration::from_secs(next.0.saturating_sub(service.log.confirmed_now().0).max(1)));
-        let _ = tokio::time::timeout(until_next.unwrap_or(PERIOD).min(PERIOD), service.due.notified()).await;
-    }
+            let deadline = service.destroy_due_copies(service.list_open_cases()?)?;
+            Ok(Next::notice_or_deadline(deadline, service.log.confirmed_now(), PERIOD))
+        })
+        .await;
 }
 
 impl Withdrawals {

@@ -19,6 +19,7 @@ use super::order::DestructionRule;
 use super::{LocalWithdrawalRequest, Withdrawals, is_withdrawn, rows};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 
 /// Key prefix for withdrawal requests. The rows are encrypted, because they contain the reason.
 const ORDER: &str = "private/withdrawal/order/";
@@ -53,16 +54,29 @@ impl JournaledWithdrawal {
 }
 
 /// Completes the requests that [`Withdrawals::hide_copies_of_unapplied_requests`] returned, once the local log is up to date.
-pub(crate) async fn finish_unapplied_withdrawals(service: Arc<Withdrawals>, mut names: Vec<String>) {
-    while !names.is_empty() {
-        tokio::time::sleep(RETRY_PERIOD).await;
-        cresset_tasks::block_in_place(|| {
-            if service.has_scanned_own_log().unwrap_or(false) {
-                let log = |error: &_| tracing::warn!(%error, "a withdrawal from the journal cannot be logged yet");
-                names.retain(|name| service.complete_journaled_withdrawal(name).inspect_err(log).is_err());
-            }
-        });
+pub(crate) async fn finish_unapplied_withdrawals(service: Arc<Withdrawals>, mut names: Vec<String>, mut job: Job<'_>) {
+    if names.is_empty() {
+        return;
     }
+
+    let retry = Next::After(RETRY_PERIOD);
+    job.wait(retry).await;
+    job.run(retry, || {
+        if !service.has_scanned_own_log()? {
+            return Ok(retry);
+        }
+
+        // One that fails does not hold up the others.
+        let mut outcome = Ok(Next::Done);
+        for name in std::mem::take(&mut names) {
+            if let Err(error) = service.complete_journaled_withdrawal(&name) {
+                names.push(name);
+                outcome = Err(error);
+            }
+        }
+        outcome
+    })
+    .await;
 }
 
 impl Withdrawals {

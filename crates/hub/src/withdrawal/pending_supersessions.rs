@@ -10,6 +10,7 @@ use super::Withdrawals;
 use super::order::LEAVES_PER_APPEND;
 use crate::catalog::superseded::{DeliveredSuccessor, SupersededScope};
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::supersession;
 use crate::publish::supersede::restriction::{build_supersession_leaves, find_views_to_supersede, retry_journaling};
 use crate::review::{self, ReviewQueueCase};
@@ -18,17 +19,11 @@ use crate::review::{self, ReviewQueueCase};
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// Logs what is missing, for as long as the node runs.
-pub(crate) async fn run_supersession_logging_loop(service: Arc<Withdrawals>) {
-    loop {
-        match cresset_tasks::block_in_place(|| service.log_supersessions()) {
-            Ok(true) => service.publisher.supersession_signal().notified().await,
-            Ok(false) => tokio::time::sleep(RETRY_PERIOD).await,
-            Err(error) => {
-                tracing::warn!(%error, "other hubs cannot be told yet that a version is superseded");
-                tokio::time::sleep(RETRY_PERIOD).await;
-            }
-        }
-    }
+pub(crate) async fn run_supersession_logging_loop(service: Arc<Withdrawals>, job: Job<'_>) {
+    let retry = Next::After(RETRY_PERIOD);
+    job.woken_by(service.publisher.supersession_signal())
+        .run(retry, || Ok(if service.log_supersessions()? { Next::Notice } else { retry }))
+        .await;
 }
 
 impl Withdrawals {

@@ -14,6 +14,7 @@ use crate::catalog::ownership::load_release_table;
 use crate::catalog::views::{ReleasedView, reorder_container_first};
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::publish::release::unconfirmed::UnconfirmedWithdrawal;
 use crate::publish::versions::narrowing;
 
@@ -31,21 +32,13 @@ enum Confirmation {
 }
 
 /// Examines each local version as it is stored, for as long as the node runs.
-pub async fn run_overshare_withdrawal_loop(service: Arc<Withdrawals>) {
-    let mut changes = service.publisher.catalog().subscribe();
-    loop {
-        match cresset_tasks::block_in_place(|| service.withdraw_overshared_in_next_page()) {
-            Ok(true) => tokio::task::yield_now().await,
-            Ok(false) => {
-                let _ = changes.changed().await;
-                tokio::time::sleep(PAUSE).await;
-            }
-            Err(error) => {
-                tracing::warn!(%error, "new versions cannot be compared with earlier ones yet");
-                tokio::time::sleep(RETRY).await;
-            }
-        }
-    }
+pub async fn run_overshare_withdrawal_loop(service: Arc<Withdrawals>, job: Job<'_>) {
+    let job = job.watching(service.publisher.catalog().subscribe()).gathering(PAUSE);
+    job.run(Next::After(RETRY), || {
+        let has_more = service.withdraw_overshared_in_next_page()?;
+        Ok(if has_more { Next::Now } else { Next::Notice })
+    })
+    .await;
 }
 
 impl Withdrawals {

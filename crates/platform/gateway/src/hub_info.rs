@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use cresset_hub::activity::ActivityLog;
+use cresset_hub::jobs::{Job, JobFailures};
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Membership, MembershipSnapshot};
 use cresset_hub::state::confirmed_clock::ConfirmedClock;
@@ -18,6 +19,7 @@ pub struct HubInfo {
     confirmed_clock: Arc<ConfirmedClock>,
     membership: Arc<Membership>,
     activity: Arc<ActivityLog>,
+    jobs: JobFailures,
     /// Weak, because the log keeps the database open.
     log: Weak<LocalLog>,
 }
@@ -32,6 +34,7 @@ impl HubInfo {
             confirmed_clock: log.confirmed_clock.clone(),
             membership: log.membership.clone(),
             activity: log.activity.clone(),
+            jobs: log.jobs.clone(),
             log: Arc::downgrade(log),
         }
     }
@@ -49,6 +52,11 @@ impl HubInfo {
     /// The time for work that cannot be undone; see [`LocalLog::confirmed_now`].
     pub fn confirmed_now(&self) -> UnixSeconds {
         self.confirmed_clock.now()
+    }
+
+    /// Creates a background job, whose failures `status` and the metrics show under `name`.
+    pub fn create_job(&self, name: &str) -> Job<'static> {
+        Job::new(&self.jobs, name)
     }
 
     /// The activity record.

@@ -91,8 +91,11 @@ impl ServerTasks {
         let context = &features.context;
         self.spawn_until_stopped(context.access.clone().run_eviction_loop().boxed());
         self.spawn_until_stopped(extracting);
-        self.spawn_until_stopped(node.services.log.disk.clone().maintain_ballast().boxed());
-        self.spawn_until_stopped(context.accounts.clone().retry_unsaved_revocations().boxed());
+        self.spawn_until_stopped(
+            node.services.log.disk.clone().maintain_ballast(context.hub.create_job("ballast")).boxed(),
+        );
+        let job = context.hub.create_job("unsaved revocations");
+        self.spawn_until_stopped(context.accounts.clone().retry_unsaved_revocations(job).boxed());
         let changes = context.access.follower("submissions");
         self.spawn_until_stopped(context.submissions.clone().run_erased_copy_cleanup(changes).boxed());
         self.spawn_until_stopped(token::probe_token_periodically(node.control.status.clone()).boxed());

@@ -19,6 +19,7 @@ use cresset_api::reading::{AccountScopedRequest, find_account_principal};
 use cresset_gateway::HubFeature;
 use cresset_hub::access::Principal;
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::Next;
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_policy::ClientKind;
 use futures::FutureExt;
@@ -50,12 +51,7 @@ impl HubFeature for WorkQueue {
 }
 
 async fn sweep_periodically(queue: Arc<WorkQueue>) {
-    loop {
-        if let Err(error) = cresset_tasks::block_in_place(|| queue.sweep()) {
-            tracing::warn!(%error, "cannot delete the notes of finished work; trying again later");
-        }
-        tokio::time::sleep(SWEEP_PERIOD).await;
-    }
+    queue.context.hub.create_job("notes of finished work").repeat(Next::After(SWEEP_PERIOD), || queue.sweep()).await;
 }
 
 async fn handle_list(State(queue): Queue, Params(query): Params<InboxQuery>) -> ApiResult<Inbox> {

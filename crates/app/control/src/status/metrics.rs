@@ -102,6 +102,8 @@ pub struct HubMetricsSnapshot {
     pub last_time_stamp: u64,
     /// Whether the last time-stamp request failed.
     pub time_stamps_failing: bool,
+    /// The background jobs whose last step failed.
+    pub failing_jobs: Vec<cresset_hub::jobs::FailingJob>,
     /// The status of each connector.
     pub targets: Vec<cresset_gateway::TargetStatus>,
     /// Transfers to and from other consortia.
@@ -194,6 +196,7 @@ impl StatusService {
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
+            failing_jobs: self.list_failing_jobs(),
             targets: self.targets.list_statuses(),
             transfers: self.transfers.status(),
             ready: self.list_readiness_problems().is_empty(),

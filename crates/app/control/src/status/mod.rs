@@ -22,6 +22,7 @@ mod warnings;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Instant;
 
 use axum::extract::State;
 use axum::routing::get;
@@ -33,6 +34,7 @@ use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
 use cresset_hub::ingest::IngestService;
+use cresset_hub::jobs::FailingJob;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::{LocalLog, opening_backup};
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
@@ -223,6 +225,10 @@ impl StatusService {
         all
     }
 
+    fn list_failing_jobs(&self) -> Vec<FailingJob> {
+        self.log.jobs.list(Instant::now())
+    }
+
     fn list_queued_objects(&self) -> Result<Vec<QueuedObjects>, ServiceError> {
         let waiting = self.publisher.list_waiting_deliveries()?.into_iter().map(|(to, objects)| {
             let named = objects.iter().take(QUEUED_NAMED_MAX).map(|object| object.hyphenated());
@@ -310,6 +316,7 @@ impl StatusService {
             groups_refusing_software_keys: token_only_groups.map(|group| group.name.clone()).collect(),
 
             targets: self.targets.list_statuses(),
+            failing_jobs: self.list_failing_jobs(),
             warnings: self.collect_all_warnings(now, &deadlines, &queued, missed.as_deref()),
             missed: missed.unwrap_or_default(),
             queued,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cresset_cli::deadlines::Deadline;
 use cresset_gateway::TargetStatus;
 use cresset_hub::history::HistoryProgress;
+use cresset_hub::jobs::FailingJob;
 use cresset_hub::log::status::SigningStatus;
 use cresset_hub::missed::MissedUpdates;
 use cresset_hub::publish::queued::QueuedRecipient;
@@ -214,6 +215,9 @@ pub struct StatusResponse {
     /// The status of each connector.
     #[serde(default)]
     pub targets: Vec<TargetStatus>,
+    /// The background jobs whose last step failed.
+    #[serde(default)]
+    pub failing_jobs: Vec<FailingJob>,
     /// The dates by which somebody must act, earliest first.
     #[serde(default)]
     pub deadlines: Vec<Deadline>,

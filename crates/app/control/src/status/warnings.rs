@@ -4,6 +4,7 @@ use cresset_api::orders;
 use cresset_cli::deadlines::Deadline;
 use cresset_hub::activity::ActivityCounts;
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::FailingJob;
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::missed::MissedUpdates;
@@ -32,6 +33,10 @@ fn describe_unwritten_activity(counts: ActivityCounts) -> Option<String> {
     })
 }
 
+fn describe_failing_job(FailingJob { name, cause, .. }: &FailingJob) -> String {
+    format!("the background job `{name}` fails, and is tried again: {cause}")
+}
+
 impl StatusService {
     /// Lists all warnings for `cresset status`, most severe first. It adds those that only operators get to the
     /// general ones. The caller passes what it has already loaded: upcoming `deadlines`, objects `queued` for other
@@ -56,6 +61,7 @@ impl StatusService {
         operator_warnings.extend(self.disk.format_space_warning());
         operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
         operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::format_failure_warning));
+        operator_warnings.extend(self.list_failing_jobs().iter().map(describe_failing_job));
         operator_warnings.extend(describe_missed_updates(missed));
         operator_warnings.extend(self.holds.describe_unsent_publishes());
         operator_warnings.extend(self.withdrawals.collect_backlog_warnings());
@@ -185,5 +191,38 @@ fn describe_missed_updates(missed: Result<&[MissedUpdates], &ServiceError>) -> V
     match missed {
         Ok(missed) => missed.iter().map(ToString::to_string).collect(),
         Err(error) => vec![format!("cannot list the updates that hubs have missed: {}", error.message)],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_hub::jobs::Job;
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture::TestNode;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_failing_job_is_in_the_status_and_the_metrics_until_it_succeeds() {
+        let hub = TestNode::start(|_| ()).await;
+        let service = &hub.control.status;
+        let job = Job::new(&service.log.jobs, "sweep");
+        let is_warned = |warnings: &[String]| {
+            warnings
+                .iter()
+                .any(|text| text.starts_with("the background job `sweep` fails") && text.contains("a row is damaged"))
+        };
+
+        job.record(Err(ServiceError::integrity_error("a row is damaged")));
+        let status = service.collect_status().await.unwrap();
+        assert!(is_warned(&status.warnings), "{:?}", status.warnings);
+        let listed = &json!(status)["failing_jobs"][0];
+        assert_eq!([&listed["name"], &listed["reason"], &listed["cause"]], ["sweep", "integrity", "a row is damaged"]);
+        assert_eq!(service.collect_metrics().failing_jobs[0].name, "sweep");
+
+        job.record_success();
+        let status = service.collect_status().await.unwrap();
+        assert!(!is_warned(&status.warnings));
+        assert_eq!((status.failing_jobs, service.collect_metrics().failing_jobs), (vec![], vec![]));
     }
 }

@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use cresset_gateway::work::WorkSource;
 use cresset_hub::error::ServiceError;
-use cresset_tasks::{JoinSetExt, block_in_place};
-use parking_lot::Mutex;
+use cresset_hub::jobs::{Job, Next};
+use cresset_tasks::JoinSetExt;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::channel::Channel;
@@ -37,8 +36,8 @@ pub(crate) async fn run_collectors(slot: &ChannelSlot, stop: &CancellationToken)
 async fn run_collectors_until_channel_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
     tasks.spawn_boxed(collect_alerts_and_requests_continuously(channel.clone()));
-    tasks.spawn_boxed(poll_change_feed(channel.clone(), watched::enqueue_watch_notices));
-    tasks.spawn_boxed(poll_change_feed(channel.clone(), concerns::enqueue_digests_if_due));
+    tasks.spawn_boxed(poll_change_feed(channel.clone(), "watched", watched::enqueue_watch_notices));
+    tasks.spawn_boxed(poll_change_feed(channel.clone(), "concerns", concerns::enqueue_digests_if_due));
     tasks.spawn_boxed(poll_overdue_alerts(channel.clone()));
     tasks.spawn_boxed(poll_cases(channel.clone()));
     for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
@@ -66,79 +65,68 @@ async fn wait_for_failure(tasks: &mut JoinSet<()>) {
 
 /// Collects alerts, early warnings and requests as soon as they are stored.
 async fn collect_alerts_and_requests_continuously(channel: Arc<Channel>) {
-    let mut changes = channel.sources.alerts.subscribe();
-    loop {
-        changes.mark_unchanged();
-        if !run_collector_step(&channel, arrivals::enqueue_arrival_notices).await {
-            // The watch cannot close, because its sender lives as long as the notification channel.
-            let _ = timeout(FEED_PERIOD, changes.changed()).await;
-        }
-    }
+    let job = create_job(&channel, "arrivals").watching(channel.sources.alerts.subscribe());
+    run_collector(&channel, job, Next::NoticeOrAfter(FEED_PERIOD), arrivals::enqueue_arrival_notices).await;
 }
 
 /// Runs a collector that polls the change feed.
-async fn poll_change_feed(channel: Arc<Channel>, collect: fn(&Channel) -> Result<bool, ServiceError>) {
-    loop {
-        if !run_collector_step(&channel, collect).await {
-            sleep(FEED_PERIOD).await;
-        }
-    }
+async fn poll_change_feed(channel: Arc<Channel>, topic: &str, collect: fn(&Channel) -> Result<bool, ServiceError>) {
+    run_collector(&channel, create_job(&channel, topic), Next::After(FEED_PERIOD), collect).await;
 }
 
 async fn poll_overdue_alerts(channel: Arc<Channel>) {
-    let mut changes = channel.sources.alerts.subscribe();
-    while channel.config.is_subscribed_to(NotificationTopic::Overdue) {
-        changes.mark_unchanged();
-        run_collector_step(&channel, |channel| states::enqueue_newly_overdue_alerts(channel).map(|()| false)).await;
+    if channel.config.is_subscribed_to(NotificationTopic::Overdue) {
         // Each check scans all alerts, so coalesce bursts of changes.
-        sleep(FEED_PERIOD).await;
-        let _ = timeout(channel.sources.state_period, changes.changed()).await;
+        let job = create_job(&channel, "overdue").watching(channel.sources.alerts.subscribe()).gathering(FEED_PERIOD);
+        let collect = |channel: &Channel| states::enqueue_newly_overdue_alerts(channel).map(|()| false);
+        run_collector(&channel, job, Next::NoticeOrAfter(channel.sources.state_period), collect).await;
     }
 }
 
 /// Lists the cases again only after one of them has changed.
 async fn poll_cases(channel: Arc<Channel>) {
+    let job = create_job(&channel, "cases");
     if !channel.config.is_subscribed_to(NotificationTopic::Cases) {
-        run_collector_step(&channel, |channel| feed::delete_topic_state(channel, cases::REPORTED)).await;
-        return;
+        return run_collector(&channel, job, Next::Done, |channel| feed::delete_topic_state(channel, cases::REPORTED))
+            .await;
     }
 
-    let collected = Mutex::new(None);
-    let collect = |channel: &Channel| -> Result<bool, ServiceError> {
+    let mut collected = None;
+    let collect = |channel: &Channel| {
         let version = Some(channel.sources.cases.version()?);
-        if *collected.lock() != version {
+        if collected != version {
             cases::enqueue_case_notices(channel)?;
-            *collected.lock() = version;
+            collected = version;
         }
         Ok(false)
     };
-    loop {
-        run_collector_step(&channel, &collect).await;
-        sleep(channel.sources.state_period).await;
-    }
+    run_collector(&channel, job, Next::After(channel.sources.state_period), collect).await;
 }
 
 async fn poll_conditions(channel: Arc<Channel>, topic: NotificationTopic) {
-    while channel.config.is_subscribed_to(topic) {
-        run_collector_step(&channel, |channel| states::enqueue_due_conditions(channel, topic).map(|()| false)).await;
-        sleep(channel.sources.state_period).await;
+    if channel.config.is_subscribed_to(topic) {
+        let job = create_job(&channel, &format!("{topic:?}").to_lowercase());
+        let collect = |channel: &Channel| states::enqueue_due_conditions(channel, topic).map(|()| false);
+        run_collector(&channel, job, Next::After(channel.sources.state_period), collect).await;
     }
 }
 
-/// Runs one step and returns whether to continue immediately. A failed step changes nothing, so it is safe to retry.
-async fn run_collector_step(channel: &Channel, collect: impl Fn(&Channel) -> Result<bool, ServiceError>) -> bool {
-    if channel.replaced.is_cancelled() {
-        return false;
-    }
-    match block_in_place(|| collect(channel)) {
-        Ok(more) => {
-            tokio::task::yield_now().await;
-            more
+fn create_job(channel: &Channel, topic: &str) -> Job<'static> {
+    channel.sources.hub.create_job(&format!("notify/{}/{topic}", channel.config.name))
+}
+
+/// Repeats `collect` at once while it returns true, and then as `idle` says. A failed step changes nothing, so it is safe to retry.
+async fn run_collector(
+    channel: &Channel,
+    job: Job<'_>,
+    idle: Next,
+    mut collect: impl FnMut(&Channel) -> Result<bool, ServiceError>,
+) {
+    job.run(Next::After(ERROR_PAUSE), || {
+        if channel.replaced.is_cancelled() {
+            return Ok(Next::Done);
         }
-        Err(error) => {
-            tracing::warn!(channel = channel.config.name, %error, "cannot collect notifications; trying again");
-            sleep(ERROR_PAUSE).await;
-            true
-        }
-    }
+        Ok(if collect(channel)? { Next::Now } else { idle })
+    })
+    .await;
 }

@@ -20,6 +20,7 @@ use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::service::AccessService;
 use crate::catalog::{CatalogSummary, Change, ChangeKind, CurrentVersion, Cursor, Follower};
+use crate::jobs::{Job, Next};
 use crate::parallel;
 
 /// One step takes this many changes, or fewer if their objects have more than [`STEP_UNITS`]. A hub stops between steps.
@@ -69,11 +70,11 @@ impl AccessService {
         let position = block_in_place(|| self.follower_for_extractors(&extractors).load_position());
         *self.catalog.extracted.lock() = Some(position.ok().flatten().unwrap_or(Cursor::START));
         async move {
+            let mut job = Job::new(&self.log.jobs, "extracts").watching(self.catalog.subscribe());
             loop {
-                if let Err(error) = self.update_extracts_until_error(&extractors).await {
-                    tracing::warn!(%error, "cannot store extracts: lists and reports are slower meanwhile; trying again");
-                }
-                tokio::time::sleep(ERROR_PAUSE).await;
+                let outcome = self.update_extracts_until_error(&extractors, &mut job).await;
+                job.record(outcome);
+                job.wait(Next::After(ERROR_PAUSE)).await;
             }
         }
     }
@@ -84,15 +85,17 @@ impl AccessService {
         Ok(())
     }
 
-    async fn update_extracts_until_error(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
+    async fn update_extracts_until_error(&self, extractors: &[Extractor], job: &mut Job<'_>) -> Result<(), StoreError> {
         let head = || block_in_place(|| self.catalog.feed_head());
-        let mut changes = self.catalog.subscribe();
         loop {
             let before = head()?;
-            if !block_in_place(|| self.store_extracts_for_next_changes(extractors))? {
-                let _ = changes.changed().await;
+            let has_more = block_in_place(|| self.store_extracts_for_next_changes(extractors))?;
+            job.record_success();
+
+            if !has_more {
+                job.wait(Next::Notice).await;
             } else if block_in_place(|| self.is_quiet_since(before, STEP_ARRIVALS_MAX))? {
-                tokio::task::yield_now().await;
+                job.wait(Next::Now).await;
                 continue;
             }
 

@@ -12,6 +12,8 @@ use super::RenewalError;
 use super::connection_keys::build_identity;
 pub use super::validity::CertificateValidity;
 use super::validity::validate_own_chain;
+use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::lifecycle::LifecycleService;
 use crate::text::format_utc_time;
 
@@ -21,18 +23,17 @@ const PEER_LOOK_PERIOD: Duration = Duration::from_millis(500);
 const PEER_WAIT: Duration = Duration::from_secs(15);
 
 /// Watches the certificate files, the roster and the clock.
-pub async fn watch_certificate(lifecycle: Arc<LifecycleService>) {
-    let mut changes = lifecycle.membership.subscribe();
+pub async fn watch_certificate(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
+    let mut job = job.watching(lifecycle.membership.subscribe()).woken_by(&lifecycle.renewal.new_certificate);
     let mut presented = PresentedCertificate::default();
     loop {
-        changes.borrow_and_update();
-        cresset_tasks::block_in_place(|| presented.refresh(&lifecycle));
+        let outcome = cresset_tasks::block_in_place(|| presented.activate_stored_certificate_chain(&lifecycle));
+        job.record(outcome.map_err(|error| {
+            ServiceError::internal(format!("cannot use the certificate in the data directory: {error}"))
+        }));
+
         let period = if presented.waiting_since.is_some() { PEER_LOOK_PERIOD } else { LOOK_PERIOD };
-        tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
-            () = lifecycle.renewal.new_certificate.notified() => {}
-            () = tokio::time::sleep(period) => {}
-        }
+        job.wait(Next::NoticeOrAfter(period)).await;
     }
 }
 
@@ -40,24 +41,12 @@ pub async fn watch_certificate(lifecycle: Arc<LifecycleService>) {
 struct PresentedCertificate {
     /// The roster and key-change count that were last loaded. Failures are retried, since the HSM token may recover.
     seen: Option<(RosterDigest, u64)>,
-    /// The last error, so that it is logged once.
-    fault: Option<String>,
     chain: Vec<CertificateDer<'static>>,
     /// Since when a stored chain waits for peers to get the roster.
     waiting_since: Option<Instant>,
 }
 
 impl PresentedCertificate {
-    fn refresh(&mut self, lifecycle: &LifecycleService) {
-        let fault = self.activate_stored_certificate_chain(lifecycle).err().map(|error| error.to_string());
-        if let Some(error) = &fault
-            && fault != self.fault
-        {
-            tracing::warn!(error, "cannot use the certificate in the data directory");
-        }
-        self.fault = fault;
-    }
-
     /// Presents the stored certificate chain to peers, if it, the roster or the keys have changed.
     fn activate_stored_certificate_chain(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.load_certificates()?;

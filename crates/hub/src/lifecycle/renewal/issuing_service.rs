@@ -22,6 +22,7 @@ use super::desk_probe::DeskProbe;
 use super::validity::{CertificateValidity, validate_own_chain};
 use super::{RenewalError, request};
 use crate::config::{HubConfig, HubNetworkConfig};
+use crate::jobs::{Job, Next, Wake};
 use crate::lifecycle::LifecycleService;
 use crate::membership::MembershipError;
 use crate::membership::portions::take_message;
@@ -71,8 +72,8 @@ impl DeskSettings {
 /// membership changes, daily, and after a failure until a call succeeds.
 ///
 /// These calls renew the certificate before it expires, without an operator.
-pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, settings: DeskSettings) {
-    let mut changes = lifecycle.membership.subscribe();
+pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, settings: DeskSettings, job: Job<'_>) {
+    let mut job = job.watching(lifecycle.membership.subscribe());
     let mut pause = PAUSE_MIN;
     let mut last_success = None::<UnixSeconds>;
 
@@ -87,17 +88,12 @@ pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, setti
             pause = PAUSE_MIN;
         }
 
-        // Sleep for `pause`, or until the membership changes.
-        match tokio::time::timeout(pause, changes.changed()).await {
-            // It has changed: make the next call due at once.
-            Ok(Ok(())) => last_success = None,
-
-            // The channel has closed, so the hub is stopping.
-            Ok(Err(_)) => return,
-
-            // The pause is over. After a failed call, wait twice as long next time.
-            Err(_) if last_success.is_none() => pause = (pause * 2).min(PAUSE_MAX),
-            Err(_) => {}
+        // A failed call is reported as a deadline.
+        job.record_success();
+        if job.wait(Next::NoticeOrAfter(pause)).await == Wake::Notice {
+            last_success = None;
+        } else if last_success.is_none() {
+            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 }

@@ -27,6 +27,8 @@ use std::time::Duration;
 
 use cresset_protocol::ids::RosterDigest;
 
+use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
@@ -38,24 +40,19 @@ const LOOK_PERIOD: Duration = Duration::from_secs(5);
 
 /// Rotates keys as the roster and the clock require: starts to use new keys, logs the change, and destroys the old
 /// ones.
-pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>) {
-    let mut changes = lifecycle.membership.subscribe();
+pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
     let mut cleaner = expired_keys::ExpiredKeyCleaner::default();
     let mut applied_roster = None;
 
-    loop {
-        let snapshot = changes.borrow_and_update().clone();
-        cresset_tasks::block_in_place(|| {
-            apply_roster_keys_if_changed(&lifecycle, &snapshot, &mut applied_roster);
-            log_and_retire_keys(&lifecycle, &snapshot, &mut cleaner);
+    job.watching(lifecycle.membership.subscribe())
+        .repeat(Next::NoticeOrAfter(LOOK_PERIOD), || {
+            let snapshot = lifecycle.membership.snapshot();
+            let applied = apply_roster_keys_if_changed(&lifecycle, &snapshot, &mut applied_roster);
+            let retired = log_and_retire_keys(&lifecycle, &snapshot, &mut cleaner);
             recovery_key::update_escrow(&lifecycle);
-        });
-
-        tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(LOOK_PERIOD) => {}
-        }
-    }
+            applied.and(retired).map_err(ServiceError::internal)
+        })
+        .await;
 }
 
 /// Updates the escrow ahead of the next round, so that a backup right after a change of keys has it. Does nothing while
@@ -71,14 +68,13 @@ fn apply_roster_keys_if_changed(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
     applied_roster: &mut Option<RosterDigest>,
-) {
+) -> Result<(), RenewalError> {
     let newest = Some(snapshot.roster.digest());
     if *applied_roster != newest {
-        match apply_roster_keys(lifecycle, snapshot) {
-            Ok(()) => *applied_roster = newest,
-            Err(error) => tracing::warn!(%error, "the roster's keys cannot be compared with the token's"),
-        }
+        apply_roster_keys(lifecycle, snapshot)?;
+        *applied_roster = newest;
     }
+    Ok(())
 }
 
 /// Logs the keys that have come into use, and destroys those that have expired.
@@ -86,18 +82,15 @@ fn log_and_retire_keys(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
     cleaner: &mut expired_keys::ExpiredKeyCleaner,
-) {
+) -> Result<(), RenewalError> {
     // A leaving hub has destroyed listed keys, and starts no new ones.
     if lifecycle.log.leaving.is_requested() {
-        return;
+        return Ok(());
     }
 
-    if let Err(error) = epoch::log_key_changes(lifecycle, snapshot) {
-        tracing::warn!(%error, "a change of keys is not logged yet");
-    }
-    if let Err(error) = cleaner.destroy_expired_keys(lifecycle, snapshot) {
-        tracing::warn!(%error, "old keys cannot be destroyed yet");
-    }
+    let logged = epoch::log_key_changes(lifecycle, snapshot);
+    let destroyed = cleaner.destroy_expired_keys(lifecycle, snapshot);
+    logged.and(destroyed)
 }
 
 /// Gives the writer the roster's keys, and raises an alarm about any that are not this hub's.

@@ -15,6 +15,7 @@ use cresset_provenance::objects::ObjectRecord;
 use jiff::Timestamp;
 
 use crate::catalog::{Cursor, Query};
+use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::versions::stored::rebuild_stored_object;
@@ -53,14 +54,9 @@ pub(in crate::publish) fn mark_for_storage_if_embargoed(service: &Publisher, pla
 }
 
 /// Releases each object when it is due.
-pub async fn run_embargo_releases(service: Arc<Publisher>) {
+pub async fn run_embargo_releases(service: Arc<Publisher>, job: Job<'_>) {
     let mut embargoes = EmbargoSchedule::default();
-    loop {
-        if let Err(error) = cresset_tasks::block_in_place(|| embargoes.scan_and_release_due(&service)) {
-            tracing::error!(%error, "objects under embargo cannot be read");
-        }
-        tokio::time::sleep(PERIOD).await;
-    }
+    job.repeat(Next::After(PERIOD), || embargoes.scan_and_release_due(&service)).await;
 }
 
 impl EmbargoSchedule {

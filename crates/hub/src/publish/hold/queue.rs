@@ -19,6 +19,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 pub use crate::publish::HoldCoordinator;
 use crate::publish::limits::HOLDS_MAX;
@@ -185,21 +186,13 @@ pub(crate) fn stop_restored_holds(store: &cresset_provenance::Store) -> Result<(
 }
 
 /// Releases each publish when it is due.
-pub async fn run_hold_releases(service: Arc<Publisher>) {
-    loop {
-        let next = cresset_tasks::block_in_place(|| release_due_held_publishes(&service));
-        let pause = match next {
-            Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(SLEEP_MAX),
-            Ok(None) => SLEEP_MAX,
-            Err(error) => {
-                tracing::error!(%error, "publishes on hold cannot be read");
-                SLEEP_MAX
-            }
-        };
-        // A minimum pause, so that a stopped clock cannot make this loop spin.
-        let pause = pause.max(Duration::from_millis(200));
-        let _ = tokio::time::timeout(pause, service.holds.changed.notified()).await;
-    }
+pub async fn run_hold_releases(service: Arc<Publisher>, job: Job<'_>) {
+    job.woken_by(&service.holds.changed)
+        .run(Next::NoticeOrAfter(SLEEP_MAX), || {
+            let deadline = release_due_held_publishes(&service)?;
+            Ok(Next::notice_or_deadline(deadline, service.log.now(), SLEEP_MAX))
+        })
+        .await;
 }
 
 /// Releases what is due, and returns the next due time.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_hub::access::AccountId;
+use cresset_hub::jobs::{Job, Next};
 use cresset_hub::state::data_dir;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_messages::{Catalogues, Locale};
@@ -220,12 +221,13 @@ impl Accounts {
     }
 
     /// Stores the revocations that apply only in memory, as soon as that is possible. Never returns.
-    pub async fn retry_unsaved_revocations(self: Arc<Self>) {
+    pub async fn retry_unsaved_revocations(self: Arc<Self>, mut job: Job<'_>) {
         loop {
-            tokio::time::sleep(RETRY_PERIOD).await;
-            let has_unsaved = self.unsaved.try_lock().is_some_and(|unsaved| !unsaved.is_empty());
-            if has_unsaved && cresset_tasks::block_in_place(|| self.run_transaction(|_| Ok(()))).is_ok() {
-                tracing::info!("the revocations that applied only in memory are stored");
+            job.wait(Next::After(RETRY_PERIOD)).await;
+            if self.unsaved.try_lock().is_some_and(|unsaved| !unsaved.is_empty()) {
+                job.record(cresset_tasks::block_in_place(|| self.run_transaction(|_| Ok(()))));
+            } else {
+                job.record_success();
             }
         }
     }

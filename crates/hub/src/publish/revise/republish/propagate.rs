@@ -12,6 +12,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
 use crate::catalog::{self, ChangeKind, Cursor, Follower};
 use crate::error::{ErrorKind, ServiceError};
+use crate::jobs::Job;
 use crate::order::PublishParameters;
 use crate::publish::Publisher;
 use crate::publish::intake::related::dependents::{self, ChangedDocument};
@@ -52,7 +53,7 @@ struct RepublishedVersion {
 }
 
 /// Follows the change feed for as long as the node runs.
-pub(crate) async fn run_marking_propagation(service: Arc<Publisher>) {
+pub(crate) async fn run_marking_propagation(service: Arc<Publisher>, job: Job<'_>) {
     let handle = |changes: &[catalog::Change]| -> Result<(), ServiceError> {
         if changes.iter().any(|change| change.kind != ChangeKind::Stored) {
             service.related.opened.clear();
@@ -69,7 +70,7 @@ pub(crate) async fn run_marking_propagation(service: Arc<Publisher>) {
         let failures = Vec::from_iter(results.filter_map(Result::err));
         failures.into_iter().next().map_or(Ok(()), Err)
     };
-    Follower::new(service.catalog.clone(), "related").follow_changes(handle).await;
+    Follower::new(service.catalog.clone(), "related").follow_changes(job, handle).await;
 }
 
 /// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
