@@ -14,7 +14,7 @@ pub enum Use {
 }
 
 /// One report of a value.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckedReport {
     /// `None` if it is anonymous, or if sources are not counted.
     pub reporter: Option<Reporter>,

@@ -184,7 +184,7 @@ impl BlockListSyntax {
     pub fn write(self, form: BlockListForm, text: &str, pattern: &str, lines: &mut String) {
         match self {
             Self::Text if form.in_text => lines.extend([text, "\n"]),
-            Self::Rpz if form.in_zone && form.kind() == "ip" => lines.extend(format_rpz_ip_record(text)),
+            Self::Rpz if form.in_zone && form.kind() == "ip" => write_rpz_ip_record(text, lines),
             Self::Rpz if form.in_zone => {
                 lines.extend([text, " CNAME .\n"]);
                 if form.covers_subdomains {
@@ -250,11 +250,25 @@ fn is_safe_rpz_name(name: &str) -> bool {
 }
 
 /// The record that answers NXDOMAIN for every name that resolves into a network.
-fn format_rpz_ip_record(text: &str) -> Option<String> {
-    let network = text.parse::<IpAddr>().map(IpNet::from).ok().or_else(|| text.parse::<IpNet>().ok())?;
+fn write_rpz_ip_record(text: &str, lines: &mut String) {
+    // Most are single IPv4 addresses, whose text is canonical.
+    if !text.bytes().any(|byte| matches!(byte, b'/' | b':')) {
+        return write_rpz_ip_labels("32", text.rsplit('.'), lines);
+    }
+
+    let Ok(network) = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse::<IpNet>()) else { return };
     let written = network.network().to_string().replace("::", ":zz:");
-    let labels: Vec<&str> = written.rsplit(['.', ':']).filter(|label| !label.is_empty()).collect();
-    Some(format!("{}.{}.rpz-ip CNAME .\n", network.prefix_len(), labels.join(".")))
+    let labels = written.rsplit(['.', ':']).filter(|label| !label.is_empty());
+    write_rpz_ip_labels(&network.prefix_len().to_string(), labels, lines);
+}
+
+fn write_rpz_ip_labels<'a>(prefix_length: &str, labels: impl Iterator<Item = &'a str>, lines: &mut String) {
+    lines.push_str(prefix_length);
+    for label in labels {
+        lines.push('.');
+        lines.push_str(label);
+    }
+    lines.push_str(".rpz-ip CNAME .\n");
 }
 
 #[cfg(test)]

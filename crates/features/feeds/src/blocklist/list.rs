@@ -14,7 +14,7 @@ use cresset_protocol::ids::ObjectUuid;
 use super::filter::{BlockListFilter, ValueKey};
 use super::object::BlockListObject;
 use super::table::{BlockValueRow, BlockValueTable, PREFETCH_ROWS, Prefix, to_sort_prefix};
-use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
+use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict, decide_value};
 
 /// Scores fall with time, so a ranked list is sorted again after this many seconds.
 const RANKED_AGE_MAX_S: u64 = 3_600;
@@ -92,14 +92,26 @@ impl MergedBlockList {
         // Decide on each value from all of its reports.
         let mut builder = BlockListBuilder::new(&parts, filter, now);
         let mut candidates = Vec::new();
+        let mut last_verdicts = vec![None; parts.len()];
         for reports in sorted.chunk_by(|a, b| a.compare_values(b, &parts, filter).is_eq()) {
             // Only for speed: bring the next rows into the processor's cache.
             builder.advance_and_prefetch_rows(&sorted, reports.len());
             candidates.clear();
             candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));
 
-            // The verdict leaves in `candidates` only the reports that become entries.
-            let verdict = Verdict::decide_and_retain_entries(&mut candidates, filter, guard, grouper, now);
+            // Most values have one report, and most reports of an object are alike.
+            let mut decide = || decide_value(&candidates, filter, grouper, now);
+            let decided = if let [only] = candidates.as_slice()
+                && let Some(last) = last_verdicts.get_mut(only.source.table as usize)
+            {
+                let report = only.to_checked_report();
+                last.take_if(|(earlier, _)| *earlier != report);
+                last.get_or_insert_with(|| (report, decide())).1
+            } else {
+                decide()
+            };
+
+            let verdict = Verdict::retain_entries(&decided, &mut candidates, filter, guard, now);
             builder.add_verdict_and_entries(&verdict, &candidates);
         }
 

@@ -82,7 +82,7 @@ impl<'a, S> Candidate<'a, S> {
         })
     }
 
-    fn to_checked_report(&self) -> CheckedReport {
+    pub(super) fn to_checked_report(&self) -> CheckedReport {
         CheckedReport { reporter: None, report: self.report, obstacle: self.obstacle }
     }
 
@@ -114,17 +114,31 @@ impl Verdict {
         now: u64,
     ) -> Self {
         let verdict = decide_value(candidates, filter, grouper, now);
-        let assessment = verdict.assessment;
+        Self::retain_entries(&verdict, candidates, filter, guard, now)
+    }
+
+    /// Leaves in `candidates` those that become entries under the hub's `verdict` on their value.
+    pub(super) fn retain_entries<S>(
+        verdict: &detection::Verdict,
+        candidates: &mut Vec<Candidate<'_, S>>,
+        filter: &BlockListFilter,
+        guard: &Guard,
+        now: u64,
+    ) -> Self {
+        let assessment = &verdict.assessment;
         let until = verdict.changes_at.unwrap_or(u64::MAX);
         let recent_until =
             filter.span_s.map_or(u64::MAX, |span| assessment.recent.saturating_add(span).saturating_add(1));
 
         // Reports that the client did not ask for count towards the verdict, but give no entry.
+        let reports = candidates.len();
         candidates.retain(|candidate| filter.allows_tlp_and_syntax(candidate.row.form, candidate.row.tlp));
         let is_wanted = !candidates.is_empty();
-        candidates.retain(|candidate| {
-            candidate.to_checked_report().counts_for(filter.usage()) && candidate.report.is_valid_at(now)
-        });
+        if verdict.exclusion.is_none() && reports > 1 {
+            candidates.retain(|candidate| {
+                candidate.to_checked_report().counts_for(filter.usage()) && candidate.report.is_valid_at(now)
+            });
+        }
         let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
 
         let outcome = match (verdict.exclusion, strictest_label) {
@@ -154,7 +168,7 @@ impl Verdict {
 }
 
 /// Asks for the verdict on a value. Counts its sources only if they matter, because that is slow.
-fn decide_value<S>(
+pub(super) fn decide_value<S>(
     candidates: &[Candidate<'_, S>],
     filter: &BlockListFilter,
     grouper: &mut SourceGrouper,
