@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
@@ -113,11 +114,23 @@ impl<'a> Reader<'a> {
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
+        match_view: impl FnMut(AuthorisedView, &TermMatcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
+    ) -> Result<Vec<ValueMatches<T>>, StoreError> {
+        self.find_others_with_matcher(values, limit, &BTreeSet::new(), match_view)
+    }
+
+    /// Like [`Self::find_with_matcher`], without the objects that are `known` already.
+    pub fn find_others_with_matcher<T>(
+        &self,
+        values: &[Vec<SearchTerm>],
+        limit: usize,
+        known: &BTreeSet<ObjectUuid>,
         mut match_view: impl FnMut(AuthorisedView, &TermMatcher<'_>) -> Result<Vec<(usize, T)>, StoreError>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let any_of = values.concat();
         self.access.catalog.find_matches_per_value(values, limit, CandidateOrder::Uuid, |records, matcher| {
-            let handles = self.select_handles_in_reader_formats(records);
+            let mut handles = self.select_handles_in_reader_formats(records);
+            handles.retain(|handle| !known.contains(&handle.object.uuid));
 
             let mut results = Vec::new();
             for (handle, opened) in handles.iter().zip(self.open_small_objects(&handles)?) {

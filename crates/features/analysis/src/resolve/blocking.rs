@@ -100,12 +100,8 @@ impl<'a> BlockingCheck<'a> {
         if is_settled || !finding.counted.more {
             return Ok(blocking);
         }
-        let blockable = self.search.find_blockable(candidate, &finding.terms)?;
-        if blockable.iter().any(Holder::is_for_detection) {
-            self.decide_from_holders(&blockable, reach, false)
-        } else {
-            Ok(blocking)
-        }
+        let further = self.search.find_further_blockable(candidate, finding)?;
+        self.decide_from_holders(&[finding.holders.as_slice(), &further].concat(), reach, false)
     }
 
     /// `is_valid` says that the unread reports do not dispute the value.

@@ -101,14 +101,16 @@ impl HolderSearch<'_> {
         Ok(positions.into_iter().zip(found).filter(|(_, holders)| !holders.results.is_empty()).collect())
     }
 
-    /// The holders of one candidate in the objects that policy lets the reader block. The others are not opened.
-    pub(super) fn find_blockable(
+    /// The holders that `finding` lacks, in the objects that policy lets the reader block. The others are not opened.
+    pub(super) fn find_further_blockable(
         &self,
         candidate: &Candidate,
-        terms: &[SearchTerm],
+        finding: &Finding,
     ) -> Result<Vec<Holder>, StoreError> {
+        let known = finding.holders.iter().map(|holder| holder.object.visible.handle.object.uuid).collect();
+        let terms = std::slice::from_ref(&finding.terms);
         let found =
-            self.reader.for_blocking().find_with_matcher(&[terms.to_vec()], BLOCKABLE_MAX, |object, matcher| {
+            self.reader.for_blocking().find_others_with_matcher(terms, BLOCKABLE_MAX, &known, |object, matcher| {
                 self.examine(&object, matcher, &[candidate])
             })?;
         Ok(found.into_iter().flat_map(|holders| holders.results).collect())
