@@ -163,7 +163,7 @@ impl Diagnostic for StoreError {
             ),
             Self::Absent { path } => Problem::hinted(
                 format!("there is no database at `{}`", path.display()),
-                "create one with `cresset init`",
+                "create one with `cresset hub init`",
             ),
 
             Self::Database { detail } => Problem::hinted(detail, DISK_HINT).context(REFUSED),

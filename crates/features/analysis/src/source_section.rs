@@ -34,6 +34,7 @@ pub(crate) fn polling_interval(every: Option<u64>, file: Option<&Path>, url_ever
 /// Validates the `[[kind]]` sections, each given as its name, its `every`, and the fault in its location.
 pub(crate) fn check_sections<'c>(
     kind: &str,
+    import_command: &str,
     sections: impl Iterator<Item = (&'c str, Option<u64>, Option<&'static str>)>,
 ) -> Result<(), String> {
     let mut names = BTreeSet::new();
@@ -41,7 +42,7 @@ pub(crate) fn check_sections<'c>(
         let fault = if !names.insert(name) {
             Some("another section has the same name".to_owned())
         } else if every == Some(0) {
-            Some(format!("with `every = \"0\"` it would never be loaded; use `cresset {kind} import` instead"))
+            Some(format!("with `every = \"0\"` it would never be loaded; use `{import_command}` instead"))
         } else {
             location_fault.map(str::to_owned)
         };

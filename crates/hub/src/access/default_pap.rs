@@ -49,7 +49,7 @@ impl DefaultPap {
         stated.find_map(|source| self.0.get(&source.to_lowercase()).copied())
     }
 
-    /// Each entry, for `cresset config check`.
+    /// Each entry, for `cresset hub config check`.
     pub fn format_entries(&self) -> Vec<String> {
         self.0.iter().map(|(source, pap)| format!("{source}: {pap}")).collect()
     }

@@ -21,7 +21,7 @@ pub(super) fn directory(config: &HubConfig) -> PathBuf {
 pub fn record_offline_action(config: &HubConfig, kind: ActionKind, text: String) {
     let record = ActivityRecord::from_process_action(system_clock()(), kind, text);
     if let Err(error) = write_file(config, &record) {
-        tracing::warn!(%error, "this command will not be listed by `cresset orders`");
+        tracing::warn!(%error, "this command will not be listed by `cresset audit orders`");
     }
 }
 

@@ -113,7 +113,7 @@ impl BenignValueService {
             let Some(missing) = keys.first() else { return Ok(()) };
             let what = missing.split_once(' ').map_or("the whole hub", |(_, site)| site);
             Err(ServiceError::not_found_with_message(format!("no operator has refused {what}"))
-                .with_hint("`cresset sites list` shows the refusals; name the sites as it does"))
+                .with_hint("`cresset blocklist sites list` shows the refusals; name the sites as it does"))
         })
     }
 

@@ -260,7 +260,7 @@ impl BenignValueService {
                 let Some(position) = stored.entries.iter().position(is_named) else {
                     let error = ServiceError::not_found_with_message(format!("`{}` has no entry", text.escape_debug()));
                     return Err(error.with_hint(
-                        "`cresset benign list` shows the entries; `cresset benign allow` overrides the built-in data",
+                        "`cresset blocklist benign list` shows the entries; `cresset blocklist benign allow` overrides the built-in data",
                     ));
                 };
                 removed.push(stored.entries.remove(position));

@@ -97,7 +97,7 @@ impl StoredBenignEntries {
             return Err(ServiceError::usage_error(format!(
                 "the benign-value list takes at most {ENTRIES_MAX} entries"
             ))
-            .with_hint("write the values as a MISP warning list, and use `cresset benign import`"));
+            .with_hint("write the values as a MISP warning list, and use `cresset blocklist benign import`"));
         }
         self.entries = by_key.into_values().collect();
         Ok(())
@@ -145,7 +145,9 @@ impl StoredBenignEntries {
     fn check_total_list_size(&self) -> Result<(), ServiceError> {
         if self.lists.values().map(|(_, bytes)| bytes).sum::<usize>() > LISTS_BYTES_MAX {
             let message = format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20);
-            return Err(ServiceError::usage_error(message).with_hint("remove one with `cresset benign remove NAME`"));
+            return Err(
+                ServiceError::usage_error(message).with_hint("remove one with `cresset blocklist benign remove NAME`")
+            );
         }
         Ok(())
     }
@@ -158,7 +160,9 @@ fn load_entries(store: &Store) -> Result<Vec<BenignEntry>, StoreError> {
         let Some(row) = store.cursors.cursor(name)? else { continue };
         match serde_json::from_slice::<Vec<BenignEntry>>(&row) {
             Ok(row_entries) => entries.extend(row_entries),
-            Err(error) => tracing::error!(%error, "cannot read the entries of `cresset benign`; add them again"),
+            Err(error) => {
+                tracing::error!(%error, "cannot read the entries of `cresset blocklist benign`; add them again")
+            }
         }
     }
     entries.sort_by_cached_key(BenignEntry::key);

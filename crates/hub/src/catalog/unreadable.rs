@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::parallel::set_idle_priority;
 
 /// Advice to the operator about unreadable data.
-pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset restore` a backup from before the loss; without \
+pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset hub restore` a backup from before the loss; without \
                                  one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
 /// How often the files of `erase/` are listed.
 const PERIOD: Duration = Duration::from_secs(2);

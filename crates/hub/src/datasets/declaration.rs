@@ -37,7 +37,7 @@ pub enum RestoreBehaviour {
     Rebuilt,
     /// Restrictive changes are replayed from the anti-rollback fence directory or from the log.
     Replayed,
-    /// They are lost. `cresset restore` prints this consequence.
+    /// They are lost. `cresset hub restore` prints this consequence.
     RolledBack(&'static str),
 }
 

@@ -1,6 +1,6 @@
 //! The datasets that features store in addition to objects.
 //!
-//! A feature gets storage only for a [`Dataset`], and each of those has a [`DatasetDeclaration`]. `cresset subject`, `cresset restore` and a
+//! A feature gets storage only for a [`Dataset`], and each of those has a [`DatasetDeclaration`]. `cresset subject`, `cresset hub restore` and a
 //! standby act on the declarations, so that none of them has to remember a feature.
 
 mod declaration;

@@ -183,12 +183,12 @@ impl NewTokenError {
     pub fn hint(&self) -> Option<&'static str> {
         Some(match self {
             Self::OtherToken => {
-                "correct [keys]; if the hub's token is lost, run `cresset recover --recovery-key FILE --new-token --request FILE` \
+                "correct [keys]; if the hub's token is lost, run `cresset hub recover --recovery-key FILE --new-token --request FILE` \
                  (docs/guides/lose-a-token.md)"
             }
             Self::SameToken => "leave out --new-token and --request, or name an empty token in [keys]",
             Self::NotEmpty => "name an empty token in [keys]; `cresset-pki token init` makes one",
-            Self::NoData => "`cresset restore` a backup first",
+            Self::NoData => "`cresset hub restore` a backup first",
             Self::FormerKeys => "take that section out; the escrow replaces both tokens",
             Self::WelcomeMissing => {
                 "add --welcome FILE or --desk HOST:PORT; to write the request again, add --new-token --request FILE"

@@ -35,14 +35,14 @@ impl Diagnostic for ReleaseHaltReason {
         match self {
             Self::Stopped(order) => Problem::hinted(
                 format!("{self} by {order}"),
-                "nothing was released; `cresset release start` ends it, then publish again",
+                "nothing was released; `cresset sharing start` ends it, then publish again",
             ),
             Self::SuspendedByQuorum | Self::SuspendedTemporarily(_) => {
                 Problem::hinted(self, "nothing was released; publish again when the officers have reinstated it")
             }
             Self::SwitchUnconfirmed => Problem::hinted(
                 self,
-                "nothing was released; publish again once `cresset peers` shows more than half of the hubs as connected",
+                "nothing was released; publish again once `cresset peer list` shows more than half of the hubs as connected",
             ),
             Self::Leaving | Self::NotMember => Problem::new(self),
         }

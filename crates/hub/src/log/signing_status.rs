@@ -68,7 +68,7 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
             let waiting = describe_pending_gate_approval(local);
             format!(
                 "closed: a head of size {size} may have been signed, and no hub that answers holds it; connect the others, or \
-                 let two users say with `cresset gate open` that it was never released{waiting}"
+                 let two users say with `cresset hub gate open` that it was never released{waiting}"
             )
         }
 
@@ -114,7 +114,7 @@ fn describe_remedy(local: &LocalLog, fault: SigningFault) -> String {
 /// Advises a hub whose only log keys begin at `from`. No roster can move that time, but a new log need not wait for it.
 pub fn describe_wait_for_log_keys(from: UnixSeconds) -> String {
     format!(
-        "publishes and withdrawals wait for the log keys that begin at {}. To sign sooner, run `cresset next-generation --reason \
+        "publishes and withdrawals wait for the log keys that begin at {}. To sign sooner, run `cresset hub next-generation --reason \
          planned -o FILE` on the running hub",
         format_utc_time(from.0)
     )
@@ -133,7 +133,7 @@ fn describe_halt(local: &LocalLog) -> &'static str {
 fn describe_closed_gate(local: &LocalLog) -> String {
     match local.state.gate_approvals.pending_approval(local.now()) {
         Some(approval) => format!(
-            "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
+            "closed: user {} wants to open it ({}); a second user must say so with `cresset hub gate open`",
             approval.uid, approval.reason
         ),
         None => "closed: asking peers for the newest head of this log".to_owned(),

@@ -34,7 +34,7 @@ impl FirstContactCheck {
         let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
         self.membership.check_majority_confirms_roster(&named_by, now).map_err(|error| {
             ServiceError::retryable_error(format!("the roster is not confirmed yet: {error}")).with_hint(
-                "the hub continues automatically once enough other hubs are connected; `cresset peers` shows them",
+                "the hub continues automatically once enough other hubs are connected; `cresset peer list` shows them",
             )
         })?;
         tracing::info!(hubs = named_by.len(), "a majority of the hubs has confirmed the roster");

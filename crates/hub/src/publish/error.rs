@@ -201,7 +201,7 @@ impl Diagnostic for PublishError {
             Self::SecondPerson { fault, rules } => Problem::hinted(
                 format!("{fault} ({})", rules.join("; ")),
                 "`cresset publish FILE --dry-run --plan-out PLAN`, then somebody else runs \
-                 `cresset plan approve PLAN FILE`, then `cresset publish --plan PLAN FILE`",
+                 `cresset review plan approve PLAN FILE`, then `cresset publish --plan PLAN FILE`",
             ),
             Self::Incomplete(what) => Problem::hinted(
                 format!("it lacks {what}"),
@@ -212,7 +212,7 @@ impl Diagnostic for PublishError {
             }
             Self::HoldsFull => Problem::hinted(
                 format!("{HOLDS_MAX} publishes are on hold already"),
-                "`cresset publish waiting` lists them; --hold 0 publishes at once",
+                "`cresset review waiting` lists them; --hold 0 publishes at once",
             ),
             Self::WriterStuck => Problem::hinted(
                 "the log is not accepting entries at the moment",

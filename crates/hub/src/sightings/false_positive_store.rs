@@ -96,7 +96,7 @@ impl FalsePositiveStore {
                 if added.len() > room {
                     tracing::warn!(
                         organisation = organisation.hyphenated(),
-                        "too many false positives: new ones end with their attribute; delete old ones, or use `cresset benign add`"
+                        "too many false positives: new ones end with their attribute; delete old ones, or use `cresset blocklist benign add`"
                     );
                 }
                 stored.extend(added.into_iter().take(room));

@@ -51,7 +51,7 @@ impl SiteDeclarationService {
         self.update_declaration(|sites| match removed.difference(sites).next() {
             None => Ok(sites - &removed),
             Some(site) => Err(ServiceError::not_found_with_message(format!("this hub has not declared `{site}`"))
-                .with_hint("for a site of another hub, use `cresset sites refuse`")),
+                .with_hint("for a site of another hub, use `cresset blocklist sites reject`")),
         })
         .map(|recipients| recipients.len())
     }
@@ -107,8 +107,9 @@ impl SiteDeclarationService {
         let mut checker = SiteChecker::new(country);
         for site in sites {
             if let Err(error) = checker.check(&Observable::read(site)) {
-                return Err(ServiceError::usage_error(format!("cannot declare `{site}`: {error}"))
-                    .with_hint("nothing was changed; `cresset benign add` guards a value at this hub alone"));
+                return Err(ServiceError::usage_error(format!("cannot declare `{site}`: {error}")).with_hint(
+                    "nothing was changed; `cresset blocklist benign add` guards a value at this hub alone",
+                ));
             }
         }
         Ok(())

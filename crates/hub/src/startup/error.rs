@@ -49,7 +49,7 @@ pub enum StartError {
     LogNotListed,
     /// The keys on a new token have no certificate yet.
     #[error(
-        "the recovery on a new token is not finished\nhint: when the officers have signed, run `cresset recover` with --welcome or --desk"
+        "the recovery on a new token is not finished\nhint: when the officers have signed, run `cresset hub recover` with --welcome or --desk"
     )]
     TokenRecoveryPending,
 }

@@ -19,7 +19,7 @@ use crate::error::{ErrorKind, ServiceError};
 #[non_exhaustive]
 pub enum DataDirError {
     /// A file that enrolment writes is not there.
-    #[error("`{}` is missing\nhint: enrol this hub first (cresset enrol request, cresset enrol finish)", path.display())]
+    #[error("`{}` is missing\nhint: enrol this hub first (cresset hub enrol request, cresset hub enrol finish)", path.display())]
     Missing {
         /// The file.
         path: PathBuf,

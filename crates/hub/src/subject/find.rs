@@ -175,7 +175,8 @@ impl DataSubjectService {
         let named = records.iter().take(ATTACHMENTS_NAMED_MAX).map(|record| record.object.uuid.hyphenated());
         let count = records.len();
         let named = Vec::from_iter(named).join(", ");
-        let rest = if count > ATTACHMENTS_NAMED_MAX { ", and the others in `cresset attachment list`" } else { "" };
+        let rest =
+            if count > ATTACHMENTS_NAMED_MAX { ", and the others in `cresset object attachment list`" } else { "" };
         Ok((count > 0).then(|| format!("the content of {count} attachment(s), which is not searched: {named}{rest}")))
     }
 

@@ -226,7 +226,7 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
                 publish(owner, format, &corrected).await;
             }
             let message = refusal(owner, format, &file).await;
-            assert!(message.contains(&format!("cresset withdrawals allow {}", uuid.hyphenated())), "{message}");
+            assert!(message.contains(&format!("cresset object withdrawals allow {}", uuid.hyphenated())), "{message}");
             if !["csaf", "misp"].contains(&format) {
                 assert!(block_in_place(|| owner.withdrawals.allow_republishing(&uuid)).unwrap());
                 assert_eq!(publish(owner, format, &file).await, uuid, "{format}");

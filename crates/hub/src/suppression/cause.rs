@@ -46,9 +46,9 @@ impl SuppressionCause {
         let command = match self {
             Self::Erased => "subject allow VALUE".to_owned(),
             Self::Withdrawn { object, .. } | Self::WithdrawnAndLost { object } => {
-                format!("withdrawals allow {}", object.hyphenated())
+                format!("object withdrawals allow {}", object.hyphenated())
             }
-            Self::WithdrawnUnnamed => "withdrawals allow UUID".to_owned(),
+            Self::WithdrawnUnnamed => "object withdrawals allow UUID".to_owned(),
         };
         let first_step = match self {
             Self::WithdrawnAndLost { .. } => "if it is a correction,",

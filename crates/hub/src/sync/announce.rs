@@ -48,7 +48,7 @@ pub(crate) async fn handle_writer_events(
             WriterEvent::Unaccounted { head } => {
                 tracing::error!(
                     size = head.size.0,
-                    "the anti-rollback fence records a checkpoint that neither the disk nor any peer has; nothing is signed until a hub supplies its entries, or two operators run `cresset gate open`"
+                    "the anti-rollback fence records a checkpoint that neither the disk nor any peer has; nothing is signed until a hub supplies its entries, or two operators run `cresset hub gate open`"
                 );
                 sync.log.state.set_status(LogStatus::Unaccounted { size: head.size });
             }

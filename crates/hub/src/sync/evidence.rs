@@ -48,7 +48,7 @@ pub fn record_fork(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Res
         local.writer.convicted();
         tracing::error!(%origin, %at, "THIS HUB'S LOG signed two histories: two nodes run with one key, or its database was restored; nothing more is signed until officers list its next generation");
     } else {
-        tracing::error!(%origin, %at, "a log signed two histories; it is frozen here until officers list its next generation (`cresset evidence` has the proof)");
+        tracing::error!(%origin, %at, "a log signed two histories; it is frozen here until officers list its next generation (`cresset audit evidence` has the proof)");
     }
     Ok(())
 }

@@ -172,7 +172,9 @@ impl Withdrawals {
 
         // A request with skipped views stays unapplied, so that it is tried again.
         if withdrawn.len() < views.len() {
-            tracing::warn!("a withdrawal from the journal needs a private opening that is lost; run `cresset recover`");
+            tracing::warn!(
+                "a withdrawal from the journal needs a private opening that is lost; run `cresset hub recover`"
+            );
             return Ok(());
         }
         Ok(self.mark_applied(name)?)

@@ -63,7 +63,7 @@ impl Withdrawals {
     pub fn release_hold(&self, uuid: &ObjectUuid) -> Result<LegalHold, ServiceError> {
         let hold = self.find_legal_hold(uuid)?.ok_or_else(|| {
             ServiceError::not_found_with_message(format!("object {} has no legal hold", uuid.hyphenated()))
-                .with_hint("`cresset legal-hold list` shows the holds")
+                .with_hint("`cresset object legal-hold list` shows the holds")
         })?;
 
         self.store

@@ -389,9 +389,8 @@ impl Withdrawals {
             let owner = self.log.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
             let message =
                 format!("object {id} belongs to {}, and only its owner can withdraw it", owner.unwrap_or_default());
-            return Ok(
-                ServiceError::usage_error(message).with_hint("ask that hub; `cresset contacts` shows whom to call")
-            );
+            return Ok(ServiceError::usage_error(message)
+                .with_hint("ask that hub; `cresset peer contacts` shows whom to call"));
         }
 
         let holds = queue::list(&self.publisher)?;

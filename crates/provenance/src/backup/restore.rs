@@ -43,7 +43,7 @@ pub enum RestoreError {
         found: ConsortiumId,
     },
     /// The directory contains an anti-rollback fence file, so it is a copy of a data directory, not a backup.
-    #[error("`{}` contains a fence file, which would keep the node from noticing that it was restored\nhint: delete the fence there, and use `cresset backup` the next time", directory.display())]
+    #[error("`{}` contains a fence file, which would keep the node from noticing that it was restored\nhint: delete the fence there, and use `cresset hub backup` the next time", directory.display())]
     Fence {
         /// The directory.
         directory: PathBuf,

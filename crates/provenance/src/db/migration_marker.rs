@@ -39,7 +39,9 @@ impl Db {
     pub(crate) fn ensure_no_migration_marker(&self) -> Result<()> {
         let (message, hint) = match self.read_migration_marker()? {
             None => return Ok(()),
-            Some(MigrationMarker::Arriving(_)) => ("the store is an unfinished copy", "run `cresset migrate` again"),
+            Some(MigrationMarker::Arriving(_)) => {
+                ("the store is an unfinished copy", "run `cresset hub migrate` again")
+            }
             Some(MigrationMarker::Left(_)) => (
                 "the store was migrated to another back end, and this copy would fork the log",
                 "set [storage] to that back end",

@@ -120,7 +120,7 @@ impl Diagnostic for PostgresError {
             Self::ReadOnly => Problem::hinted("this process only reads the store", "send the request to the writer"),
             Self::Empty { schema } => Problem::hinted(
                 format!("PostgreSQL holds no hub in schema `{schema}`"),
-                "start the writer first, or run `cresset migrate`",
+                "start the writer first, or run `cresset hub migrate`",
             ),
             Self::NewerLayout { found } => Problem::hinted(
                 format!("the PostgreSQL tables have layout version {found}, which this program does not support"),

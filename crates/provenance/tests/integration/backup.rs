@@ -52,7 +52,7 @@ fn each_backup_is_restored_as_it_was() {
     let (dir, backups) = backed_up();
     for (name, expected) in [(None, MANY + 10), (Some("1"), MANY)] {
         let target = tempfile::tempdir().unwrap();
-        // Files left by `cresset init` do not block a restore.
+        // Files left by `cresset hub init` do not block a restore.
         std::fs::create_dir(target.path().join("keys")).unwrap();
         let key = Path::new("keys").join(keys(dir.path()).first().unwrap());
         std::fs::copy(dir.path().join(&key), target.path().join(&key)).unwrap();

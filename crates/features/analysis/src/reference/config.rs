@@ -43,6 +43,7 @@ impl ReferenceConfig {
 pub fn check_sources(sources: &[ReferenceConfig]) -> Result<(), String> {
     check_sections(
         "reference",
+        "cresset reference import",
         sources.iter().map(|source| (source.name.as_str(), source.every, source.parse_location().err())),
     )
 }

@@ -15,7 +15,7 @@ async fn a_deleted_object_is_refused_alone_until_an_operator_allows_it() {
     let status = bench.add_as(&platform, &green(1..4)).await;
     assert_eq!(column(&status["failures"], "id"), ids([1]));
     let message = column(&status["failures"], "message").remove(0);
-    assert!(message.contains("cresset withdrawals allow") && !message.contains(&document), "{message}");
+    assert!(message.contains("cresset object withdrawals allow") && !message.contains(&document), "{message}");
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([2, 3]));
 
     let document = ObjectUuid::parse_hyphenated(&document).unwrap();

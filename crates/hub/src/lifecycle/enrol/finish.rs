@@ -39,7 +39,7 @@ pub enum WelcomePurpose {
     Recovery,
 }
 
-/// What `cresset enrol finish` reports.
+/// What `cresset hub enrol finish` reports.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct WelcomeReport {
     /// The consortium id.
@@ -66,7 +66,7 @@ impl WelcomeReport {
         if data_dir.load_requested_recovery_key()?.is_some_and(|requested| requested != *listed) {
             warnings.push(
                 "the roster does not list the recovery key of your last request; find the right file with \
-                 `cresset enrol check-recovery-key FILE`"
+                 `cresset hub enrol check-recovery-key FILE`"
                     .to_owned(),
             );
         }

@@ -45,7 +45,7 @@ pub enum EnrolError {
     /// The welcome file is for another consortium.
     #[error("the welcome file is for consortium {found}, but this hub is joining {expected}")]
     OtherConsortium {
-        /// The id given to `cresset init`.
+        /// The id given to `cresset hub init`.
         expected: ConsortiumId,
         /// The id in the welcome file.
         found: ConsortiumId,
@@ -143,7 +143,7 @@ impl EnrolError {
             Self::DamagedPacket => Some("ask the sender for the file again"),
             Self::NotInPacket => Some("ask the issuing CA for the packet that its `cresset-pki continue` writes"),
             Self::OtherRecoveryKey { .. } => Some(
-                "if this file is from `cresset renew --keys recovery`, keep it until the officers have signed; otherwise find the \
+                "if this file is from `cresset hub renew --keys recovery`, keep it until the officers have signed; otherwise find the \
                  hub's newest recovery file",
             ),
             Self::Mismatch(_) => Some("the officers approved another request; send them the current one"),

@@ -51,7 +51,7 @@ impl Publisher {
         self.log.leaving.check_not_leaving().map_err(|error| error.message)?;
         self.log.disk.check_room_for_content().map_err(|_| "the disk is full".to_owned())?;
         self.log.check_may_log_release().map_err(|halt| match halt {
-            ReleaseHaltReason::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
+            ReleaseHaltReason::Stopped(_) => "`cresset audit orders` says who stopped all releases".to_owned(),
             halt => halt.to_string(),
         })?;
         self.policy.engine_for_release(&self.membership.snapshot()).map(drop).map_err(|error| error.to_string())

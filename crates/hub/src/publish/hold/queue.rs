@@ -355,10 +355,10 @@ impl From<HoldError> for ServiceError {
         match error {
             HoldError::Store(error) => error.into(),
             HoldError::GoingOut => {
-                Self::retryable_error(error).with_hint("look at `cresset publish waiting` in a moment")
+                Self::retryable_error(error).with_hint("look at `cresset review waiting` in a moment")
             }
             HoldError::Gone(_) => Self::not_found_with_message(error.to_string())
-                .with_hint("`cresset publish waiting` lists held publishes; a completed release cannot be cancelled"),
+                .with_hint("`cresset review waiting` lists held publishes; a completed release cannot be cancelled"),
             HoldError::Codec(_) => Self::integrity_error(error.to_string()),
         }
     }

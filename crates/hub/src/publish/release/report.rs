@@ -155,7 +155,7 @@ fn collect_warnings(planned: &PlannedPublish) -> Vec<String> {
     if planned.has_unknown_holders {
         warnings.push(
             "the record of its earlier recipients was lost in a restore, so a restriction may miss hubs that got TLP:RED parts; \
-             run `cresset recover` if you have not, or else tell those hubs yourself"
+             run `cresset hub recover` if you have not, or else tell those hubs yourself"
                 .to_owned(),
         );
     }

@@ -125,7 +125,7 @@ impl PublishedVersion {
 }
 
 pub(crate) fn missing_release_record_error() -> ServiceError {
-    ServiceError::not_found("the record of its release").with_hint("run `cresset recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
+    ServiceError::not_found("the record of its release").with_hint("run `cresset hub recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
 }
 
 impl ReleaseRecord {

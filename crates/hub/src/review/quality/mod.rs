@@ -41,7 +41,7 @@ impl QualityChecks {
         Ok(Self { lists, hold_s: settings.hold, hold_listed_s: settings.hold_listed, requirements: demands })
     }
 
-    /// The warning lists named in the configuration, without those added by `cresset benign import`.
+    /// The warning lists named in the configuration, without those added by `cresset blocklist benign import`.
     pub fn lists(&self) -> &WarningLists {
         &self.lists
     }

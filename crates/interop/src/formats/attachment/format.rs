@@ -56,7 +56,7 @@ impl Format for AttachmentFormat {
 
     /// Always fails: a manifest file could claim any root digest, including that of content shared with other hubs.
     fn normalise(&self, _: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
-        let hint = "`cresset attachment add FILE` shares the content and makes its manifest";
+        let hint = "`cresset object attachment add FILE` shares the content and makes its manifest";
         Err(IntakeError::new("manifests of attachments are not published from files", hint))
     }
 

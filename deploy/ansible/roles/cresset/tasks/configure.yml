@@ -51,6 +51,6 @@
     mode: "0640"
     backup: true
     validate: >-
-      sh -ec 'trap "rm -f $2" EXIT; install -g cresset -m 640 "$1" "$2"; runuser -u cresset -- cresset config check --config "$2"'
+      sh -ec 'trap "rm -f $2" EXIT; install -g cresset -m 640 "$1" "$2"; runuser -u cresset -- cresset hub config check --config "$2"'
       sh %s /etc/cresset/cresset.toml.new
   register: cresset_config_file

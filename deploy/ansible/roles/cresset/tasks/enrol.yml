@@ -23,7 +23,7 @@
   ansible.builtin.command:
     argv: >-
       {{ cresset_as_service
-         + ['cresset', 'enrol', 'request', '--consortium', cresset_enrolment.consortium]
+         + ['cresset', 'hub', 'enrol', 'request', '--consortium', cresset_enrolment.consortium]
          + ['--country', cresset_enrolment.country, '--domain', cresset_enrolment.domain]
          + cresset_enrolment.endpoints | default([]) | map('regex_replace', '^', '--endpoint=') | list
          + ['--evidence', 'designation-act', '--recovery-key-out', 'recovery.key', '--out', 'enrolment.request']
@@ -58,6 +58,6 @@
 
     - name: Install the certificate and the roster
       ansible.builtin.command:
-        argv: "{{ cresset_as_service + ['cresset', 'enrol', 'finish', 'enrolment.packet'] }}"
+        argv: "{{ cresset_as_service + ['cresset', 'hub', 'enrol', 'finish', 'enrolment.packet'] }}"
         creates: "{{ cresset_settings.data_dir }}/roster/chain.cbor"
       register: cresset_finish

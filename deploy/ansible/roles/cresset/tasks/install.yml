@@ -6,7 +6,7 @@
 
 - name: Back up, because an upgrade may migrate the database
   ansible.builtin.command:
-    argv: [runuser, -u, cresset, --, cresset, backup, "{{ cresset_backup_dir }}"]
+    argv: [runuser, -u, cresset, --, cresset, hub, backup, "{{ cresset_backup_dir }}"]
     chdir: /
   when: cresset_is_installed and cresset_roster.stat.exists
   changed_when: true

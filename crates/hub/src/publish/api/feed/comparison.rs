@@ -38,7 +38,7 @@ impl LastEdition {
             CurrentVersion::Withdrawn(record) if is_blocked_by_withdrawal(service, &record)? => {
                 let id = edition.uuid.hyphenated();
                 return Err(ServiceError::usage_error(format!("the feed `{}` was withdrawn", edition.header.name))
-                    .with_hint(format!("to continue it, run `cresset withdrawals allow {id} --reason TEXT`")));
+                    .with_hint(format!("to continue it, run `cresset object withdrawals allow {id} --reason TEXT`")));
             }
             CurrentVersion::Withdrawn(_) | CurrentVersion::Absent => None,
         };

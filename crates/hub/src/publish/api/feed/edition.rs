@@ -373,7 +373,7 @@ fn warn_of_withdrawn_rows(
         let uuid = object.hyphenated();
         let warning = format!(
             "rows are left out because {hub} withdrew object `{uuid}` for personal data; \
-             to publish them, run `cresset withdrawals allow {uuid} --reason TEXT`"
+             to publish them, run `cresset object withdrawals allow {uuid} --reason TEXT`"
         );
 
         match sender {
