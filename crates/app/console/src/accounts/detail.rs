@@ -65,15 +65,6 @@ pub(super) async fn handle_account_action(
     change_account_and_respond(&viewer, &id, fields).await
 }
 
-/// Handles the legacy route `/connections/alert-role`.
-pub(super) async fn set_alert_role(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
-    if !matches!(fields.text("action"), "grant" | "revoke") {
-        return Err(PageError::bad_request("Choose whether to grant or revoke the role."));
-    }
-    let id = fields.text("account").to_owned();
-    change_account_and_respond(&viewer, &id, fields).await
-}
-
 fn find_account_as_operator(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
     viewer.require_operator()?;
     let accounts = viewer.context().accounts.snapshot();

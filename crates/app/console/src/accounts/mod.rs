@@ -25,6 +25,5 @@ pub(crate) fn routes() -> Router {
         .route("/accounts/import", get(import::show_form).post(import::handle_import_form))
         .route("/accounts/{id}", get(detail::show_account).post(detail::handle_account_action))
         .route("/accounts/{id}/activity", get(activity::show_activity))
-        .route("/connections/alert-role", post(detail::set_alert_role))
         .with_state(Arc::<import::PendingImports>::default())
 }
