@@ -162,22 +162,7 @@ cresset() {
     as_somebody_else "$@"
     return
   fi
-  local words=("$@")
-  if [ "$(programs)" != "$CRESSET_BIN" ]; then mapfile -d '' words < <(earlier_spelling "$@"); fi
-  "$(programs)/cresset" --config "$home/cresset.toml" "${words[@]}"
-}
-
-earlier_spelling() { # ARGUMENT...: as every release takes them, each ended by a null byte
-  "$CRESSET_BIN/cresset" --json commands | python3 -c '
-import json, sys
-words = sys.argv[1:]
-start = int(words[0] == "--json")
-for command in sorted(json.load(sys.stdin)["commands"], key=lambda command: -len(command["shown"])):
-    shown = command["shown"].split()
-    if words[start : start + len(shown)] == shown:
-        words[start : start + len(shown)] = command["declared"].split()
-        break
-print(*words, sep="\0", end="\0")' "$@"
+  "$(programs)/cresset" --config "$home/cresset.toml" "$@"
 }
 
 second_operator() { # who says the same first, and is told to wait: exit code 3
@@ -188,7 +173,7 @@ as_somebody_else() { # another Unix user (so guides run as root)
   setpriv --reuid 65534 --inh-caps=+dac_override --ambient-caps=+dac_override cresset --config "$home/cresset.toml" "$@"
 }
 
-configure_hub() { # the example that `cresset init` writes, and what an editor does to it; beforehand, so that nothing lands outside
+configure_hub() { # the example that `cresset hub init` writes, and what an editor does to it; beforehand, so that nothing lands outside
   sed -e "s#/usr/lib/softhsm/libsofthsm2.so#$module#" -e 's/{ label = "cresset" }/{ label = "'"$(basename "$home")"'" }/' \
     -e "s#^pin = .*#pin = { source = \"file\", path = \"$home/pin\" }#" -e "s#\"/var/lib/cresset\([\"/]\)#\"$home/data\1#" \
     -e "s|^# listen = \[.*|listen = [\"127.0.0.1:$port\"]|" -e "s|^# listen = \"127.0.0.1:9464.*|listen = \"127.0.0.1:$metrics_port\"|" \
@@ -216,7 +201,7 @@ audit_hubs() { # HUB...: both verifiers pass what these hubs export
   sleep 1
   for place in "$@"; do
     machine "$place"
-    cresset export "$home/audited.tar" || [ $? -eq 3 ]
+    cresset audit export "$home/audited.tar" || [ $? -eq 3 ]
     bundles+=("$home/audited.tar")
   done
   cresset-audit replay "${bundles[@]}" --consortium "$SCRATCH/officer-1/consortium.id" "${period[@]}" --require signed-only

@@ -94,7 +94,7 @@ def benign_values(hub: Hub) -> set[str]:
     for path in sorted(Path(os.environ.get("CRESSET_WARNINGLISTS", CORPUS / "misp-warninglists/lists")).glob("*/list.json")):
         name = path.parent.name
         if IMPORTED.fullmatch(name):
-            hub.run("benign", "import", path, "--reason", "resolvers and top domains")
+            hub.run("blocklist", "benign", "import", path, "--reason", "resolvers and top domains")
         elif not BUILT_IN.fullmatch(name):
             continue
         entries = {entry.lower().strip("./") for entry in json.loads(path.read_text())["list"]}

@@ -116,7 +116,7 @@ class Control:
 
 class Console:
     def __init__(self, hub: Hub, account: str) -> None:
-        link = urlsplit(hub.run("console", "link", account)["url"])
+        link = urlsplit(hub.run("account", "link", account)["url"])
         self.headers = {"Origin": f"{link.scheme}://{link.netloc}"}
         self.connections = Connections(self.headers["Origin"], hub.certificate)
         self.cookies: dict[str, str] = {}

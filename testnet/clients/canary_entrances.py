@@ -138,7 +138,7 @@ class Entrances:
             answer = self.post("/events/add", content, CONTRIBUTOR)
             name = json.loads(content)["Event"]["uuid"]
             waiting = [one for one in Control(self.hub).get("contributions").json()["contributions"] if one["event"] == name]
-            return self.command("contribution", "publish", str(waiting[0]["id"])) if waiting else answer
+            return self.command("review", "contribution", "approve", str(waiting[0]["id"])) if waiting else answer
 
         def upload(restriction: str, word: str) -> Reply:
             fields = {"filename": "image.tif", "kind": "imagery", "label": "green", "title": sentence(restriction, word)}
@@ -151,7 +151,7 @@ class Entrances:
             return self.api.call(WRITER, "PATCH", target, uuid.uuid4().hex, {**tus, "Upload-Offset": "0"})
 
         self.send_documents("route /events/add", {"misp"}, lambda _, content: self.post("/events/add", content))
-        self.send_documents("command contribution publish", {"misp"}, contribute)
+        self.send_documents("command review contribution approve", {"misp"}, contribute)
         self.send_documents("route /taxii2/cti/collections/{collection}/objects/", {"stix"}, add_objects)
         self.send_documents("route /feeds/lists/{name}", {"list"}, upload_list)
         self.send_documents("route /intelmq/events", {"intelmq"}, lambda _, content: self.post("/intelmq/events", content))
@@ -235,14 +235,14 @@ class Entrances:
             return str(self.post("/alerts", heading).json()["id"])
 
         def attach(said: str) -> str:
-            return self.command("attachment", "add", self.write("tif", uuid.uuid4().bytes), "--kind", "imagery", "--label", "green", "--title", said)
+            return self.command("object", "attachment", "add", self.write("tif", uuid.uuid4().bytes), "--kind", "imagery", "--label", "green", "--title", said)
 
         to_all: dict[str, Callable[[str], object]] = {
             "command alert send": lambda said: self.command("alert", "send", *options, "--description", said),
             "command alert update": lambda said: self.command("alert", "update", alert(), "--note", said),
             "command alert clear": lambda said: self.command("alert", "clear", alert(), "--note", said),
-            "command note add": lambda said: self.command("note", "add", alert(), "--text", said),
-            "command attachment add": attach,
+            "command object note add": lambda said: self.command("object", "note", "add", alert(), "--text", said),
+            "command object attachment add": attach,
             "route /alerts": lambda said: self.post("/alerts", {**heading, "description": said}),
             "route /alerts/{id}/update": lambda said: self.post(f"/alerts/{alert()}/update", {"note": said}),
             "route /alerts/{id}/clear": lambda said: self.post(f"/alerts/{alert()}/clear", {"note": said}),

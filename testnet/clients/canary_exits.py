@@ -4,6 +4,7 @@ import html
 import json
 import re
 import shlex
+import subprocess
 import tomllib
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
@@ -28,7 +29,7 @@ from canary_clients import Api, Connections, Console, Control, MailServer, run
 from canary_documents import unpack, unpack_mail
 from canary_fixture import Subject
 from connector_peers import Peers
-from harness import Hub, eventually
+from harness import Hub, eventually, program
 
 COMMANDS: dict[str, dict[str, Any]] = defaultdict(dict)
 for command_file in REPOSITORY.glob("crates/*/*/commands.toml"):
@@ -53,6 +54,18 @@ def filled(templates: Iterable[str], subjects: list[Subject]) -> dict[str, Cell 
     }
 
 
+def list_commands(*parent: str) -> list[str]:
+    """Every command below `parent`, as the help lists them."""
+    text = subprocess.run([program("cresset"), *parent, "--help"], capture_output=True, text=True, check=True).stdout
+    overview = re.split(r"^(?:Arguments|Options|Global options):", text, flags=re.MULTILINE)[0]
+
+    commands = []
+    for name in re.findall(r"^  ([a-z][a-z-]*)  ", overview, re.MULTILINE):
+        if name != "help":
+            commands += [" ".join([*parent, name]), *list_commands(*parent, name)]
+    return commands
+
+
 def route_name(path: str) -> str:
     return path.removesuffix("/{named}").replace("restSearch.json", "restSearch")
 
@@ -64,7 +77,7 @@ def only_reads(method: str, operation: dict[str, Any]) -> bool:
 def sections(folder: Path) -> list[str]:
     """The top-level keys of the configuration, which the program names when it refuses another."""
     (folder / "unknown.toml").write_text("unknown = 1\n")
-    refusal = run(folder / "unknown.toml", "config", "check").stdout.decode()
+    refusal = run(folder / "unknown.toml", "hub", "config", "check").stdout.decode()
     return re.findall(r"`(\w+)`", refusal.split("expected one of")[1].splitlines()[0])
 
 
@@ -78,9 +91,7 @@ def read_files(path: Path) -> str:
 class Exits:
     def __init__(self, hub: Hub, table: Table) -> None:
         self.hub, self.table, self.api = hub, table, Api(hub)
-        self.paths: dict[str, Any] = hub.run("openapi")["paths"]
-        # Every command and subcommand, hidden or not: its name in commands.toml, and its spelling in the help.
-        self.commands = {command["declared"]: command["shown"] for command in hub.run("commands")["commands"]}
+        self.paths: dict[str, Any] = hub.run("connector", "openapi")["paths"]
 
     def ask_about(self, subjects: list[Subject]) -> None:
         """Asks every exit, in all its forms, about each subject. Those that are listed as giving no content must give none."""
@@ -114,7 +125,8 @@ class Exits:
         tools = [tool["name"] for tool in self.call_assistant("tools/list")["tools"]]
         for kind, actual in (("route", map(route_name, self.paths)), ("tool", tools), ("section", sections(folder))):
             self.table.compare(kind, actual, (name for group in TABLE[kind].values() for name in group))
-        self.table.compare("command", self.commands, (name for group in COMMANDS.values() for name in group), "the commands.toml files")
+        classified = (name for group in COMMANDS.values() for name in group)
+        self.table.compare("command", list_commands(), classified, "the commands.toml files")
 
     def read_routes(self, paths: dict[str, Any], subjects: list[Subject], is_one_method: bool = False) -> None:
         calls = []
@@ -168,9 +180,8 @@ class Exits:
 
     def read_commands(self, commands: dict[str, Any], subjects: list[Subject], forms: list[str]) -> None:
         def output(name: str, form: str, request: str) -> str:
-            spelling = f"{form} {name}" if form else self.commands.get(name, name)
             with TemporaryDirectory() as folder:
-                done = run(self.hub.config, *spelling.split(), *shlex.split(request.replace("OUT", f"{folder}/out")))
+                done = run(self.hub.config, *form.split(), *name.split(), *shlex.split(request.replace("OUT", f"{folder}/out")))
                 return unpack(done.stdout) + (read_files(Path(folder)) if "OUT" in request else "")
 
         requests = {name: filled(templates or [""], subjects) for name, templates in commands.items()}

@@ -101,7 +101,7 @@ class Fixture:
         cell = self.add("alert send", "label", restriction)
         sent = send(self.hub, "alert", "send", "--title", f"Outage {cell.word}", "--severity", "high", *options)
         send(self.hub, "alert", "ask", sent["id"], "--text", f"Who has seen {self.add('alert ask', 'label', restriction).word}?", "--to", "LU")
-        send(self.hub, "note", "add", sent["id"], "--text", f"More on {self.add('note add', 'label', restriction).word}")
+        send(self.hub, "object", "note", "add", sent["id"], "--text", f"More on {self.add('object note add', 'label', restriction).word}")
         self.subjects.append(Subject(cell, {"uuid": sent["id"], "alert": sent["id"]}))
 
     def case(self, restriction: str, *options: str) -> None:
@@ -115,8 +115,8 @@ class Fixture:
                 send(self.hub, "case", "add", name, "--object", subject.names["alert"], "--text", f"See {entry.word}")
 
     def attachment(self, restriction: str, *options: str) -> None:
-        cell = self.add("attachment add", "label", restriction)
-        added = send(self.hub, "attachment", "add", self.write("sample.bin", cell.word), "--title", cell.word, *options)
+        cell = self.add("object attachment add", "label", restriction)
+        added = send(self.hub, "object", "attachment", "add", self.write("sample.bin", cell.word), "--title", cell.word, *options)
         name = added["objects"][0]["uuid"]
         self.subjects.append(Subject(cell, {"uuid": name, "attachment": name}))
 

@@ -41,7 +41,7 @@ def configure(hub: Hub, peers: Peers) -> None:
     hub.act("stop")
     hub.act("configure", sections)
     hub.act("start")
-    checked = hub.run("config", "check")
+    checked = hub.run("hub", "config", "check")
     listed = {key for key, _ in checked["settings"]}
     check(listed >= {kind for kind, *_ in CONNECTORS} and not checked["warnings"], checked)
 
@@ -108,7 +108,7 @@ def produce(hub: Hub, peers: Peers, label: str) -> list[str]:
 
 
 def objects_in_lake(hub: Hub) -> int | None:
-    summary = hub.run("lake", "status", codes=None)["lakes"][0]["summary"]
+    summary = hub.run("connector", "lake", "status", codes=None)["lakes"][0]["summary"]
     return summary and summary["rows"].get("objects")
 
 
@@ -117,7 +117,7 @@ def wait_for_everything(hub: Hub, peers: Peers, label: str, pulled: list[str], s
     for value in pulled:
         eventually(f"{value} at the hub", lambda value=value: hub.run("search", value, codes=None)["values"][0]["objects"])
     cve = peers.exploited[-1]["cveID"]
-    eventually(f"{cve} as exploited", lambda: hub.run("exploited", "show", cve, codes=None)["status"] == "exploited")
+    eventually(f"{cve} as exploited", lambda: hub.run("reference", "exploited", "show", cve, codes=None)["status"] == "exploited")
     eventually("the event at MISP", lambda: any(one["Event"]["info"] == pushed for one in list(peers.misp.values())))
     eventually("the indicator at the SIEM", lambda: pushed.encode() in peers.indexed)
     eventually("the alert at the webhook", lambda: f"Alert {label}".encode() in peers.notices)

@@ -41,7 +41,7 @@ class Check:
         self.published: set[str] = set()
         tables = f'[[lake]]\nname = "tables"\naccount = "{ACCOUNT}"\nevery = "1s"\n{target.settings("tables")}'
         hub.act("configure", f'{tables}\n[[lake]]\nname = "log"\ncontent = "log"\nevery = "1s"\n{target.settings("log")}')
-        hub.run("config", "check")
+        hub.run("hub", "config", "check")
 
     def api(self, path: str, body: dict | None = None) -> bytes:
         headers = {"Authorization": self.key, "Content-Type": "application/json", "Accept": "application/json"}
@@ -58,7 +58,7 @@ class Check:
         return event["uuid"]
 
     def lakes(self) -> dict[str, dict]:
-        return {lake["target"]["name"]: lake for lake in (self.hub.run("lake", "status", codes=None) or {}).get("lakes", [])}
+        return {lake["target"]["name"]: lake for lake in (self.hub.run("connector", "lake", "status", codes=None) or {}).get("lakes", [])}
 
     def settle(self) -> None:
         """Waits until everything has arrived, and for an update that began after that."""
@@ -164,7 +164,7 @@ class Check:
         text = {"uuid": str(uuid.uuid4()), "type": "text", "value": "T1566", "Tag": [{"name": "tlp:amber"}]}
         first, second = self.publish(self.hub, [domain("first")], "tlp:green", tag), self.publish(self.hub, [domain("second"), text])
         self.settle()
-        self.hub.run("lake", "export", lake, "--account", ACCOUNT, "--training")
+        self.hub.run("connector", "lake", "export", lake, "--account", ACCOUNT, "--training")
         script("campaigns.py", out, "--method", "linkage")
         (file,) = (path.with_suffix("") for path in out.glob("*.inputs") if first in path.read_text())
         event = json.loads(file.read_text())["Event"]
@@ -189,7 +189,7 @@ class Check:
             assert engine.query("SELECT title, severity, tlp FROM alerts") == [("Wiper in energy grids", "high", "TLP:GREEN")]
             assert set(engine.query("SELECT classification, source_ip FROM intelmq_events")) == served != set()
             assert engine.query("SELECT count(*) FROM objects") == engine.query("SELECT count(*) FROM provenance WHERE is_current")
-        once = self.hub.run("lake", "export", self.folder / "once", "--account", ACCOUNT)
+        once = self.hub.run("connector", "lake", "export", self.folder / "once", "--account", ACCOUNT)
         assert once["rows"] == self.lakes()["tables"]["summary"]["rows"] and not self.holds("canary"), once
         print(f"tables: {once['rows']}", flush=True)
 
@@ -205,8 +205,8 @@ class Check:
         (self.folder / "events.json").write_text(json.dumps([{"Event": event | {"uuid": str(uuid.uuid4())}} for _ in range(130)]))
         self.hub.run("publish", self.folder / "events.json", "--only", "--to", "AT", codes=(0, 3))
         origin = self.hub.run("log")["origin"]
-        self.hub.run("export", self.folder / "bundle")
-        eventually("the log", lambda: self.hub.run("lake", "status")["lakes"][1]["summary"]["rows"]["leaves"] > 256)
+        self.hub.run("audit", "export", self.folder / "bundle")
+        eventually("the log", lambda: self.hub.run("connector", "lake", "status")["lakes"][1]["summary"]["rows"]["leaves"] > 256)
         checkpoint = self.target.read(f"log/{origin}/checkpoint")
         copy = Path(shutil.copytree(self.target.local("log") / origin, self.folder / "log"))
         (copy / "checkpoint").write_bytes(checkpoint)

@@ -42,7 +42,7 @@ def status(hub: Hub, path: str, **headers: str) -> int | None:
 def publish(hub: Hub, folder: Path) -> None:
     entry = {"cveID": CVE, "vendorProject": "Example Works", "product": "Pump Controller", "dateAdded": "2026-01-05"}
     (folder / "kev.json").write_text(json.dumps({"catalogVersion": "example", "count": 1, "vulnerabilities": [entry]}))
-    hub.run("exploited", "import", folder / "kev.json")
+    hub.run("reference", "exploited", "import", folder / "kev.json")
     for name in FILES:
         hub.run("publish", SAMPLES / name, "--label", "green", "--hold", "0")
     for number, (title, label) in enumerate([("Héron", "green"), ("Grey bird", "amber"), (CANARY, "amber+strict")]):

@@ -61,7 +61,7 @@ def expire(owner: Hub, holder: Hub, folder: Path) -> None:
 
 
 def audit(hub: Hub, folder: Path) -> None:
-    hub.run("export", folder / "bundle")
+    hub.run("audit", "export", folder / "bundle")
     replay = [program("cresset-audit"), "replay", folder / "bundle", "--consortium", hub.network.consortium]
     subprocess.run([*replay, "--require", "signed-only"], check=True, stdout=subprocess.DEVNULL)
 

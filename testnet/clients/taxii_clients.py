@@ -99,8 +99,8 @@ def review(hub, reader):
     sent = indicator("contributed")
     status = constituent.add_objects({"objects": [sent]}, wait_for_completion=False)
     assert (status.status, status_of(constituent.get_object, sent["id"])) == ("pending", 404)
-    [waiting] = hub.run("contribution", "list")["contributions"]
-    hub.run("contribution", "publish", str(waiting["id"]))
+    [waiting] = hub.run("review", "contribution", "list")["contributions"]
+    hub.run("review", "contribution", "approve", str(waiting["id"]))
     status.refresh()
     assert (status.status, status.success_count) == ("complete", 1)
     eventually("the contribution at the other hub", lambda: status_of(reader.get_object, sent["id"]) == 200)
@@ -181,7 +181,7 @@ def poll_medallion(hub, reader, folder):
         settings = {"name": "medallion", "url": url, "user": USER, "key_file": str(folder / "password")}
         settings |= {"ca": certificate, "networks": ["127.0.0.0/8"], "every": "0", "certificate": str(client), "key": str(key)}
         hub.act("configure", "[[taxii]]\n" + "".join(f"{name} = {json.dumps(value)}\n" for name, value in settings.items()))
-        eventually("the hub to reload", lambda: (hub.run("taxii", "status", codes=None) or {}).get("sources"))
+        eventually("the hub to reload", lambda: (hub.run("connector", "taxii", "status", codes=None) or {}).get("sources"))
         sent = []
         # More than a page, all with one time of addition; then a few more; then none.
         for count in (250, 3, 0):
@@ -189,11 +189,11 @@ def poll_medallion(hub, reader, folder):
             sent += objects
             if objects:
                 remote.add_objects({"objects": objects})
-            state = hub.run("taxii", "poll", "medallion")
+            state = hub.run("connector", "taxii", "poll", "medallion")
             assert (state["added"], state["known"], state["error"]) == (len(sent), 0, None), state
     eventually("the polled objects at the other hub", lambda: status_of(reader.get_object, sent[-1]["id"]) == 200)
     assert {item["id"] for item in sent} <= {item["id"] for item in read(reader)}
-    assert hub.run("taxii", "poll", "medallion", codes=(1,))["error"] == hub.run("taxii", "status")["sources"][0]["error"]
+    assert hub.run("connector", "taxii", "poll", "medallion", codes=(1,))["error"] == hub.run("connector", "taxii", "status")["sources"][0]["error"]
     [health] = [target for target in hub.run("status", codes=None)["targets"] if target["kind"] == "taxii"]
     assert health["error"], health
 

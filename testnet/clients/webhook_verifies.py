@@ -37,7 +37,7 @@ def main() -> None:
 
     with hubs() as (hub, _, folder):
         (folder / "keyless.toml").write_text(f"{hub.config.read_text()}\n{channel('keyless')}")
-        check = [program("cresset"), "--config", folder / "keyless.toml", "config", "check"]
+        check = [program("cresset"), "--config", folder / "keyless.toml", "hub", "config", "check"]
         refusal = subprocess.run(check, capture_output=True, text=True, check=False).stderr
         hint = re.search(r"generate a signing key with `(echo [^`]+)`", refusal)
         assert hint, refusal
@@ -50,7 +50,7 @@ def main() -> None:
         hub.act("stop")
         hub.act("configure", "".join(f'{channel(name)}key_file = "{folder / name}"\n' for name in keys))
         hub.act("start")
-        errors = {name: hub.run("notify", "test", name, codes=None)["target"]["error"] for name in keys}
+        errors = {name: hub.run("connector", "notify", "test", name, codes=None)["target"]["error"] for name in keys}
         assert errors == {"recommended": None, "plain": None, "wrong": "the webhook responds with 401 Unauthorized"}, errors
     print("the Standard Webhooks library verifies the hub's calls")
 

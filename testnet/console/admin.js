@@ -68,7 +68,7 @@ export async function aSubscriptionIsChanged({ browser, at }, test) {
     url = "http://127.0.0.1:${chat.address().port}/secret-path"
     key_file = "${await at.write("chat.key", "0123456789abcdef".repeat(4))}"
     networks = ["127.0.0.1/32"]\n`);
-  const status = async () => (await at.cresset("notify", "status")).channels.find((channel) => channel.target.name === "team-chat");
+  const status = async () => (await at.cresset("connector", "notify", "status")).channels.find((channel) => channel.target.name === "team-chat");
   await eventually("the hub knows the channel", status);
   await eventually("the console is back", () => page.goto("/subscriptions"));
   await shows(page, /team-chat/);

@@ -10,7 +10,7 @@ export async function aRecordingIsFetchedFromTheMapAndNeverRendered({ browser, a
   const file = await ee.write("anchor noise.html", CONTENT);
   const add = async (title, label) => {
     const options = ["--kind", "sensor", "--label", label, "--to", "AT", "--about", ids.sensor, "--media-type", "text/html"];
-    const [{ uuid }] = (await ee.cresset("attachment", "add", file, "--title", title, ...options)).objects;
+    const [{ uuid }] = (await ee.cresset("object", "attachment", "add", file, "--title", title, ...options)).objects;
     await at.receive(uuid);
     return uuid;
   };

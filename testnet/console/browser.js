@@ -32,7 +32,7 @@ export async function newPage(browser, origin, options = {}) {
 
 /** Signs in with a link from the command line. */
 export async function signIn(browser, hub, account, options) {
-  const { url } = await hub.cresset("console", "link", account);
+  const { url } = await hub.cresset("account", "link", account);
   return followSignInLink(browser, url, account, options);
 }
 

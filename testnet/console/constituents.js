@@ -23,7 +23,7 @@ export async function addConstituents({ at, ee }) {
   await ee.cresset("publish", await ee.write("pump-advisory.json", advisory), "--to", "AT");
   const uuid = "e21db18b-332f-5164-9687-cd8ae1690fa4";
   await at.receive(uuid);
-  const { account } = await at.cresset("concerns", "--account", "Lakeside Waterworks");
+  const { account } = await at.cresset("object", "concerns", "--account", "Lakeside Waterworks");
   return { concerningAdvisory: uuid, constituent: account };
 }
 

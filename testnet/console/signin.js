@@ -5,7 +5,7 @@ import { eventually } from "./network.js";
 import { CLIENT, certificate, startProvider } from "./provider.js";
 
 export async function aLinkWorksOnce({ browser, at }) {
-  const { url } = await at.cresset("console", "link", "duty-officer");
+  const { url } = await at.cresset("account", "link", "duty-officer");
   const page = await newPage(browser, new URL(url).origin);
   assert.equal((await fetch(url)).status, 200, "a chat program's preview");
   await page.goto(url);
@@ -56,7 +56,7 @@ export async function certificatesAndSingleSignOnWork({ browser, lu }, test) {
     ca = "${provider.certPath}"
     networks = ["127.0.0.1/32"]\n`);
   const origin = await eventually("the console serves HTTPS", async () => {
-    const { origin } = new URL((await lu.cresset("console", "link", "auditor")).url);
+    const { origin } = new URL((await lu.cresset("account", "link", "auditor")).url);
     return origin.startsWith("https:") && origin;
   });
 

@@ -50,7 +50,7 @@ export async function alert(hub, title, severity, label, ...options) {
 export async function populate({ at, lu, ee }) {
   const contact = `[[contact]]\nrole = "duty-officer"\nname = "Duty desk"\nphones = ["+352 555 0100"]\n`;
   const rest = `emails = ["duty@lu.hub.example"]\nhours = "24/7"\nlanguages = ["en"]\n`;
-  await lu.cresset("contacts", "state", await lu.write("contacts.toml", contact + rest));
+  await lu.cresset("peer", "contacts", "state", await lu.write("contacts.toml", contact + rest));
   const area = [[[23.2, 59.45], [25.4, 59.65], [25.3, 60], [23.1, 59.8], [23.2, 59.45]]];
   const geometry = await ee.write("area.json", { type: "Polygon", coordinates: area });
   const values = [["domain", "login.grid-portal.example"], ["url", "https://grid-portal.example/sso/reset"]];

@@ -39,7 +39,7 @@ impl SparseTestFile {
     /// Publishes the file as a TLP:AMBER attachment for the hubs in `to`, and returns its UUID.
     pub(crate) fn publish(&self, hub: Hub<'_>, to: &str) -> Result<String> {
         let mut command =
-            hub.command(&["--json", "attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
+            hub.command(&["--json", "object", "attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
         let answer: Value =
             serde_json::from_slice(&run_expecting_exit_codes(command.arg(&self.path), &[0, PENDING])?.stdout)?;
         answer["objects"][0]["uuid"].as_str().map(str::to_owned).context("`attachment add` printed no UUID")
@@ -78,7 +78,7 @@ pub(crate) fn hash_file_sha256(path: &Path) -> Result<String> {
 
 /// The entry of `cresset object attachment list`.
 pub(crate) fn find_listed_attachment(hub: Hub<'_>, id: &str) -> Result<Option<Value>> {
-    let list: Value = serde_json::from_slice(&hub.run_cli(&["--json", "attachment", "list"], &[0])?.stdout)?;
+    let list: Value = serde_json::from_slice(&hub.run_cli(&["--json", "object", "attachment", "list"], &[0])?.stdout)?;
     Ok(list["attachments"].as_array().context("no list")?.iter().find(|one| one["id"] == id).cloned())
 }
 

@@ -30,7 +30,7 @@ impl Browser {
     /// Signs in to the hub's console as the duty officer, with a one-time link.
     pub(crate) async fn sign_in(hub: Hub<'_>) -> Result<Self> {
         let link: Link =
-            serde_json::from_slice(&hub.run_cli(&["--json", "console", "link", DUTY_OFFICER], &[0])?.stdout)?;
+            serde_json::from_slice(&hub.run_cli(&["--json", "account", "link", DUTY_OFFICER], &[0])?.stdout)?;
         let (origin, code) = link.url.split_once("/signin/link?code=").context("unexpected sign-in link")?;
 
         let provider = rustls::crypto::aws_lc_rs::default_provider();

@@ -71,12 +71,12 @@ impl<'a> Hub<'a> {
     }
 
     pub(crate) fn fetch_peers(&self) -> Result<Vec<Peer>> {
-        Ok(self.run_json::<Peers>(&["peers"])?.peers)
+        Ok(self.run_json::<Peers>(&["peer", "list"])?.peers)
     }
 
     /// Logs that this hub knows to have signed two histories.
     pub(crate) fn fetch_fork_evidence(&self) -> Result<Vec<EvidenceItem>> {
-        Ok(self.run_json::<Evidence>(&["evidence"])?.evidence)
+        Ok(self.run_json::<Evidence>(&["audit", "evidence"])?.evidence)
     }
 
     /// Publishes a file, and fails unless it is acknowledged.
@@ -137,7 +137,7 @@ impl<'a> Hub<'a> {
     }
 
     pub(crate) fn export_bundle(&self, directory: &Path) -> Result<ExportOutput> {
-        let mut command = self.command(&["--json", "export"]);
+        let mut command = self.command(&["--json", "audit", "export"]);
         parse_json_output(
             &run_expecting_exit_codes(command.arg(directory), &[0]).with_context(|| self.error_context())?,
         )
@@ -154,17 +154,17 @@ impl<'a> Hub<'a> {
 
     /// Backs up a running hub.
     pub(crate) fn backup(&self, directory: &Path) -> Result<()> {
-        run_expecting_exit_codes(self.command(&["backup"]).arg(directory), &[0]).map(drop)
+        run_expecting_exit_codes(self.command(&["hub", "backup"]).arg(directory), &[0]).map(drop)
     }
 
     /// Restores the newest backup into a data directory without a database.
     pub(crate) fn restore_backup(&self, directory: &Path) -> Result<()> {
-        run_expecting_exit_codes(self.command(&["restore"]).arg(directory), &[0]).map(drop)
+        run_expecting_exit_codes(self.command(&["hub", "restore"]).arg(directory), &[0]).map(drop)
     }
 
     /// Brings back a hub whose data directory is gone.
     pub(crate) fn recover(&self) -> Result<RecoverOutput> {
-        let mut command = self.command(&["--json", "recover"]);
+        let mut command = self.command(&["--json", "hub", "recover"]);
         command.arg("--recovery-key").arg(self.site.directory.join("recovery.key"));
         command.arg("--welcome").arg(self.site.directory.join("welcome.cbor"));
         // Exit code 3 means a partial recovery; the output lists what is missing.
@@ -184,14 +184,14 @@ impl<'a> Hub<'a> {
 
     /// Asks for the next generation of its log after a fork.
     pub(crate) fn request_next_generation(&self, request: &Path) -> Result<()> {
-        let mut command = self.command(&["next-generation", "--reason", "forked", "-o"]);
+        let mut command = self.command(&["hub", "next-generation", "--reason", "forked", "-o"]);
         run_expecting_exit_codes(command.arg(request), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     /// Writes a renewal request for one kind of key. New encryption keys take effect immediately.
     pub(crate) fn request_key_renewal(&self, keys: &str, request: &Path) -> Result<()> {
-        let mut command = self.command(&["renew", "--keys", keys, "--at-once", "-o"]);
+        let mut command = self.command(&["hub", "renew", "--keys", keys, "--at-once", "-o"]);
         command.arg(request).arg("--recovery-out").arg(self.site.directory.join("recovery.supplement"));
         run_expecting_exit_codes(&mut command, &[0]).with_context(|| self.error_context())?;
         Ok(())
@@ -199,13 +199,13 @@ impl<'a> Hub<'a> {
 
     /// Writes a renewal request that keeps the current keys.
     pub(crate) fn request_certificate_renewal(&self, request: &Path) -> Result<()> {
-        let mut command = self.command(&["renew", "--certificate-only", "-o"]);
+        let mut command = self.command(&["hub", "renew", "--certificate-only", "-o"]);
         run_expecting_exit_codes(command.arg(request), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     pub(crate) fn import_revocations(&self, file: &Path) -> Result<()> {
-        run_expecting_exit_codes(self.command(&["crl", "import"]).arg(file), &[0])
+        run_expecting_exit_codes(self.command(&["roster", "crl", "import"]).arg(file), &[0])
             .with_context(|| self.error_context())?;
         Ok(())
     }

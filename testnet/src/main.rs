@@ -9,7 +9,6 @@ mod attachment;
 mod audit;
 mod browser;
 mod cli;
-mod command_list;
 mod consortium;
 mod control;
 mod crash;

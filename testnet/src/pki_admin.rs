@@ -145,7 +145,7 @@ impl TestPkiAdmin<'_> {
         token::configure_and_initialise_token(self.programs, &site.directory, &site.domain)?;
         site.write_config(&self.programs.softtoken)?;
         let hub = Hub::new(self.programs, site);
-        hub.run_cli(&["init", "--consortium", consortium], &[0])?;
+        hub.run_cli(&["hub", "init", "--consortium", consortium], &[0])?;
 
         let act = site.directory.join("designation-act.txt");
         std::fs::write(&act, format!("{} designates {} as its national hub.\n", site.name, site.domain))
@@ -158,7 +158,8 @@ impl TestPkiAdmin<'_> {
     /// Builds the command with which a hub asks to join, giving the designation `act` as evidence.
     fn build_enrolment_command(&self, hub: Hub<'_>, act: &Path) -> Command {
         let site = hub.site;
-        let mut command = hub.command(&["enrol", "request", "--country", &site.country, "--domain", &site.domain]);
+        let mut command =
+            hub.command(&["hub", "enrol", "request", "--country", &site.country, "--domain", &site.domain]);
         let own = (site.port, site.network.clone());
         for (port, network) in std::iter::once(&own).chain(&site.elsewhere) {
             command.args(["--endpoint", &format!("{}:{port}@{network}", site.address())]);
@@ -266,7 +267,7 @@ impl TestPkiAdmin<'_> {
         version: u64,
     ) -> Result<()> {
         let welcome = self.issue_welcome_bundle(site, consortium, version, &request_file(site), "welcome")?;
-        let mut finish = Hub::new(self.programs, site).command(&["enrol", "finish"]);
+        let mut finish = Hub::new(self.programs, site).command(&["hub", "enrol", "finish"]);
         run_expecting_exit_codes(finish.arg(&welcome), &[0])?;
         Ok(())
     }

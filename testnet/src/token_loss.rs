@@ -90,7 +90,7 @@ pub(crate) fn recover_on_new_token(
 }
 
 fn build_recover_command(hub: Hub<'_>) -> Command {
-    let mut command = hub.command(&["recover", "--recovery-key"]);
+    let mut command = hub.command(&["hub", "recover", "--recovery-key"]);
     command.arg(hub.site.directory.join("recovery.key"));
     command
 }

@@ -24,7 +24,7 @@ pub(crate) fn demonstrate_withdrawal_and_legal_hold(
     for n in [1, 2] {
         network.wait_for(n, "the event", DEADLINE, |hub| hub.fetch_object(&uuid))?;
     }
-    network.hub(2).run_cli(&["legal-hold", "add", &uuid, "--ground", "evidence in a court case"], &[0])?;
+    network.hub(2).run_cli(&["object", "legal-hold", "add", &uuid, "--ground", "evidence in a court case"], &[0])?;
     withdraw(network.hub(0), &uuid, "personal-data", "it names a customer")?;
     for n in 0..3 {
         destroy_copy_once_withdrawn(network, n, &uuid)?;
@@ -45,7 +45,7 @@ pub(crate) fn withdraw(hub: Hub<'_>, uuid: &str, class: &str, reason: &str) -> R
 /// Destroys a hub's copy as soon as it knows of the withdrawal.
 pub(crate) fn destroy_copy_once_withdrawn(network: &mut Network<'_>, n: usize, uuid: &str) -> Result<()> {
     network.wait_for(n, "the withdrawal", DEADLINE, |hub| {
-        hub.run_cli(&["withdrawals", "confirm", uuid], &[0]).map(|_| Some(()))
+        hub.run_cli(&["object", "withdrawals", "confirm", uuid], &[0]).map(|_| Some(()))
     })
 }
 
@@ -58,7 +58,8 @@ pub(crate) fn wait_for_withdrawal_receipts(
 ) -> Result<()> {
     let countries: Vec<String> = network.hubs().map(|hub| hub.site.country.clone()).collect();
     network.wait_for(owner, "the receipts", DEADLINE, |hub| {
-        let answer: Value = serde_json::from_slice(&hub.run_cli(&["--json", "withdrawals", uuid], &[0])?.stdout)?;
+        let answer: Value =
+            serde_json::from_slice(&hub.run_cli(&["--json", "object", "withdrawals", uuid], &[0])?.stdout)?;
         let receipts = answer["own"][0]["hubs"].as_array().context("no receipts")?;
         for (n, state) in expected {
             let receipt = receipts.iter().find(|receipt| receipt["country"] == countries[*n].as_str());
@@ -70,7 +71,7 @@ pub(crate) fn wait_for_withdrawal_receipts(
 
 /// Prints what `cresset object withdrawals UUID` shows.
 pub(crate) fn print_withdrawal_receipts(hub: Hub<'_>, uuid: &str) -> Result<()> {
-    let output = hub.run_cli(&["withdrawals", uuid], &[0])?;
+    let output = hub.run_cli(&["object", "withdrawals", uuid], &[0])?;
     String::from_utf8_lossy(&output.stdout).lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
     Ok(())
 }

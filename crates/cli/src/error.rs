@@ -26,7 +26,7 @@ pub fn print_error(json: bool, error: &dyn Error, hint: Option<&str>, exit_code:
 }
 
 /// Prints help or a usage error, as JSON if `--json` is among the arguments, and ends the process.
-pub fn exit_with_usage(error: &clap::Error) -> ! {
+pub(crate) fn exit_with_usage(error: &clap::Error) -> ! {
     const USAGE: u8 = 2;
     if !error.use_stderr() {
         exit_if_unwritten(error.print());

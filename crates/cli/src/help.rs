@@ -15,9 +15,6 @@ pub struct HelpLayout {
 }
 
 impl HelpLayout {
-    /// No groups and no examples.
-    pub const NONE: Self = Self { groups: &[], examples: &[] };
-
     /// Adds groups, examples, a heading for global options, and the `completions` command.
     pub fn add_help_and_completions(&self, command: Command) -> Command {
         let name = command.get_name().to_owned();

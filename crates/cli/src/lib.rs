@@ -15,7 +15,7 @@ pub mod period;
 use clap::{ArgMatches, Command, Parser};
 use clap_complete::Shell;
 
-pub use error::{exit_with_usage, has_json_flag, print_error};
+pub use error::{has_json_flag, print_error};
 pub use file_kind::FileKind;
 pub use help::HelpLayout;
 pub use output::{print_or_exit, write_whole_file};

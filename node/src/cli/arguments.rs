@@ -7,11 +7,11 @@ use cresset_control::export::commands::ExportArguments;
 use cresset_control::log::commands::LogArguments;
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
-use cresset_control::roster::commands::RosterCommand;
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_control::{
     accounts, activity, benign, console, contacts, contributions, history, impact, leaving, legal_holds, list, log,
-    marking, objects, orders, plans, policy, publish, recovery, renewal, review, search, sites, subject, withdrawals,
+    marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, subject,
+    withdrawals,
 };
 
 use super::config::ConfigCommand;
@@ -43,127 +43,152 @@ pub(crate) struct Cli {
     pub(crate) command: Option<Command>,
 }
 
-// The commands as they are declared. `spellings.rs` says where `--help` shows each.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create the configuration file and the data directory.
-    Init(init::InitArguments),
-    /// Join a consortium.
+    /// List the objects that arrived or were published, newest first.
+    List(list::commands::ListArguments),
+    /// Find objects by words, or by an address, network, domain, URL or hash.
+    Search(search::commands::arguments::SearchArguments),
+    /// Show who reported a value, tag or topic, and what it is seen with.
+    Lookup(cresset_analysis::commands::lookup::LookupArguments),
+    /// Show an object with its title, origin and values.
+    Show(objects::commands::ShowArguments),
+    /// Work on a stored object: related objects, notes, attachments, withdrawals and legal holds.
     #[command(subcommand)]
-    Enrol(EnrolCommand),
-    /// Run the hub.
-    Run(run::RunArguments),
-    /// Run a token's PKCS#11 module in a separate process. The hub starts this itself.
-    #[command(hide = true)]
-    Signer,
-    /// List every command with its earlier spelling, for tools.
-    #[command(hide = true)]
-    Commands,
-    /// Share events, advisories, indicator lists, rules or any file with other hubs.
-    Publish(publish::commands::PublishArguments),
+    Object(ObjectCommand),
+    /// Learn which hubs hold a value, without showing it to them.
+    #[command(subcommand)]
+    Match(cresset_matching::commands::MatchCommand),
+    /// Write the situation report, or share it with other hubs.
+    Report(cresset_report::commands::ReportArguments),
+    /// List everything that waits for a person, take an item, or leave a note for the next shift.
+    Inbox(cresset_control::inbox::commands::InboxArguments),
     /// Warn other hubs, acknowledge their alerts, and ask for information.
     #[command(subcommand)]
     Alert(cresset_alerts::commands::AlertCommand),
     /// Work with other hubs on a joint case.
     #[command(subcommand)]
     Case(cresset_alerts::commands::CaseCommand),
+    /// Stop or resume all sharing (emergency stop), and give earlier objects to new members.
+    #[command(subcommand)]
+    Sharing(SharingCommand),
+    /// Share events, advisories, indicator lists, rules or any file with other hubs.
+    Publish(publish::commands::PublishArguments),
+    /// Decide on held content, contributions, delayed publishes and plans.
+    #[command(subcommand)]
+    Review(ReviewCommand),
+    /// Withdraw a published object from every hub.
+    Withdraw(WithdrawRequest),
+    /// Find, erase or correct a person's data, and list who received it.
+    #[command(subcommand)]
+    Subject(subject::commands::SubjectCommand),
+    /// Check, adopt and explain the rules for sharing.
+    #[command(subcommand)]
+    Policy(PolicyCommand),
+    /// Exchange files with another consortium, over a bridge or an air gap.
+    #[command(subcommand)]
+    Transfer(cresset_transfer::commands::TransferCommand),
+    /// Manage HTTPS accounts for MISP servers, scripts and people.
+    #[command(subcommand)]
+    Account(AccountCommand),
+    /// Check and drive the connections to MISP, TAXII, SIEMs, data lakes and mail.
+    #[command(subcommand)]
+    Connector(ConnectorCommand),
+    /// Control what goes into the block lists: sources, benign values and national sites.
+    #[command(subcommand)]
+    Blocklist(BlocklistCommand),
+    /// Load ATT&CK, MISP galaxies and the lists of exploited vulnerabilities.
+    #[command(subcommand)]
+    Reference(ReferenceCommand),
+    /// Show the state of this hub.
+    Status,
+    /// Check token, clock, disk, ports and roster, and suggest fixes.
+    Doctor,
+    /// Run the hub.
+    Run(run::RunArguments),
+    /// Set up this hub, renew its keys, back it up and recover it.
+    #[command(subcommand)]
+    Hub(HubCommand),
+    /// List the other hubs and their contacts; block or quarantine one.
+    #[command(subcommand)]
+    Peer(PeerCommand),
+    /// Import or approve a roster (the signed list of members), and follow proposals for one.
+    #[command(subcommand)]
+    Roster(RosterCommand),
+    /// Read, check or export the signed log of a hub.
+    Log(LogArguments),
+    /// Export the logs for an auditor, and check who did what.
+    #[command(subcommand)]
+    Audit(AuditCommand),
+    /// Run a token's PKCS#11 module in a separate process. The hub starts this itself.
+    #[command(hide = true)]
+    Signer,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ObjectCommand {
+    /// List the objects that share values, actors, campaigns or malware with a given object.
+    Related(cresset_analysis::commands::related::RelatedArguments),
+    /// List the constituents that an object concerns, or the objects that concern one.
+    Concerns(cresset_constituents::commands::ConcernsArguments),
     /// Add a note to an object, and read the notes on it.
     #[command(subcommand)]
     Note(cresset_alerts::commands::NoteCommand),
     /// Share and fetch large files, such as imagery and packet captures.
     #[command(subcommand)]
     Attachment(cresset_attachments::commands::AttachmentCommand),
-    /// Withdraw a published object from every hub.
-    Withdraw(WithdrawRequest),
     /// List withdrawals, and what each hub has done with its copy.
     Withdrawals(withdrawals::commands::WithdrawalsArguments),
     /// Protect objects from destruction, on a legal ground.
     #[command(subcommand)]
     LegalHold(legal_holds::commands::LegalHoldCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SharingCommand {
+    #[command(flatten)]
+    Switch(orders::commands::ReleaseCommand),
+    /// Show the earlier objects that this hub gives to new members or gets as one, and approve a group's TLP:AMBER.
+    History(history::commands::HistoryArguments),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReviewCommand {
+    #[command(flatten)]
+    Cases(review::commands::ReviewCommand),
+    /// List content that is held for a missing or unclear label.
+    Held,
+    /// List publishes that are on hold or were not sent.
+    Waiting,
+    /// Approve or reject documents that accounts have submitted.
+    #[command(subcommand)]
+    Contribution(contributions::commands::ContributionCommand),
     /// Show or approve a release plan.
     #[command(subcommand)]
     Plan(plans::commands::PlanCommand),
-    /// List everything that waits for a person, take an item, or leave a note for the next shift.
-    Inbox(cresset_control::inbox::commands::InboxArguments),
-    /// Decide on held content, contributions, delayed publishes and plans.
-    #[command(subcommand)]
-    Review(review::commands::ReviewCommand),
-    /// List content that is held for a missing or unclear label.
-    Held,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PolicyCommand {
+    #[command(flatten)]
+    Rules(policy::commands::arguments::PolicyCommand),
     /// Explain a document's TLP and other labels; works offline.
     Marking(marking::MarkingArguments),
-    /// Find objects by words, or by an address, network, domain, URL or hash.
-    Search(search::commands::arguments::SearchArguments),
-    /// Show who reported a value, tag or topic, and what it is seen with.
-    Lookup(cresset_analysis::commands::lookup::LookupArguments),
-    /// List the objects that share values, actors, campaigns or malware with a given object.
-    Related(cresset_analysis::commands::related::RelatedArguments),
-    /// Learn which hubs hold a value, without showing it to them.
-    #[command(subcommand)]
-    Match(cresset_matching::commands::MatchCommand),
-    /// List the constituents that an object concerns, or the objects that concern one.
-    Concerns(cresset_constituents::commands::ConcernsArguments),
-    /// Write the situation report, or share it with other hubs.
-    Report(cresset_report::commands::ReportArguments),
-    /// Keep benign values out of block lists and detection streams.
-    #[command(subcommand)]
-    Benign(benign::commands::BenignCommand),
-    /// Show the earlier objects that this hub gives to new members or gets as one, and approve a group's TLP:AMBER.
-    History(history::commands::HistoryArguments),
-    /// Declare your country's sites so that no hub blocks them, and review those of others.
-    #[command(subcommand)]
-    Sites(sites::commands::SitesCommand),
-    /// Load and look up vulnerabilities that are known to be exploited (CISA KEV, EUVD).
-    #[command(subcommand)]
-    Exploited(cresset_analysis::commands::exploited::ExploitedCommand),
-    /// Load ATT&CK, MISP galaxies and the lists of exploited vulnerabilities.
-    #[command(subcommand)]
-    Reference(cresset_analysis::commands::reference::ReferenceCommand),
-    /// List the objects that arrived or were published, newest first.
-    List(list::commands::ListArguments),
-    /// Show an object with its title, origin and values.
-    Show(objects::commands::ShowArguments),
-    /// Read, check or export the signed log of a hub.
-    Log(LogArguments),
-    /// List the other hubs with their connection and replication state.
-    Peers,
-    /// List the other hubs and their contacts; block or quarantine one.
-    #[command(subcommand)]
-    Peer(orders::commands::PeerCommand),
-    /// Stop or resume all sharing (emergency stop).
-    #[command(subcommand)]
-    Release(orders::commands::ReleaseCommand),
-    /// Find, erase or correct a person's data, and list who received it.
-    #[command(subcommand)]
-    Subject(subject::commands::SubjectCommand),
-    /// Summarise what a hub received from you, for example after a breach.
-    Impact(impact::commands::ImpactArguments),
-    /// Show or set the emergency contacts of the hubs.
-    Contacts(contacts::commands::ContactsArguments),
-    /// Leave the consortium permanently and erase other hubs' data.
-    Leave(leaving::commands::LeaveArguments),
-    /// Check, adopt and explain the rules for sharing.
-    #[command(subcommand)]
-    Policy(policy::commands::arguments::PolicyCommand),
-    /// List the recorded operator actions: who, when and why.
-    Orders(orders::commands::OrdersArguments),
-    /// Check the record of who read, wrote and changed what.
-    #[command(subcommand)]
-    Activity(activity::commands::ActivityCommand),
-    /// Show the state of this hub.
-    Status,
-    /// Manage HTTPS accounts for MISP servers, scripts and people.
-    #[command(subcommand)]
-    Account(accounts::commands::AccountCommand),
-    /// Sign in to the web console.
-    #[command(subcommand)]
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccountCommand {
+    #[command(flatten)]
+    Manage(accounts::commands::AccountCommand),
+    #[command(flatten)]
     Console(console::commands::ConsoleCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConnectorCommand {
     /// Synchronise with the MISP servers in the configuration.
     #[command(subcommand)]
     Misp(cresset_misp::commands::MispCommand),
-    /// Check the mail and webhook channels in the configuration.
-    #[command(subcommand)]
-    Notify(cresset_notify::commands::NotifyCommand),
     /// Poll the TAXII collections in the configuration.
     #[command(subcommand)]
     Taxii(cresset_taxii::commands::TaxiiCommand),
@@ -173,52 +198,100 @@ pub(crate) enum Command {
     /// Watch the streams of indicators to OpenSearch, Elasticsearch and syslog.
     #[command(subcommand)]
     Siem(cresset_siem::commands::SiemCommand),
-    /// Control what goes into the block lists: sources, benign values and national sites.
-    #[command(subcommand)]
-    Blocklist(cresset_feeds::commands::BlocklistCommand),
     /// Export the data that an account may read as Parquet tables.
     #[command(subcommand)]
     Lake(cresset_lake::commands::LakeCommand),
-    /// Exchange files with another consortium, over a bridge or an air gap.
+    /// Check the mail and webhook channels in the configuration.
     #[command(subcommand)]
-    Transfer(cresset_transfer::commands::TransferCommand),
-    /// Approve or reject documents that accounts have submitted.
-    #[command(subcommand)]
-    Contribution(contributions::commands::ContributionCommand),
+    Notify(cresset_notify::commands::NotifyCommand),
     /// Print the OpenAPI 3.1 description of the HTTPS API.
     Openapi,
-    /// Import or approve a roster (the signed list of members), and follow proposals for one.
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BlocklistCommand {
+    #[command(flatten)]
+    Sources(cresset_feeds::commands::BlocklistCommand),
+    /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
-    Roster(RosterCommand),
-    /// Import a certificate revocation list.
+    Benign(benign::commands::BenignCommand),
+    /// Declare your country's sites so that no hub blocks them, and review those of others.
     #[command(subcommand)]
-    Crl(CrlCommand),
-    /// List hubs whose log forked, and export the proof.
-    Evidence(log::evidence::EvidenceArguments),
+    Sites(sites::commands::SitesCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ReferenceCommand {
+    #[command(flatten)]
+    Catalogues(cresset_analysis::commands::reference::ReferenceCommand),
+    /// Load and look up vulnerabilities that are known to be exploited (CISA KEV, EUVD).
+    #[command(subcommand)]
+    Exploited(cresset_analysis::commands::exploited::ExploitedCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum HubCommand {
+    /// Create the configuration file and the data directory.
+    Init(init::InitArguments),
+    /// Join a consortium.
+    #[command(subcommand)]
+    Enrol(EnrolCommand),
+    /// Check the configuration file, and list the feeds that it can name.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// List every key of this hub: algorithm, custody, lifetime, and how to replace it.
+    Keys(keys::KeysArguments),
+    /// Request new keys and a new certificate.
+    Renew(renewal::commands::RenewArguments),
+    /// Make an incremental backup, or verify earlier ones. The hub may keep running.
+    Backup(backup::BackupArguments),
+    /// Restore a backup into an empty data directory.
+    Restore(backup::RestoreArguments),
+    /// Bring a hub back after the loss of its disk or its token.
+    Recover(recover::RecoverArguments),
     /// Override the start-up check that protects a restored log.
     #[command(subcommand)]
     Gate(GateCommand),
     /// Request a new log after this hub's log was lost or forked.
     NextGeneration(recovery::commands::NextGenerationArguments),
-    /// Request new keys and a new certificate.
-    Renew(renewal::commands::RenewArguments),
-    /// List every key of this hub: algorithm, custody, lifetime, and how to replace it.
-    Keys(keys::KeysArguments),
-    /// Show which requests and roster proposals wait for which officers.
-    Proposals,
-    /// Bring a hub back after the loss of its disk or its token.
-    Recover(recover::RecoverArguments),
-    /// Export the logs as a signed bundle for an auditor.
-    Export(ExportArguments),
-    /// Make an incremental backup, or verify earlier ones. The hub may keep running.
-    Backup(backup::BackupArguments),
-    /// Restore a backup into an empty data directory.
-    Restore(backup::RestoreArguments),
     /// Move a stopped hub between its data directory and PostgreSQL.
     Migrate(migrate::MigrateArguments),
-    /// Check token, clock, disk, ports and roster, and suggest fixes.
-    Doctor,
-    /// Check the configuration file, and list the feeds that it can name.
+    /// Leave the consortium permanently and erase other hubs' data.
+    Leave(leaving::commands::LeaveArguments),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PeerCommand {
+    #[command(flatten)]
+    Restrict(orders::commands::PeerCommand),
+    /// List the other hubs with their connection and replication state.
+    List,
+    /// Summarise what a hub received from you, for example after a breach.
+    Impact(impact::commands::ImpactArguments),
+    /// Show or set the emergency contacts of the hubs.
+    Contacts(contacts::commands::ContactsArguments),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RosterCommand {
+    #[command(flatten)]
+    Chain(roster::commands::RosterCommand),
+    /// Show which requests and roster proposals wait for which officers.
+    Proposals,
+    /// Import a certificate revocation list.
     #[command(subcommand)]
-    Config(ConfigCommand),
+    Crl(CrlCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AuditCommand {
+    /// Export the logs as a signed bundle for an auditor.
+    Export(ExportArguments),
+    /// List hubs whose log forked, and export the proof.
+    Evidence(log::evidence::EvidenceArguments),
+    /// List the recorded operator actions: who, when and why.
+    Orders(orders::commands::OrdersArguments),
+    /// Check the record of who read, wrote and changed what.
+    #[command(subcommand)]
+    Activity(activity::commands::ActivityCommand),
 }

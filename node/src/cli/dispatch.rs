@@ -2,23 +2,24 @@
 
 use std::path::Path;
 
-use clap::CommandFactory;
-use cresset_api::Output;
 use cresset_api::client::ControlClient;
+use cresset_api::{CommandResult, Output};
 use cresset_control::log::commands::{LogArguments, LogCommand};
 use cresset_control::recovery::commands::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
-use cresset_control::roster::commands::RosterCommand;
+use cresset_control::roster::commands::RosterCommand as ChainCommand;
 use cresset_control::{
-    accounts, activity, benign, console, contacts, contributions, history, impact, leaving, legal_holds, list, log,
-    marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
+    accounts, activity, benign, console, contacts, contributions, history, impact, inbox, leaving, legal_holds, list,
+    log, marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
     subject, withdrawals,
 };
 use cresset_hub::activity::record_offline_action;
 use cresset_protocol::log::events::ActionKind;
 
-use super::arguments::{Cli, Command};
-use super::command_list::{CommandList, list_commands};
+use super::arguments::{
+    AccountCommand, AuditCommand, BlocklistCommand, Command, ConnectorCommand, HubCommand, ObjectCommand, PeerCommand,
+    PolicyCommand, ReferenceCommand, ReviewCommand, RosterCommand, SharingCommand,
+};
 use super::config::ConfigCommand;
 use super::error::{NodeCommandResult, NodeError};
 use super::owner::load_config_for_writing;
@@ -29,200 +30,208 @@ use crate::config::Config;
 use crate::features::Features;
 
 /// Runs the handler of a `cresset` subcommand, and returns its exit code. `config` is the path of the configuration
-/// file. Each arm loads it only if needed, since commands such as `init` must work without one.
+/// file. Each arm loads it only if needed, since commands such as `hub init` must work without one.
 pub(super) fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
     let outcome = match command {
-        // These work on the hub's own files and keys. They already have this crate's error type, so they return directly.
-        Command::Init(arguments) => return init::run_init_command(config, arguments, output),
-        Command::Config(ConfigCommand::Check) => return config::validate_and_print_config(config, output),
-        Command::Config(ConfigCommand::Feeds) => return known_feeds::list_known_feeds(config, output),
-        Command::Doctor => return doctor::run_and_print_checks(config, output),
-        Command::Keys(arguments) => return keys::print_inventory(&Config::load(config)?, arguments, output),
-        Command::Enrol(command) => return enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
+        // These work, at least in part, without the running hub. They already have this crate's error type.
         Command::Run(arguments) => return run::run_hub_daemon(config, load_config_for_writing(config)?, arguments),
-        Command::Migrate(arguments) => {
-            return run_and_record(config, "migrate", |config| migrate::run_migrate_command(config, arguments, output));
-        }
-        Command::Commands => output.print_success(&list_commands(Cli::command()), CommandList::render),
         Command::Signer => return signer::run_signer_process(),
-        Command::Recover(arguments) => {
-            let order = if arguments.new_token { "recover --new-token" } else { "recover" };
-            return run_and_record(config, order, |config| {
-                recover::recover_hub_or_request_welcome(config, arguments, output)
-            });
+        Command::Doctor => return doctor::run_and_print_checks(config, output),
+        Command::Hub(command) => return dispatch_hub(command, config, output),
+        Command::Log(arguments) => return dispatch_log(arguments, config, output),
+        Command::Audit(command) => return dispatch_audit(command, config, output),
+        Command::Connector(command) => return dispatch_connector(command, config, output),
+        Command::Policy(PolicyCommand::Rules(command)) => {
+            return policy::commands::run_policy_command(command, client, output);
         }
-        Command::Backup(arguments) if arguments.verify => {
-            return backup_check::verify_backups(config, arguments, output);
-        }
-        Command::Backup(arguments) => return backup::run_backup(&Config::load(config)?, arguments, output),
-        Command::Restore(arguments) => {
-            return backup::run_restore(&load_config_for_writing(config)?, arguments, output);
-        }
+        Command::Policy(PolicyCommand::Marking(arguments)) => marking::show_file_markings(arguments, output),
 
-        // Nearly all others talk to the running hub through its control socket. First: sharing, withdrawal and
-        // review.
-        Command::Publish(arguments) => {
-            let config = Config::load(config)?;
-            let client = ControlClient::new(&config.api.socket);
-            publish::commands::run_publish_command(&client, arguments, output)
-        }
-        Command::Alert(command) => {
-            cresset_alerts::commands::run_alert_command(&new_control_client(config)?, command, output)
-        }
-        Command::Case(command) => {
-            cresset_alerts::commands::run_case_command(&new_control_client(config)?, command, output)
-        }
-        Command::Note(command) => {
-            cresset_alerts::commands::run_note_command(&new_control_client(config)?, command, output)
-        }
-        Command::Attachment(command) => {
-            cresset_attachments::commands::run_attachment_command(&new_control_client(config)?, command, output)
-        }
-        Command::Withdraw(arguments) => {
-            withdrawals::commands::withdraw(&new_control_client(config)?, arguments, output)
-        }
-        Command::Withdrawals(arguments) => {
-            withdrawals::commands::run_withdrawals_command(&new_control_client(config)?, arguments, output)
-        }
-        Command::LegalHold(command) => {
-            legal_holds::commands::run_legal_hold_command(&new_control_client(config)?, command, output)
-        }
-        Command::Plan(command) => plans::commands::show_or_approve_plan(&new_control_client(config)?, command, output),
-        Command::Inbox(arguments) => {
-            cresset_control::inbox::commands::run_inbox_command(&new_control_client(config)?, arguments, output)
-        }
-        Command::Review(command) => review::commands::run_review_command(&new_control_client(config)?, command, output),
-        Command::Held => review::commands::show_held_content(&new_control_client(config)?, output),
-        Command::Marking(arguments) => marking::show_file_markings(arguments, output),
-
-        // Finding and analysing.
-        Command::List(arguments) => {
-            list::commands::list_or_follow_objects(&new_control_client(config)?, arguments, output)
-        }
-        Command::Search(arguments) => {
-            search::commands::run_search_command(&new_control_client(config)?, arguments, output)
-        }
+        // The others talk to it through its control socket. First: finding and analysing.
+        Command::List(arguments) => list::commands::list_or_follow_objects(&client()?, arguments, output),
+        Command::Search(arguments) => search::commands::run_search_command(&client()?, arguments, output),
         Command::Lookup(arguments) => {
-            cresset_analysis::commands::lookup::run_lookup_command(&new_control_client(config)?, arguments, output)
+            cresset_analysis::commands::lookup::run_lookup_command(&client()?, arguments, output)
         }
-        Command::Related(arguments) => {
-            cresset_analysis::commands::related::run_related_command(&new_control_client(config)?, arguments, output)
+        Command::Show(arguments) => objects::commands::show_object(&client()?, arguments, output),
+        Command::Object(command) => dispatch_object(&client()?, command, output),
+        Command::Match(command) => cresset_matching::commands::run(&client()?, command, output),
+        Command::Report(arguments) => cresset_report::commands::run_report_command(&client()?, arguments, output),
+
+        // Responding.
+        Command::Inbox(arguments) => inbox::commands::run_inbox_command(&client()?, arguments, output),
+        Command::Alert(command) => cresset_alerts::commands::run_alert_command(&client()?, command, output),
+        Command::Case(command) => cresset_alerts::commands::run_case_command(&client()?, command, output),
+        Command::Sharing(SharingCommand::Switch(command)) => {
+            orders::commands::run_release_command(&client()?, command, output)
         }
-        Command::Match(command) => cresset_matching::commands::run(&new_control_client(config)?, command, output),
-        Command::Concerns(arguments) => {
-            cresset_constituents::commands::run_concerns_command(&new_control_client(config)?, arguments, output)
+        Command::Sharing(SharingCommand::History(arguments)) => {
+            history::commands::run_history_command(&client()?, arguments, output)
         }
-        Command::Report(arguments) => {
-            cresset_report::commands::run_report_command(&new_control_client(config)?, arguments, output)
+
+        // Sharing.
+        Command::Publish(arguments) => publish::commands::run_publish_command(&client()?, arguments, output),
+        Command::Review(command) => dispatch_review(&client()?, command, output),
+        Command::Withdraw(arguments) => withdrawals::commands::withdraw(&client()?, arguments, output),
+        Command::Subject(command) => subject::commands::run_subject_command(&client()?, command, output),
+        Command::Transfer(command) => cresset_transfer::commands::run_transfer_command(&client()?, command, output),
+
+        // Accounts and connected tools.
+        Command::Account(AccountCommand::Manage(command)) => {
+            accounts::commands::run_account_command(&client()?, command, output)
         }
-        Command::History(arguments) => {
-            history::commands::run_history_command(&new_control_client(config)?, arguments, output)
+        Command::Account(AccountCommand::Console(command)) => {
+            console::commands::create_sign_in_link(&client()?, command, output)
         }
-        Command::Sites(command) => sites::commands::run_sites_command(&new_control_client(config)?, command, output),
-        Command::Benign(command) => benign::commands::run_benign_command(&new_control_client(config)?, command, output),
-        Command::Reference(command) => {
-            cresset_analysis::commands::reference::run_reference_command(&new_control_client(config)?, command, output)
+        Command::Blocklist(command) => dispatch_blocklist(&client()?, command, output),
+        Command::Reference(ReferenceCommand::Catalogues(command)) => {
+            cresset_analysis::commands::reference::run_reference_command(&client()?, command, output)
         }
-        Command::Exploited(command) => {
-            cresset_analysis::commands::exploited::run_exploited_command(&new_control_client(config)?, command, output)
+        Command::Reference(ReferenceCommand::Exploited(command)) => {
+            cresset_analysis::commands::exploited::run_exploited_command(&client()?, command, output)
         }
-        Command::Show(arguments) => objects::commands::show_object(&new_control_client(config)?, arguments, output),
 
         // Operating the hub.
-        Command::Log(LogArguments { command: Some(command), .. }) => match command {
-            LogCommand::Fsck(arguments) => return fsck::run_fsck_command(&Config::load(config)?, arguments, output),
-            LogCommand::ExportTiles(arguments) => {
-                log::static_log::export_tiles(&new_control_client(config)?, arguments, output)
-            }
-            LogCommand::Prove(arguments) => log::static_log::write_proof(&new_control_client(config)?, arguments),
-        },
-        Command::Log(arguments) => log::commands::show_log(&new_control_client(config)?, arguments, output),
-        Command::Peers => status::commands::show_peers(&new_control_client(config)?, output),
-        Command::Peer(command) => orders::commands::run_peer_command(&new_control_client(config)?, command, output),
-        Command::Release(command) => {
-            orders::commands::run_release_command(&new_control_client(config)?, command, output)
-        }
-        Command::Subject(command) => {
-            subject::commands::run_subject_command(&new_control_client(config)?, command, output)
-        }
-        Command::Impact(arguments) => {
-            impact::commands::show_impact_report(&new_control_client(config)?, arguments, output)
-        }
-        Command::Contacts(arguments) => {
-            contacts::commands::run_contacts_command(&new_control_client(config)?, arguments, output)
-        }
-        Command::Leave(arguments) => {
-            leaving::commands::run_leave_command(&new_control_client(config)?, arguments, output)
-        }
-
-        // Some policy commands work offline, so the client is created only on demand.
-        Command::Policy(command) => {
-            return policy::commands::run_policy_command(command, || new_control_client(config), output);
-        }
-        Command::Orders(arguments) => {
-            orders::commands::list_operator_actions(&new_control_client(config)?, arguments, output)
-        }
-        Command::Activity(command) => {
-            activity::commands::run_activity_command(&new_control_client(config)?, command, output)
-        }
-        Command::Status => status::commands::show_status(&new_control_client(config)?, output),
-
-        // Accounts and connected systems.
-        Command::Account(command) => {
-            accounts::commands::run_account_command(&new_control_client(config)?, command, output)
-        }
-        Command::Console(command) => {
-            console::commands::create_sign_in_link(&new_control_client(config)?, command, output)
-        }
-        Command::Contribution(command) => {
-            contributions::commands::run_contribution_command(&new_control_client(config)?, command, output)
-        }
-        Command::Notify(command) => cresset_notify::commands::run(&new_control_client(config)?, command, output),
-        Command::Siem(command) => cresset_siem::commands::run(&new_control_client(config)?, command, output),
-        Command::Blocklist(command) => cresset_feeds::commands::run(&new_control_client(config)?, command, output),
-        Command::Lake(command) => cresset_lake::commands::run(&new_control_client(config)?, command, output),
-        Command::Transfer(command) => {
-            cresset_transfer::commands::run_transfer_command(&new_control_client(config)?, command, output)
-        }
-        Command::Csaf(command) => cresset_csaf::commands::run(&new_control_client(config)?, command, output),
-        Command::Taxii(command) => cresset_taxii::commands::run(&new_control_client(config)?, command, output),
-        Command::Misp(command) => cresset_misp::commands::run(&new_control_client(config)?, command, output),
-        Command::Openapi => {
-            output.print_success(&Features::describe_api(), |api| api.to_pretty_json().unwrap_or_default())
-        }
-
-        // Membership and audit.
-        Command::Roster(RosterCommand::Import { file }) => {
-            roster::commands::import_officer_file(&new_control_client(config)?, file, output)
-        }
-        Command::Roster(RosterCommand::Consent(arguments)) => {
-            roster::commands::consent_to_roster(&new_control_client(config)?, arguments, output)
-        }
-        Command::Roster(RosterCommand::Switch(arguments)) => {
-            roster::commands::switch_chain(&new_control_client(config)?, arguments, output)
-        }
-        Command::Crl(CrlCommand::Import { file }) => {
-            renewal::commands::import_revocation_list(&new_control_client(config)?, file, output)
-        }
-        Command::Evidence(arguments) => {
-            log::evidence::show_and_save_evidence(&new_control_client(config)?, arguments, output)
-        }
-        Command::Gate(GateCommand::Open(arguments)) => {
-            recovery::commands::approve_signing_override(&new_control_client(config)?, arguments, output)
-        }
-        Command::NextGeneration(arguments) => {
-            recovery::commands::request_next_generation(&new_control_client(config)?, arguments, output)
-        }
-        Command::Proposals => cresset_proposals::commands::run(&new_control_client(config)?, output),
-        Command::Renew(arguments) => {
-            renewal::commands::request_key_renewal(&new_control_client(config)?, arguments, output)
-        }
-        Command::Export(arguments) => {
-            return export::run_export(&Config::load(config)?, arguments, output);
-        }
+        Command::Status => status::commands::show_status(&client()?, output),
+        Command::Peer(command) => dispatch_peer(&client()?, command, output),
+        Command::Roster(command) => dispatch_roster(&client()?, command, output),
     };
 
     Ok(outcome?)
+}
+
+fn dispatch_hub(command: &HubCommand, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    match command {
+        HubCommand::Init(arguments) => init::run_init_command(config, arguments, output),
+        HubCommand::Enrol(command) => enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
+        HubCommand::Config(ConfigCommand::Check) => config::validate_and_print_config(config, output),
+        HubCommand::Config(ConfigCommand::Feeds) => known_feeds::list_known_feeds(config, output),
+        HubCommand::Keys(arguments) => keys::print_inventory(&Config::load(config)?, arguments, output),
+        HubCommand::Backup(arguments) if arguments.verify => backup_check::verify_backups(config, arguments, output),
+        HubCommand::Backup(arguments) => backup::run_backup(&Config::load(config)?, arguments, output),
+        HubCommand::Restore(arguments) => backup::run_restore(&load_config_for_writing(config)?, arguments, output),
+        HubCommand::Migrate(arguments) => {
+            run_and_record(config, "migrate", |config| migrate::run_migrate_command(config, arguments, output))
+        }
+        HubCommand::Recover(arguments) => {
+            let order = if arguments.new_token { "recover --new-token" } else { "recover" };
+            run_and_record(config, order, |config| recover::recover_hub_or_request_welcome(config, arguments, output))
+        }
+
+        HubCommand::Renew(arguments) => Ok(renewal::commands::request_key_renewal(&client()?, arguments, output)?),
+        HubCommand::Gate(GateCommand::Open(arguments)) => {
+            Ok(recovery::commands::approve_signing_override(&client()?, arguments, output)?)
+        }
+        HubCommand::NextGeneration(arguments) => {
+            Ok(recovery::commands::request_next_generation(&client()?, arguments, output)?)
+        }
+        HubCommand::Leave(arguments) => Ok(leaving::commands::run_leave_command(&client()?, arguments, output)?),
+    }
+}
+
+fn dispatch_log(arguments: &LogArguments, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    let outcome = match &arguments.command {
+        Some(LogCommand::Fsck(arguments)) => return fsck::run_fsck_command(&Config::load(config)?, arguments, output),
+        Some(LogCommand::ExportTiles(arguments)) => log::static_log::export_tiles(&client()?, arguments, output),
+        Some(LogCommand::Prove(arguments)) => log::static_log::write_proof(&client()?, arguments),
+        None => log::commands::show_log(&client()?, arguments, output),
+    };
+    Ok(outcome?)
+}
+
+fn dispatch_audit(command: &AuditCommand, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    let outcome = match command {
+        AuditCommand::Export(arguments) => return export::run_export(&Config::load(config)?, arguments, output),
+        AuditCommand::Evidence(arguments) => log::evidence::show_and_save_evidence(&client()?, arguments, output),
+        AuditCommand::Orders(arguments) => orders::commands::list_operator_actions(&client()?, arguments, output),
+        AuditCommand::Activity(command) => activity::commands::run_activity_command(&client()?, command, output),
+    };
+    Ok(outcome?)
+}
+
+fn dispatch_connector(command: &ConnectorCommand, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    let outcome = match command {
+        ConnectorCommand::Misp(command) => cresset_misp::commands::run(&client()?, command, output),
+        ConnectorCommand::Taxii(command) => cresset_taxii::commands::run(&client()?, command, output),
+        ConnectorCommand::Csaf(command) => cresset_csaf::commands::run(&client()?, command, output),
+        ConnectorCommand::Siem(command) => cresset_siem::commands::run(&client()?, command, output),
+        ConnectorCommand::Lake(command) => cresset_lake::commands::run(&client()?, command, output),
+        ConnectorCommand::Notify(command) => cresset_notify::commands::run(&client()?, command, output),
+        ConnectorCommand::Openapi => {
+            output.print_success(&Features::describe_api(), |api| api.to_pretty_json().unwrap_or_default())
+        }
+    };
+    Ok(outcome?)
+}
+
+fn dispatch_object(client: &ControlClient, command: &ObjectCommand, output: Output) -> CommandResult {
+    match command {
+        ObjectCommand::Related(arguments) => {
+            cresset_analysis::commands::related::run_related_command(client, arguments, output)
+        }
+        ObjectCommand::Concerns(arguments) => {
+            cresset_constituents::commands::run_concerns_command(client, arguments, output)
+        }
+        ObjectCommand::Note(command) => cresset_alerts::commands::run_note_command(client, command, output),
+        ObjectCommand::Attachment(command) => {
+            cresset_attachments::commands::run_attachment_command(client, command, output)
+        }
+        ObjectCommand::Withdrawals(arguments) => {
+            withdrawals::commands::run_withdrawals_command(client, arguments, output)
+        }
+        ObjectCommand::LegalHold(command) => legal_holds::commands::run_legal_hold_command(client, command, output),
+    }
+}
+
+fn dispatch_review(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
+    match command {
+        ReviewCommand::Cases(command) => review::commands::run_review_command(client, command, output),
+        ReviewCommand::Held => review::commands::show_held_content(client, output),
+        ReviewCommand::Waiting => publish::commands::list_waiting_publishes(client, output),
+        ReviewCommand::Contribution(command) => {
+            contributions::commands::run_contribution_command(client, command, output)
+        }
+        ReviewCommand::Plan(command) => plans::commands::show_or_approve_plan(client, command, output),
+    }
+}
+
+fn dispatch_blocklist(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
+    match command {
+        BlocklistCommand::Sources(command) => cresset_feeds::commands::run(client, command, output),
+        BlocklistCommand::Benign(command) => benign::commands::run_benign_command(client, command, output),
+        BlocklistCommand::Sites(command) => sites::commands::run_sites_command(client, command, output),
+    }
+}
+
+fn dispatch_peer(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
+    match command {
+        PeerCommand::Restrict(command) => orders::commands::run_peer_command(client, command, output),
+        PeerCommand::List => status::commands::show_peers(client, output),
+        PeerCommand::Impact(arguments) => impact::commands::show_impact_report(client, arguments, output),
+        PeerCommand::Contacts(arguments) => contacts::commands::run_contacts_command(client, arguments, output),
+    }
+}
+
+fn dispatch_roster(client: &ControlClient, command: &RosterCommand, output: Output) -> CommandResult {
+    match command {
+        RosterCommand::Chain(ChainCommand::Import { file }) => {
+            roster::commands::import_officer_file(client, file, output)
+        }
+        RosterCommand::Chain(ChainCommand::Consent(arguments)) => {
+            roster::commands::consent_to_roster(client, arguments, output)
+        }
+        RosterCommand::Chain(ChainCommand::Switch(arguments)) => {
+            roster::commands::switch_chain(client, arguments, output)
+        }
+        RosterCommand::Proposals => cresset_proposals::commands::run(client, output),
+        RosterCommand::Crl(CrlCommand::Import { file }) => {
+            renewal::commands::import_revocation_list(client, file, output)
+        }
+    }
 }
 
 /// Runs a command that changes a stopped hub, and records it for `cresset audit orders` unless it fails.

@@ -66,7 +66,7 @@ pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Res
 /// Runs `init` again as the service user, so that the new files are that user's.
 fn rerun_as_user(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Result<(), NodeError> {
     let mut command = Command::new("/proc/self/exe");
-    command.args(["init", "--consortium", &consortium.to_string(), "--config"]).arg(config);
+    command.args(["hub", "init", "--consortium", &consortium.to_string(), "--config"]).arg(config);
     if cresset_cli::has_json_flag() {
         command.arg("--json");
     }

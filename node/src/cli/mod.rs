@@ -3,7 +3,6 @@
 mod arguments;
 mod backup;
 mod backup_check;
-mod command_list;
 mod config;
 mod dispatch;
 mod doctor;
@@ -21,10 +20,8 @@ mod owner;
 mod recover;
 mod run;
 mod signer;
-mod spellings;
 #[cfg(test)]
 mod tests;
-mod tree;
 mod version;
 #[cfg(test)]
 mod withdrawal_tests;
@@ -34,7 +31,7 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::CommandFactory;
 use cresset_api::{ExitCode, Output};
 
-use self::arguments::{Cli, Command};
+use self::arguments::{Cli, Command, HubCommand};
 use self::dispatch::dispatch_command;
 use self::error::NodeError;
 use self::help::HELP;
@@ -47,9 +44,11 @@ pub fn main() -> ProcessExitCode {
         return code;
     }
 
-    let cli = parse_arguments_or_exit();
+    let cli = cresset_cli::parse_arguments_or_exit::<Cli>(&HELP);
     match cli.command {
-        Some(Command::Recover(_)) if cli.log_format.is_none() && cli.verbose == 0 => telemetry::init_error_logging(),
+        Some(Command::Hub(HubCommand::Recover(_))) if cli.log_format.is_none() && cli.verbose == 0 => {
+            telemetry::init_error_logging()
+        }
         _ => telemetry::init_logging(cli.log_format, cli.verbose),
     }
     let output = Output { json: cli.json, verbose: cli.verbose > 0 };
@@ -65,7 +64,7 @@ pub fn main() -> ProcessExitCode {
         if cli.json {
             NodeError::NoCommand.print(true);
         } else {
-            eprintln!("{}", build_program().render_help());
+            eprintln!("{}", HELP.add_help_and_completions(Cli::command()).render_help());
         }
         return ExitCode::Usage.into();
     };
@@ -78,16 +77,4 @@ pub fn main() -> ProcessExitCode {
             error.exit_code().into()
         }
     }
-}
-
-/// The program as people see it, with every spelling and its help.
-fn build_program() -> clap::Command {
-    HELP.add_help_and_completions(tree::arrange_commands(Cli::command()))
-}
-
-/// Ends the process after `--help`, `completions` and a usage error.
-fn parse_arguments_or_exit() -> Cli {
-    let matches = cresset_cli::parse_matches_or_exit(build_program());
-    let declared = tree::to_declared_matches(Cli::command, matches, std::env::args_os());
-    cresset_cli::convert_matches_or_exit(&declared.unwrap_or_else(|error| cresset_cli::exit_with_usage(&error)))
 }

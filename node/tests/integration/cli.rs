@@ -30,7 +30,7 @@ impl Hub {
 
     fn initialised() -> Self {
         let hub = Self::new();
-        hub.run(&["init", "--consortium", CONSORTIUM], 0);
+        hub.run(&["hub", "init", "--consortium", CONSORTIUM], 0);
         hub
     }
 
@@ -55,7 +55,7 @@ impl Hub {
         let arguments = "--country AT --domain at.hub.example --endpoint at.hub.example:7443 --evidence act.pdf \
                          --recovery-key-out recovery.key -o";
         let arguments: Vec<&str> =
-            ["enrol", "request"].into_iter().chain(arguments.split_whitespace()).chain([out]).collect();
+            ["hub", "enrol", "request"].into_iter().chain(arguments.split_whitespace()).chain([out]).collect();
         let (stdout, _) = self.run(&arguments, 0);
         assert!(stdout.contains("digest") && stdout.contains("take it offline"), "{stdout}");
         EnrolmentRequest::from_bytes(&fs::read(self.path(out)).unwrap()).unwrap()
@@ -95,7 +95,8 @@ fn the_configuration_check_lists_sources_and_warns_of_unusable_ones() {
         text += &format!("\n[[{kind}]]\nname = 'my-{kind}'\nurl = 'https://a.example/x'\nkey_file = 'absent.key'\n");
     }
     fs::write(hub.path("cresset.toml"), text).unwrap();
-    let checked: serde_json::Value = serde_json::from_str(&hub.run(&["config", "check", "--json"], 0).0).unwrap();
+    let checked: serde_json::Value =
+        serde_json::from_str(&hub.run(&["hub", "config", "check", "--json"], 0).0).unwrap();
     for kind in ["misp", "feed", "taxii", "csaf"] {
         let setting = serde_json::json!([kind, format!("my-{kind}: https://a.example/x")]);
         assert!(checked["settings"].as_array().unwrap().contains(&setting), "{checked}");
@@ -112,7 +113,7 @@ fn the_configuration_check_warns_of_a_claim_that_users_can_choose() {
         "[national.oidc]\nissuer = 'https://a.example'\naudience = 'hub'\nkeys_url = 'https://a.example/keys'";
     for (claim, warns) in [("email", true), ("sub", false), ("oid", false)] {
         fs::write(hub.path("cresset.toml"), format!("{base}\n{section}\nclaim = '{claim}'\n")).unwrap();
-        assert_eq!(hub.run(&["config", "check"], 0).0.contains("email_verified"), warns, "{claim}");
+        assert_eq!(hub.run(&["hub", "config", "check"], 0).0.contains("email_verified"), warns, "{claim}");
     }
 }
 
@@ -124,7 +125,7 @@ fn the_configuration_check_warns_of_assistants_without_an_audience() {
     for (mcp, audience, warns) in [(true, "", true), (false, "", false), (true, "assistant_audience = 'mcp'", false)] {
         let settings = format!("{base}\n[national]\nmcp = {mcp}\n[national.oidc]\n{provider}\n{audience}\n");
         fs::write(hub.path("cresset.toml"), settings).unwrap();
-        assert_eq!(hub.run(&["config", "check"], 0).0.contains("assistant_audience"), warns, "{mcp} {audience}");
+        assert_eq!(hub.run(&["hub", "config", "check"], 0).0.contains("assistant_audience"), warns, "{mcp} {audience}");
     }
 }
 
@@ -136,9 +137,9 @@ fn the_configuration_check_refuses_two_identity_providers() {
     let api = "[national.oidc]\naudience = 'hub'\nkeys_url = 'https://a.example/keys'";
     let write = |issuers: &str| fs::write(hub.path("cresset.toml"), format!("{base}\n{console}\n{api}\n{issuers}\n"));
     write("issuer = 'http://a.example/trust'").unwrap();
-    assert!(hub.run(&["config", "check"], 1).1.contains("access_token_issuer"));
+    assert!(hub.run(&["hub", "config", "check"], 1).1.contains("access_token_issuer"));
     write("issuer = 'https://a.example/adfs'\naccess_token_issuer = 'http://a.example/trust'").unwrap();
-    hub.run(&["config", "check"], 0);
+    hub.run(&["hub", "config", "check"], 0);
 }
 
 #[test]
@@ -163,22 +164,22 @@ fn the_configuration_check_refuses_what_a_start_refuses() {
         ("[timestamps]\nurl = 'tsa.example'".to_owned(), 2, "[timestamps]"),
     ] {
         write(&settings);
-        let (_, stderr) = hub.run(&["config", "check"], code);
+        let (_, stderr) = hub.run(&["hub", "config", "check"], code);
         assert!(stderr.contains(expected), "{settings}: {stderr}");
     }
     write(&format!("{api}\n{console}"));
-    hub.run(&["config", "check"], 0);
+    hub.run(&["hub", "config", "check"], 0);
     assert!(!hub.path("data/national").exists(), "the check has made a certificate");
 }
 
 #[test]
 fn the_configuration_is_checked_to_the_key() {
     let hub = Hub::new();
-    assert!(hub.run(&["config", "check"], 0).0.contains("files in"));
+    assert!(hub.run(&["hub", "config", "check"], 0).0.contains("files in"));
     let mut text = fs::read_to_string(hub.path("cresset.toml")).unwrap();
     text.push_str("\n[storage]\nrelay_byte = 7\n");
     fs::write(hub.path("cresset.toml"), text).unwrap();
-    let (_, stderr) = hub.run(&["config", "check"], 2);
+    let (_, stderr) = hub.run(&["hub", "config", "check"], 2);
     assert!(stderr.contains("relay_byte") && stderr.contains("\nhint: "), "{stderr}");
 }
 
@@ -194,11 +195,11 @@ fn a_missing_configuration_names_init() {
 fn init_may_be_repeated_and_overwrites_nothing() {
     let hub = Hub::initialised();
     let before = fs::read_to_string(hub.path("cresset.toml")).unwrap();
-    assert!(hub.run(&["init", "--consortium", CONSORTIUM], 0).0.contains("found and kept"));
+    assert!(hub.run(&["hub", "init", "--consortium", CONSORTIUM], 0).0.contains("found and kept"));
     assert_eq!(fs::read_to_string(hub.path("cresset.toml")).unwrap(), before);
-    let (_, stderr) = hub.run(&["init", "--consortium", &CONSORTIUM.replace("01", "02")], 1);
+    let (_, stderr) = hub.run(&["hub", "init", "--consortium", &CONSORTIUM.replace("01", "02")], 1);
     assert!(stderr.contains(CONSORTIUM), "{stderr}");
-    let (_, stderr) = hub.run(&["init", "--consortium", "cafe"], 2);
+    let (_, stderr) = hub.run(&["hub", "init", "--consortium", "cafe"], 2);
     assert!(stderr.contains("64 hexadecimal digits"), "{stderr}");
 }
 
@@ -206,16 +207,21 @@ fn init_may_be_repeated_and_overwrites_nothing() {
 fn init_takes_the_id_from_the_officers_file() {
     let hub = Hub::new();
     fs::write(hub.path("consortium.id"), format!("{CONSORTIUM}\n")).unwrap();
-    assert!(hub.run(&["init", "--consortium", "consortium.id"], 0).0.contains(CONSORTIUM));
+    assert!(hub.run(&["hub", "init", "--consortium", "consortium.id"], 0).0.contains(CONSORTIUM));
 }
 
 #[test]
 fn a_daemon_that_is_not_there_is_8() {
     let hub = Hub::new();
     fs::write(hub.path("event.json"), r#"{"info":"Beacon"}"#).unwrap();
-    for arguments in
-        [&["status"][..], &["peers"], &["log"], &["search", "x"], &["publish", "event.json"], &["export", "b"]]
-    {
+    for arguments in [
+        &["status"][..],
+        &["peer", "list"],
+        &["log"],
+        &["search", "x"],
+        &["publish", "event.json"],
+        &["audit", "export", "b"],
+    ] {
         let (stdout, stderr) = hub.run(arguments, 8);
         assert!(stdout.is_empty() && stderr.contains("does not answer") && stderr.contains("\nhint: "), "{stderr}");
     }
@@ -252,7 +258,7 @@ fn a_repeated_request_keeps_the_offline_recovery_key_unless_told_to_replace_it()
         request.check(&ConsortiumId([1; 32]), now(), &Verifier).unwrap().body().recovery_key.clone()
     };
     let repeat = |options: &str, code| {
-        let line = format!("enrol request --country AT --domain at.hub.example --evidence act.pdf -o q {options}");
+        let line = format!("hub enrol request --country AT --domain at.hub.example --evidence act.pdf -o q {options}");
         hub.run(&line.split_whitespace().collect::<Vec<_>>(), code);
         key(EnrolmentRequest::from_bytes(&fs::read(hub.path("q")).unwrap()).unwrap())
     };
@@ -275,7 +281,8 @@ fn is_private(path: &Path) -> bool {
 fn a_request_needs_init_first() {
     let hub = Hub::new();
     fs::write(hub.path("act.pdf"), "act").unwrap();
-    let arguments = "enrol request --country AT --domain at.hub.example --evidence act.pdf --recovery-key-out r -o q";
+    let arguments =
+        "hub enrol request --country AT --domain at.hub.example --evidence act.pdf --recovery-key-out r -o q";
     let (_, stderr) = hub.run(&arguments.split_whitespace().collect::<Vec<_>>(), 1);
     assert!(stderr.contains("consortium") && stderr.contains("hint: "), "{stderr}");
 }
@@ -290,7 +297,7 @@ fn bad_arguments_of_a_request_are_named_before_any_key_is_made() {
         ("AT", "AT HUB", "h:1", "AT HUB"),
     ] {
         let rest = ["--evidence", "act.pdf", "--recovery-key-out", "r", "-o", "q"];
-        let first = ["enrol", "request", "--country", country, "--domain", domain, "--endpoint", endpoint];
+        let first = ["hub", "enrol", "request", "--country", country, "--domain", domain, "--endpoint", endpoint];
         let arguments: Vec<&str> = first.into_iter().chain(rest).collect();
         let (_, stderr) = hub.run(&arguments, 2);
         assert!(stderr.contains(named), "{stderr}");
@@ -303,8 +310,8 @@ fn a_welcome_that_is_none_is_refused_as_9() {
     let hub = Hub::initialised();
     hub.request("hub.request");
     fs::write(hub.path("welcome"), "congratulations").unwrap();
-    hub.run(&["enrol", "finish", "welcome"], 9);
-    let (_, stderr) = hub.run(&["enrol", "finish", "hub.request"], 9);
+    hub.run(&["hub", "enrol", "finish", "welcome"], 9);
+    let (_, stderr) = hub.run(&["hub", "enrol", "finish", "hub.request"], 9);
     assert!(stderr.contains("is a hub's request to join, not a welcome file"), "{stderr}");
 }
 
@@ -314,7 +321,7 @@ fn a_request_takes_the_consortium_id_and_names_the_country() {
     fs::write(hub.path("act.pdf"), "act").unwrap();
     let request = |id: &str, code| {
         let line = format!(
-            "enrol request --consortium {id} --country AU --domain a.example --evidence act.pdf --recovery-key-out r -o q"
+            "hub enrol request --consortium {id} --country AU --domain a.example --evidence act.pdf --recovery-key-out r -o q"
         );
         hub.run(&line.split_whitespace().collect::<Vec<_>>(), code)
     };
@@ -347,7 +354,8 @@ fn relative_paths_follow_the_file_unless_the_hub_lives_in_the_working_directory(
         .unwrap();
     let resolves_to = |directory: &str| {
         let mut command = Command::cargo_bin("cresset").unwrap();
-        let output = command.current_dir(hub.path("")).args(["--config", "etc/c.toml", "config", "check"]).unwrap();
+        let output =
+            command.current_dir(hub.path("")).args(["--config", "etc/c.toml", "hub", "config", "check"]).unwrap();
         let stdout = String::from_utf8(output.stdout).unwrap();
         let base = hub.path(directory).canonicalize().unwrap();
         ["data", "keys"].iter().all(|name| stdout.contains(base.join(name).to_str().unwrap()))
@@ -407,13 +415,13 @@ fn labels_are_explained_without_a_hub() {
     let hub = Hub::new();
     fs::remove_file(hub.path("cresset.toml")).unwrap();
     fs::write(hub.path("flow.json"), r#"{"source.ip":"192.0.2.1","tlp":"Gr\u0435en"}"#).unwrap();
-    let (text, _) = hub.run(&["marking", "flow.json"], 0);
+    let (text, _) = hub.run(&["policy", "marking", "flow.json"], 0);
     assert!(text.starts_with("IntelMQ event: TLP:RED, held for review"), "{text}");
-    let (json, _) = hub.run(&["--json", "marking", "flow.json"], 0);
+    let (json, _) = hub.run(&["--json", "policy", "marking", "flow.json"], 0);
     let answer: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert_eq!(answer["documents"][0]["marking"]["held"], "look-alike-label");
     fs::write(hub.path("page.html"), "<html>").unwrap();
-    let (_, error) = hub.run(&["marking", "page.html"], 1);
+    let (_, error) = hub.run(&["policy", "marking", "page.html"], 1);
     assert!(error.contains("it is XML") && error.contains("hint: "), "{error}");
 }
 
@@ -426,14 +434,15 @@ fn a_restore_changes_nothing_before_its_backup_is_verified() {
     for file in [&fence, &hub.path("data/moved-to-postgres")] {
         fs::write(file, "").unwrap();
     }
-    let (_, stderr) = hub.run(&["restore", "backups", "--name", "incomplete"], 5);
+    let (_, stderr) = hub.run(&["hub", "restore", "backups", "--name", "incomplete"], 5);
     assert!(stderr.contains("no complete backup") && fence.exists(), "{stderr}");
 }
 
 #[test]
 fn output_that_cannot_be_written_is_a_failure() {
     let hub = Hub::initialised();
-    for arguments in [&["--version"][..], &["--help"], &["completions", "bash"], &["--json", "config", "check"]] {
+    for arguments in [&["--version"][..], &["--help"], &["completions", "bash"], &["--json", "hub", "config", "check"]]
+    {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_cresset"));
         command.arg("--config").arg(hub.path("cresset.toml")).args(arguments);
         let output = command.stdout(fs::File::create("/dev/full").unwrap()).output().unwrap();

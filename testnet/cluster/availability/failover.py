@@ -49,7 +49,7 @@ class Cluster:
             ports = list(map(self.cables[hub].relay, ports)) if hub in self.cables else ports
             hub.configure(storage(work, ports))
         self.primary().create_role()
-        self.machines[0].cli("migrate", "--to", "postgres")
+        self.machines[0].cli("hub", "migrate", "--to", "postgres")
         for hub in (self.peer, *self.machines, self.gateway):
             cleanup.callback(hub.kill)
             hub.start()
@@ -94,7 +94,7 @@ class Cluster:
         consortium = self.peer.site.network.consortium
         bundles = [work / "bundle-at", work / "bundle-lu"]
         for hub, bundle in zip((self.writer(), self.peer), bundles, strict=True):
-            hub.cli("export", bundle, "--wait", "0")
+            hub.cli("audit", "export", bundle, "--wait", "0")
         options = ["--json", "--consortium", consortium, "--confirmed-by", "any", "--until", str(until)]
         return str(json.loads(run("cresset-audit", "replay", *bundles, *options))["verdict"])
 

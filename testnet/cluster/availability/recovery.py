@@ -82,15 +82,15 @@ def publish(hub: Hub, peer: Hub) -> str:
 def migrate(setup: Setup, hub: Hub) -> None:
     for password, ca, words in ((PASSWORD, "other-ca", "certificate"), ("wrong", "ca", "password")):
         hub.configure(setup.storage(password, ca))
-        output = hub.cli("migrate", "--to", "postgres", code=1)
+        output = hub.cli("hub", "migrate", "--to", "postgres", code=1)
         check(words in output, f"the refusal does not name the {words}: {output}")
     hub.configure(setup.storage())
     for phase in (b"copying", b"verifying"):
-        command = ["cresset", "--config", str(hub.config), "migrate", "--to", "postgres"]
+        command = ["cresset", "--config", str(hub.config), "hub", "migrate", "--to", "postgres"]
         with subprocess.Popen(command, env=hub.environment, stderr=subprocess.PIPE) as process:
             check(any(line.startswith(phase) for line in process.stderr or []), f"no progress with {phase!r}")
             process.kill()
-    print(hub.cli("migrate", "--to", "postgres"), end="")
+    print(hub.cli("hub", "migrate", "--to", "postgres"), end="")
     check(setup.main.key_rows() == 0 < setup.keys.key_rows(), "the data keys are not in the key database alone")
 
 
@@ -103,7 +103,7 @@ def console_and_lake(setup: Setup, writer: Hub, gateway: Hub, peer: Hub) -> None
         hub.start()
     eventually("the writer and the gateway process", lambda: writer.is_ready() and gateway.is_ready())
 
-    code = json.loads(writer.cli("--json", "console", "link", "duty-officer"))["url"].split("code=")[1]
+    code = json.loads(writer.cli("--json", "account", "link", "duty-officer"))["url"].split("code=")[1]
     check(setup.browse(port, f"/objects/{BEACON}")[0] in (303, 401), "the console shows an object without a session")
     cookie = setup.browse(port, "/signin/link", form=f"code={code}")[2]
     status, page, _ = setup.browse(port, f"/objects/{BEACON}", cookie)
@@ -147,7 +147,7 @@ def lost(setup: Setup, hub: Hub, peer: Hub) -> str:
     setup.keys.drop()
     shutil.rmtree(hub.directory / "data")
     hub.configure(setup.storage())
-    recover = ["recover", "--recovery-key", str(hub.directory / "recovery.key"), "--welcome", str(hub.directory / "welcome.cbor")]
+    recover = ["hub", "recover", "--recovery-key", str(hub.directory / "recovery.key"), "--welcome", str(hub.directory / "welcome.cbor")]
     # Exit code 3: the private openings of the last minutes are missing.
     print(hub.cli(*recover, code=3), end="")
     hub.start()

@@ -34,22 +34,22 @@ def migrate(hub: Hub, hosts: list[str]) -> None:
     hub.configure(storage(hosts, *POSTGRES))
     refuses(hub, "run", 1, "cresset hub migrate --to postgres")
     hub.configure(storage(hosts))
-    refuses(hub, "migrate --to postgres", 1, "no synchronous standby")
+    refuses(hub, "hub migrate --to postgres", 1, "no synchronous standby")
     hub.configure(storage(hosts, "single_server = true"))
-    print(hub.cli("migrate", "--to", "postgres"), end="")
-    check("already" in hub.cli("migrate", "--to", "postgres"), "a repeated migration changed something")
+    print(hub.cli("hub", "migrate", "--to", "postgres"), end="")
+    check("already" in hub.cli("hub", "migrate", "--to", "postgres"), "a repeated migration changed something")
     refuses(hub, "run", 1, "has moved to PostgreSQL")
     hub.configure(storage(hosts, "single_server = true", schema="other"))
-    refuses(hub, "migrate --to postgres", 1, "already been migrated")
+    refuses(hub, "hub migrate --to postgres", 1, "already been migrated")
     hub.configure(storage(hosts, *POSTGRES, schema="other"))
     refuses(hub, "run", 1, "holds no hub")
     hub.configure(storage(hosts, 'backend = "postgres"'))
-    for command in ("run", "config check", "doctor"):
+    for command in ("run", "hub config check", "doctor"):
         refuses(hub, command, 1, "no synchronous standby")
     hub.configure(storage(hosts, *POSTGRES))
-    hub.cli("config", "check")
+    hub.cli("hub", "config", "check")
     hub.cli("log", "fsck")
-    hub.cli("backup", hub.directory / "while-stopped")
+    hub.cli("hub", "backup", hub.directory / "while-stopped")
 
 
 def same_responses(writer: Hub, gateway: Hub) -> None:
@@ -94,8 +94,8 @@ def through_gateway(writer: Hub, gateway: Hub) -> None:
     writer.cli("policy", "adopt", policy, "--reason", "test")
     eventually("the stricter policy", lambda: gateway.https("hospital", VIEW)[0] == 404)
     writer.cli("policy", "rollback", "--reason", "test")
-    writer.cli("release", "stop", "--reason", "test")
-    writer.cli("release", "start", "--reason", "test")
+    writer.cli("sharing", "stop", "--reason", "test")
+    writer.cli("sharing", "start", "--reason", "test")
     eventually("the former policy", lambda: gateway.https("hospital", VIEW)[0] == 200)
 
 
@@ -112,12 +112,12 @@ def back_up_and_restore(hub: Hub, peer: Hub, hosts: list[str], backups: Path) ->
     added = json.loads(hub.cli("--json", "account", "add", "leaver", "--kind", "person", "--organisation", "CERT"))
     hub.site.keys["leaver"] = added["key"]
     names = [publish(hub)]
-    hub.cli("backup", backups)
+    hub.cli("hub", "backup", backups)
     hub.cli("account", "disable", added["accounts"][0]["id"])
     later = publish(hub)
     check(peer.control(f"/v1/objects/{later}?wait_s=25"), "the peer lacks the event")
     consortium = hub.control("/v1/status")["consortium_id"]
-    restore = f"restore {backups} --consortium {consortium}"
+    restore = f"hub restore {backups} --consortium {consortium}"
     refuses(hub, restore, 6, "another process")
     hub.stop()
     refuses(hub, restore, 1, "PostgreSQL holds a hub")
@@ -151,7 +151,7 @@ def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
         hub.start()
     eventually("the standby and the gateway process", lambda: second.is_standby() and gateway.is_ready())
     refuses(second, "status", 6, "standby")
-    refuses(second, "migrate --to embedded", 6, "another process")
+    refuses(second, "hub migrate --to embedded", 6, "another process")
     check('cresset_role{role="standby"} 1' in second.monitor("/metrics"), "the metrics do not show the standby")
     check("writer in epoch" in first.cli("status"), "the status does not show the writer")
     same_responses(first, gateway)
@@ -175,7 +175,7 @@ def main(work: Path, hosts: list[str], cleanup: contextlib.ExitStack) -> None:
     second.stop()
     print("ok: a backup is restored into an empty schema, and a disabled account stays disabled")
 
-    print(second.cli("migrate", "--to", "embedded"), end="")
+    print(second.cli("hub", "migrate", "--to", "embedded"), end="")
     first.configure(storage(hosts, *POSTGRES, schema="restored"))
     refuses(first, "run", 1, "holds no hub")
     second.configure("")

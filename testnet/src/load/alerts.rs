@@ -193,7 +193,7 @@ impl Console {
     fn add_staff_and_sign_in(runtime: &Runtime, hub: Hub<'_>) -> Result<Self> {
         accounts::create_console_staff_accounts(hub)?;
         let link: Value =
-            serde_json::from_slice(&hub.run_cli(&["--json", "console", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
+            serde_json::from_slice(&hub.run_cli(&["--json", "account", "link", accounts::DUTY_OFFICER], &[0])?.stdout)?;
         let (url, code) =
             link["url"].as_str().and_then(|link| link.split_once("/signin/link?code=")).context("invalid link")?;
 

@@ -71,7 +71,7 @@ pub(super) fn benchmark_attachment_sharing(
     // alone, then beside alerts. `&[0]` is the expected exit code.
     let (add_per_s, id) = measure_rate(&recording, || recording.publish(origin, &receiver.site.country))?;
     wait_for_manifest(network, RECEIVER, &id)?;
-    let (fetch_per_s, _) = measure_rate(&recording, || receiver.run_cli(&["attachment", "get", &id], &[0]))?;
+    let (fetch_per_s, _) = measure_rate(&recording, || receiver.run_cli(&["object", "attachment", "get", &id], &[0]))?;
     let fetching_ms = measure_during_fetches(receiver, &id, || send(alerts))?;
 
     // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
@@ -115,7 +115,7 @@ fn measure_openssl_rate(recording: &SparseTestFile) -> Result<f64> {
 /// Measures how fast a hub saves an attachment to the file `out`, and checks the copy.
 fn measure_attachment_save_rate(hub: Hub<'_>, id: &str, recording: &SparseTestFile, out: &Path) -> Result<f64> {
     let (rate, _) = measure_rate(recording, || {
-        run_expecting_exit_codes(hub.command(&["attachment", "get", id, "--out"]).arg(out), &[0])
+        run_expecting_exit_codes(hub.command(&["object", "attachment", "get", id, "--out"]).arg(out), &[0])
     })?;
     recording.verify_and_delete_copy(out)?;
     Ok(rate)
@@ -134,8 +134,8 @@ fn measure_during_fetches(receiver: Hub<'_>, id: &str, measure: impl FnOnce() ->
     std::thread::scope(|scope| {
         let fetches = scope.spawn(|| {
             while !is_done.load(Ordering::SeqCst) {
-                receiver.run_cli(&["attachment", "drop", id], &[0])?;
-                receiver.run_cli(&["attachment", "get", id], &[0])?;
+                receiver.run_cli(&["object", "attachment", "remove", id], &[0])?;
+                receiver.run_cli(&["object", "attachment", "get", id], &[0])?;
             }
             anyhow::Ok(())
         });

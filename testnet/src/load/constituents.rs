@@ -76,7 +76,9 @@ fn publish_batches(hub: Hub<'_>, recipient: &str, accounts: usize) -> Result<Vec
 
 /// Runs `cresset object concerns`, and parses its output.
 fn run_concerns_command(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
-    Ok(serde_json::from_slice(&hub.run_cli(&[["--json", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout)?)
+    Ok(serde_json::from_slice(
+        &hub.run_cli(&[["--json", "object", "concerns"].as_slice(), arguments].concat(), &[0])?.stdout,
+    )?)
 }
 
 /// Asks whom each batch concerns. Returns the seconds for all, and the last answer.

@@ -151,7 +151,8 @@ fn measure_search_rate(runtime: &Runtime, client: &Client, limit: usize) -> Resu
 fn time_export(network: &Network<'_>, hub: usize, tables: &Path, observables: usize) -> Result<f64> {
     let tables = tables.to_string_lossy();
     let began = Instant::now();
-    let output = network.hub(hub).run_cli(&["--json", "lake", "export", &tables, "--account", ACCOUNT], &[0])?;
+    let output =
+        network.hub(hub).run_cli(&["--json", "connector", "lake", "export", &tables, "--account", ACCOUNT], &[0])?;
     let seconds = began.elapsed().as_secs_f64();
     let summary: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(summary["rows"]["observables"] == observables, "expected {observables} observables: {summary}");

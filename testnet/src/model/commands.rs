@@ -29,7 +29,7 @@ fn commands_of_action(action: &Action) -> &'static [&'static str] {
     match action {
         Publish | Edit | EditWithRed | Share | AddRecipient | RaiseObject | RaiseToRed | RaiseValue
         | FewerRecipients | RemoveValue | Embargo | Expire => &["publish"],
-        Note => &["note add"],
+        Note => &["object note add"],
         CaseEntry => &["case open", "case add"],
         Comment => &["report pin", "report comment"],
         FalsePositive => &[],
@@ -43,16 +43,16 @@ fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str]
     match disturbance {
         StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => &["run"],
         RestoreOrigin | RestoreRecipient | RestoreOriginEarly | DeadTokenOrigin | DeadTokenRecipient => {
-            &["backup", "restore", "recover"]
+            &["hub backup", "hub restore", "hub recover"]
         }
-        Review | Refusal => &["policy adopt", "policy rollback", "review release"],
-        Rejection => &["review drop"],
-        EmergencyStop => &["release stop", "release start"],
+        Review | Refusal => &["policy adopt", "policy rollback", "review approve"],
+        Rejection => &["review reject"],
+        EmergencyStop => &["sharing stop", "sharing start"],
         BlockOrigin | BlockRecipient => &["peer block", "peer unblock"],
         QuarantineOrigin | BreachOrigin | BreachRecipient => &["peer quarantine"],
         SuspendOrigin | SuspendRecipient => &["roster import"],
-        RotateOrigin | RotateRecipient => &["renew"],
-        LateMember => &["init", "enrol request", "enrol finish", "account add"],
+        RotateOrigin | RotateRecipient => &["hub renew"],
+        LateMember => &["hub init", "hub enrol request", "hub enrol finish", "account add"],
         DaysPass | ClockJumpOrigin | ClockJumpRecipient | FullDiskOrigin | FullDiskRecipient => &[],
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
 
         // An operator stops the flow of objects. With `@review`, the policy holds objects for a person to decide,
         // instead of refusing them.
-        EmergencyStop => hubs.run_command(member, "release stop --reason exercise").map(drop),
+        EmergencyStop => hubs.run_command(member, "sharing stop --reason exercise").map(drop),
         Review | Rejection => adopt_policy(hubs, &format!("@review(\"true\") {ONLY_GREEN}")),
         Refusal => adopt_policy(hubs, ONLY_GREEN),
         BlockOrigin => hubs.run_command(Member::Lu, "peer block AT --reason exercise").map(drop),
@@ -108,7 +108,7 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
             find_disk(hubs, member)?.make_room()?;
             hubs.clock.wait_until_idle(REDELIVERY_TIME)?;
         }
-        EmergencyStop => drop(hubs.run_command(member, "release start --reason exercise")?),
+        EmergencyStop => drop(hubs.run_command(member, "sharing start --reason exercise")?),
 
         // Lift the restrictive policy, then accept or drop the objects that it held for review.
         Review | Refusal => revert_policy_and_decide_cases(hubs, member, "release")?,
@@ -246,7 +246,7 @@ fn destroy_and_restore_hub(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Res
         token_loss::replace_token(hub)?;
     }
 
-    let mut restore = hub.command(&["restore", "--consortium", hubs.officers.consortium]);
+    let mut restore = hub.command(&["hub", "restore", "--consortium", hubs.officers.consortium]);
     run_expecting_exit_codes(restore.arg(hub.site.directory.join("backup")), &[0])?;
     if disturbance.is_dead_token() {
         recover_on_new_token(hubs, member)?;
@@ -276,7 +276,7 @@ fn recover_on_new_token(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
 fn recover_from_peers(hubs: &Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
 
-    let mut recover = hub.command(&["recover", "--recovery-key"]);
+    let mut recover = hub.command(&["hub", "recover", "--recovery-key"]);
     recover.arg(hub.site.directory.join("recovery.key"));
     for supplement in list_supplements(hubs, member) {
         recover.arg("--supplement").arg(supplement);

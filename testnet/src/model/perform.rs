@@ -55,7 +55,7 @@ impl Performer<'_> {
             return Err(refusal);
         }
 
-        self.hubs.run_command(Member::At, &format!("withdrawals allow {} --reason {REASON}", self.uuid()?))?;
+        self.hubs.run_command(Member::At, &format!("object withdrawals allow {} --reason {REASON}", self.uuid()?))?;
         self.publish(version).map(drop)
     }
 

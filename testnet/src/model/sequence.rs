@@ -254,7 +254,7 @@ impl Run<'_> {
         // So many withdrawals count as a mass withdrawal, and their receipts are overdue until a person confirms it.
         if steps.contains(&Step::Begin(Disturbance::DaysPass)) {
             for member in [Member::Lu, Member::Ee] {
-                self.hubs.run_command(member, "withdrawals confirm --from AT")?;
+                self.hubs.run_command(member, "object withdrawals confirm --from AT")?;
             }
         }
 

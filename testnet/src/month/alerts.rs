@@ -134,7 +134,7 @@ fn attach_recording(hub: &Hub<'_>, to: &str, alert: &str) -> Result<()> {
         return Ok(());
     }
     let recording = SparseTestFile::create(hub.site.directory.join("segment-4.h5"), 24)?;
-    let mut command = hub.command(&["attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
+    let mut command = hub.command(&["object", "attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
     command.args(["--title", "Acoustic recording of the dragged anchor", "--about", alert]).arg(&recording.path);
     crate::process::run_expecting_exit_codes(
         command.arg("--geometry").arg(hub.site.directory.join("position.json")),

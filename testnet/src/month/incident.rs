@@ -80,7 +80,7 @@ fn add_constituents_and_catalogue(hub: &Hub<'_>, now: i64) -> Result<()> {
             "shortDescription": "The diagnostics page needs no login.", "requiredAction": "Update to 4.2.",
             "dueDate": day(now + 7 * super::DAY_S), "knownRansomwareCampaignUse": "Unknown" }] });
     let file = write_hub_file(hub, "exploited.json", &catalogue.to_string())?;
-    hub.run_cli(&["exploited", "import", &file.to_string_lossy()], &[0]).map(drop)
+    hub.run_cli(&["reference", "exploited", "import", &file.to_string_lossy()], &[0]).map(drop)
 }
 
 fn build_event(

@@ -158,6 +158,9 @@ fn add_review_contacts_and_backup(hub: &Hub<'_>, author: &mut DemoDataGenerator<
          emails = [\"duty@{}\"]\nhours = \"24/7\"\nlanguages = [\"en\"]\n",
         hub.site.name, hub.site.domain
     );
-    hub.run_cli(&["contacts", "state", &write_hub_file(hub, "contacts.toml", &contacts)?.to_string_lossy()], &[0])?;
+    hub.run_cli(
+        &["peer", "contacts", "state", &write_hub_file(hub, "contacts.toml", &contacts)?.to_string_lossy()],
+        &[0],
+    )?;
     hub.backup(&hub.site.directory.join("backups"))
 }

@@ -12,7 +12,6 @@ use super::http::{Session, connect, send_https_request, send_request};
 use super::transcript::Facts;
 use super::workspace::Workspace;
 use super::{facts, files, lake};
-use crate::command_list::list_commands;
 use crate::process::{capture_output, run_expecting_exit_codes as run_program};
 
 /// Prefix for calls whose response depends on background work.
@@ -59,7 +58,6 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
         // Querying the hub's interfaces.
         ["signin", account] => sign_in(workspace, account).map(no_facts),
         ["console", method, path, form @ ..] => call_console(workspace, &format!("{method} {path}"), form, pinned),
-        ["help", "cresset"] => collect_facts_of_all_spellings(workspace),
         ["help", program] => collect_help_facts(workspace, &[program]),
         ["openapi"] => collect_openapi_facts(workspace),
         ["metrics"] => collect_metrics_facts(workspace),
@@ -94,7 +92,7 @@ fn call_control_socket(workspace: &Workspace, request: &str, pinned: &[&str]) ->
 }
 
 fn collect_openapi_facts(workspace: &Workspace) -> Result<Facts> {
-    let printed = run_program(workspace.command("cresset").arg("openapi"), &[0])?;
+    let printed = run_program(workspace.command("cresset").args(["connector", "openapi"]), &[0])?;
     Ok(facts::from_openapi(&serde_json::from_slice(&printed.stdout)?))
 }
 
@@ -115,7 +113,7 @@ fn expand_variables(workspace: &Workspace, line: &str) -> String {
 /// Opens the session that later `console` calls use.
 fn sign_in(workspace: &mut Workspace, account: &str) -> Result<()> {
     let mut command = workspace.command("cresset");
-    command.args(["--json", "console", "link", account, "--config"]).arg(workspace.site.config_file());
+    command.args(["--json", "account", "link", account, "--config"]).arg(workspace.site.config_file());
     let link: Value = serde_json::from_slice(&run_program(&mut command, &[0])?.stdout)?;
 
     workspace.session = Some(Session::sign_in_with_link(link["url"].as_str().context("no link")?)?);
@@ -174,19 +172,6 @@ fn run_command_for_facts(command: &mut Command, call: &str, pinned: &[&str]) -> 
 
     let mut facts = facts::from_json_text(&ended.stdout, pinned);
     facts.insert(format!("exit {}", ended.status.code().unwrap_or(-1)));
-    Ok(facts)
-}
-
-/// The facts of the help of `cresset`, and of the earlier spellings that it takes and does not list.
-fn collect_facts_of_all_spellings(workspace: &Workspace) -> Result<Facts> {
-    let mut facts = collect_help_facts(workspace, &["cresset"])?;
-    for command in list_commands(workspace.command("cresset"))? {
-        let line = format!("cresset {}", command.declared);
-        if !facts.contains(&line) {
-            facts.extend(collect_help_facts(workspace, &Vec::from_iter(line.split(' ')))?);
-        }
-        facts.extend(command.hidden_options.iter().map(|option| format!("{line} {option}")));
-    }
     Ok(facts)
 }
 

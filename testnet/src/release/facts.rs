@@ -64,7 +64,7 @@ fn collect_array_facts(items: &[Value], path: &str, exact: bool, pinned: &[&str]
 }
 
 /// The subcommands that a `--help` text lists.
-pub(super) fn parse_subcommands(help: &str) -> Vec<&str> {
+pub(crate) fn parse_subcommands(help: &str) -> Vec<&str> {
     // Commands are grouped under any heading but these.
     let is_other = |heading: &str| ["Arguments:", "Example:", "Examples:"].contains(&heading);
     let headings = help.lines().filter(|line| line.ends_with(':') && !line.starts_with(' ') && !is_other(line));

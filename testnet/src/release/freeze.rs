@@ -256,7 +256,7 @@ fn migrate_copy_and_dump_postgres(programs: &Programs, release: &Path, directory
     let event = fixture::write_small(directory, "on-postgres")?.1;
     copy.move_to_postgres(None)?;
     run_expecting_exit_codes(
-        copy.command("cresset").args(["migrate", "--to", "postgres", "--config"]).arg(copy.site.config_file()),
+        copy.command("cresset").args(["hub", "migrate", "--to", "postgres", "--config"]).arg(copy.site.config_file()),
         &[0],
     )?;
     copy.start_hub(true)?;
@@ -276,7 +276,7 @@ fn populate_objects_and_queues(network: &mut Network<'_>, inputs: &Path, group: 
 
     austria.run_cli(&["policy", "adopt", &input("national"), "--reason", "frozen"], &[0])?;
     for hub in [austria, luxembourg] {
-        hub.run_cli(&["contacts", "state", &input("contacts.toml")], &[0])?;
+        hub.run_cli(&["peer", "contacts", "state", &input("contacts.toml")], &[0])?;
     }
 
     publish_own_objects(austria, inputs, group)?;

@@ -103,7 +103,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Signs in with a link from `cresset console link`.
+    /// Signs in with a link from `cresset account link`.
     pub(super) fn sign_in_with_link(link: &str) -> Result<Self> {
         let link = reqwest::Url::parse(link)?;
         let mut session = Self { port: link.port().context("the link has no port")?, cookie: String::new() };

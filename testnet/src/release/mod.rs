@@ -25,6 +25,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 
 pub(crate) use self::bridge::PARTNER_ROSTER;
+pub(crate) use self::facts::parse_subcommands;
 use self::transcript::{Facts, Transcript, is_fact_satisfied};
 pub(crate) use self::workspace::UnpackedRelease;
 use self::workspace::Workspace;

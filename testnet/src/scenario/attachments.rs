@@ -114,7 +114,7 @@ impl AttachmentScenario<'_> {
         let bytes_before = figures::read_metric(site, metric)?;
         let bytes_transferred = || anyhow::Ok((figures::read_metric(site, metric)? - bytes_before) as u64);
 
-        self.network.hub(RECEIVER).run_cli(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
+        self.network.hub(RECEIVER).run_cli(&["object", "attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
         poll_until_some("half of the content to pass", DEADLINE, || {
             Ok((bytes_transferred()? >= size / 2).then_some(()))
         })?;
@@ -155,7 +155,7 @@ impl AttachmentScenario<'_> {
         let out = self.download_path();
         let mut part = File::create(self.directory.join(format!("{}.part", self.id)))?;
         std::io::copy(&mut File::open(&self.recording.path)?.take(MIB + 7), &mut part)?;
-        let mut get = hub.command(&["attachment", "get", &self.id, "--out"]);
+        let mut get = hub.command(&["object", "attachment", "get", &self.id, "--out"]);
         let saved = run_program(get.arg(&out), &[0])?;
         ensure!(
             String::from_utf8_lossy(&saved.stderr).contains("Resuming"),
@@ -166,7 +166,7 @@ impl AttachmentScenario<'_> {
         run_program(&mut get, &[1])?;
 
         self.recording.verify_and_delete_copy(&out)?;
-        hub.run_cli(&["attachment", "drop", &self.id], &[0])?;
+        hub.run_cli(&["object", "attachment", "remove", &self.id], &[0])?;
         check_attachment_file_is_absent(&hub.site.data_directory(), &self.id)
     }
 
@@ -206,7 +206,7 @@ impl AttachmentScenario<'_> {
         self.network.wait_until_synchronised()?;
         let outsider = self.network.hub(OUTSIDER);
         ensure!(find_listed_attachment(outsider, &self.id)?.is_none(), "it lists the attachment");
-        outsider.run_cli(&["attachment", "get", &self.id], &[NOT_FOUND])?;
+        outsider.run_cli(&["object", "attachment", "get", &self.id], &[NOT_FOUND])?;
         check_attachment_file_is_absent(&outsider.site.data_directory(), &self.id)?;
 
         ensure!(
@@ -243,7 +243,7 @@ impl AttachmentScenario<'_> {
         for n in [ORIGIN, RECEIVER] {
             destroy_copy_once_withdrawn(&mut self.network, n, &self.id)?;
             let hub = self.network.hub(n);
-            hub.run_cli(&["attachment", "get", &self.id], &[NOT_FOUND])?;
+            hub.run_cli(&["object", "attachment", "get", &self.id], &[NOT_FOUND])?;
             for directory in [hub.site.data_directory(), self.backup_path(n)] {
                 poll_until_some("the file to be deleted", DEADLINE, || {
                     check_attachment_file_is_absent(&directory, &self.id).map(Some)
@@ -299,7 +299,7 @@ impl AttachmentScenario<'_> {
     fn download_and_verify_copy(&mut self, id: &str, recording: &SparseTestFile) -> Result<()> {
         let receiver = self.network.hub(RECEIVER);
         wait_for_manifest(&mut self.network, RECEIVER, id)?;
-        run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.download_path()), &[0])?;
+        run_program(receiver.command(&["object", "attachment", "get", id, "--out"]).arg(self.download_path()), &[0])?;
         recording.verify_and_delete_copy(&self.download_path())
     }
 
@@ -308,11 +308,14 @@ impl AttachmentScenario<'_> {
         let hub = self.network.hub(ORIGIN);
         self.network.stop_all()?;
         disk::remove_directory(&hub.site.data_directory())?;
-        run_program(hub.command(&["restore", "--consortium", &self.consortium]).arg(self.backup_path(ORIGIN)), &[0])?;
+        run_program(
+            hub.command(&["hub", "restore", "--consortium", &self.consortium]).arg(self.backup_path(ORIGIN)),
+            &[0],
+        )?;
         self.network.start_stopped_hub(ORIGIN)?;
 
         let get = crate::process::capture_output(
-            hub.command(&["attachment", "get", &self.id, "--out"]).arg(self.download_path()),
+            hub.command(&["object", "attachment", "get", &self.id, "--out"]).arg(self.download_path()),
         )?;
         ensure!(!get.status.success() && !self.download_path().exists(), "the restored hub serves the content");
         self.story.print_text(&String::from_utf8_lossy(&get.stderr));

@@ -78,7 +78,10 @@ fn check_no_plaintext(hub: Hub<'_>, name: &str) -> Result<()> {
 fn test_leaving_removes_received_events(network: &Network<'_>, directory: &Path) -> Result<()> {
     let hub = network.hub(LUXEMBOURG);
     let departure = directory.join("departure");
-    hub.run_cli(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path_to_str(&departure)?], &[0])?;
+    hub.run_cli(
+        &["hub", "leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path_to_str(&departure)?],
+        &[0],
+    )?;
     ensure!(hub.fetch_object(&fixture::small("released").0)?.is_none(), "it still serves another hub's event");
     ["released", "unlabelled"].into_iter().try_for_each(|name| check_no_plaintext(hub, name))
 }
@@ -90,7 +93,7 @@ fn test_cancelling_delayed_publish(network: &mut Network<'_>, directory: &Path) 
 
     network.stop_hub(AUSTRIA)?;
     network.start_stopped_hub(AUSTRIA)?;
-    let waiting = run_json(network.hub(AUSTRIA), &["publish", "waiting"], 0)?;
+    let waiting = run_json(network.hub(AUSTRIA), &["review", "waiting"], 0)?;
     ensure!(waiting["holds"][0]["objects"][0]["uuid"] == uuid.as_str(), "the restart lost it: {waiting}");
 
     run_json(network.hub(AUSTRIA), &["publish", "undo", &id, "--reason", "wrong file"], 0)?;
@@ -100,8 +103,8 @@ fn test_cancelling_delayed_publish(network: &mut Network<'_>, directory: &Path) 
 
 /// Checks that Luxembourg serves a received event only if an operator releases it from the review queue.
 fn test_review_release_and_drop(network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    test_review_decision(network, directory, "released", "release")?;
-    test_review_decision(network, directory, "dropped", "drop")
+    test_review_decision(network, directory, "released", "approve")?;
+    test_review_decision(network, directory, "dropped", "reject")
 }
 
 /// Sends the event `name` into Luxembourg's review queue, and checks the effect of `decision` on it.
@@ -116,7 +119,7 @@ fn test_review_decision(network: &mut Network<'_>, directory: &Path, name: &str,
 
     run_json(network.hub(LUXEMBOURG), &["review", decision, &id, "--reason", "read it"], 0)?;
     let is_served = network.hub(LUXEMBOURG).fetch_object(&uuid)?.is_some();
-    ensure!(is_served == (decision == "release"), "after `{decision}` it is served: {is_served}");
+    ensure!(is_served == (decision == "approve"), "after `{decision}` it is served: {is_served}");
     check_no_plaintext(network.hub(LUXEMBOURG), name)
 }
 
@@ -140,7 +143,7 @@ fn test_plan_approval_and_publishing(hub: Hub<'_>, directory: &Path) -> Result<(
     // Only root can switch to another user.
     if rustix::process::geteuid().is_root() {
         approve_as_second_user(hub, directory, &[plan, path_to_str(&file)?])?;
-        let details = run_json(hub, &["plan", "show", plan], 0)?;
+        let details = run_json(hub, &["review", "plan", "show", plan], 0)?;
         ensure!(details["approved_by"][0]["uid"] == SECOND_USER, "nobody approved it: {details}");
     } else {
         crate::skip::report_skip_or_fail("scenario desk", "root, to approve as a second user", "root")?;
@@ -173,7 +176,7 @@ fn approve_as_second_user(hub: Hub<'_>, directory: &Path, files: &[&str]) -> Res
     for (path, mode) in [(directory, 0o710), (&hub.site.directory, 0o750), (&hub.site.config_file(), 0o640)] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).context("cannot open it to the group")?;
     }
-    let mut approve = hub.configure_command(as_user, &["plan", "approve", "--reason", "read it"]);
+    let mut approve = hub.configure_command(as_user, &["review", "plan", "approve", "--reason", "read it"]);
     run_program(approve.args(files), &[0]).map(drop)
 }
 
@@ -188,7 +191,7 @@ fn test_labelling_of_held_event(network: &mut Network<'_>, directory: &Path) -> 
 
     // 4: policy released nothing.
     run_json(hub, &["publish", path_to_str(&file)?], 4)?;
-    let held = run_json(hub, &["held"], 0)?;
+    let held = run_json(hub, &["review", "held"], 0)?;
     let request = held["sources"][0]["request"].as_str().unwrap_or_default();
     ensure!(request.contains("CSIRT Utopia") && request.contains(&uuid), "the request is {held}");
 

@@ -22,7 +22,7 @@ const QUEUED: &str = "queued for LU, which is not connected";
 
 /// End-to-end test of what operators are told when something is wrong. Starts three hubs in `directory` and causes
 /// one fault after another: an absent hub, a wrong clock, an isolated hub and an expired roster (member list). The
-/// commands `doctor`, `peers` and `status` must explain each.
+/// commands `doctor`, `peer list` and `status` must explain each.
 pub(crate) fn run_fault_diagnosis_scenario(directory: &Path) -> Result<()> {
     let programs = Programs::locate_without_token()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
@@ -65,7 +65,7 @@ fn test_clock_skew_diagnosis<'a>(
 
     wait_for_command_output(network, ESTONIA, "doctor", 1, "this hub's clock is 20 min ahead")?;
     wait_for_command_output(network, AUSTRIA, "doctor", 0, "the clock of EE is 20 min ahead; this hub agrees")?;
-    wait_for_command_output(network, AUSTRIA, "peers", 0, "the clock of EE is 20 min ahead")?;
+    wait_for_command_output(network, AUSTRIA, "peer list", 0, "the clock of EE is 20 min ahead")?;
 
     // With only one peer left, Estonia cannot tell whose clock is wrong.
     network.stop_hub(LUXEMBOURG)?;
@@ -78,7 +78,7 @@ fn test_isolated_hub_diagnosis(network: &mut Network<'_>) -> Result<()> {
     wait_for_command_output(network, ESTONIA, "doctor", 1, "no other hub is connected")?;
     let attempt = format!(":{}, last tried", network.hub(AUSTRIA).site.port);
     wait_for_command_output(network, ESTONIA, "doctor", 1, &attempt)?;
-    wait_for_command_output(network, ESTONIA, "peers", 0, &attempt)
+    wait_for_command_output(network, ESTONIA, "peer list", 0, &attempt)
 }
 
 /// Gives Estonia a short-lived roster, and checks the warnings before and after its expiry.
@@ -102,7 +102,7 @@ fn test_queued_releases(network: &mut Network<'_>, directory: &Path) -> Result<(
     let file = directory.join("capture.bin");
     std::fs::write(&file, [0_u8; 1_024])?;
     let path = file.to_str().context("the directory's name is not UTF-8")?;
-    let add = ["attachment", "add", path, "--kind", "capture", "--label", "green", "--to", "LU,EE"];
+    let add = ["object", "attachment", "add", path, "--kind", "capture", "--label", "green", "--to", "LU,EE"];
     let alert =
         |label| ["alert", "send", "--title", "Intrusion", "--severity", "high", "--label", label, "--to", "LU,EE"];
 

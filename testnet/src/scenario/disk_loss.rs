@@ -166,7 +166,7 @@ impl<'a> DiskLossScenario<'a> {
 
     fn test_audience_keys_expire(&mut self, clock: &ShiftedClock) -> Result<()> {
         let keys_of_others =
-            |hub: Hub<'_>| run_json(hub, &["leave", "--dry-run"], 0).map(|plan| plan["audience_keys"].as_u64());
+            |hub: Hub<'_>| run_json(hub, &["hub", "leave", "--dry-run"], 0).map(|plan| plan["audience_keys"].as_u64());
         self.network.wait_until_synchronised()?;
         ensure!(keys_of_others(self.austria())? > Some(0), "Austria has no audience key of Luxembourg");
 
@@ -255,7 +255,7 @@ impl<'a> DiskLossScenario<'a> {
 
     fn restore_from_backup(&self) -> Result<()> {
         self.austria()
-            .run_cli(&["restore", path_to_str(&self.backup_path())?, "--consortium", &self.consortium], &[0])
+            .run_cli(&["hub", "restore", path_to_str(&self.backup_path())?, "--consortium", &self.consortium], &[0])
             .map(drop)
     }
 
@@ -273,7 +273,7 @@ impl<'a> DiskLossScenario<'a> {
             path_to_str(&welcome)?,
         ];
         // Pending: the private openings of the last minutes are in no backup.
-        self.austria().run_cli(&[&["recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)
+        self.austria().run_cli(&[&["hub", "recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)
     }
 
     fn start_austria_and_await_peers(&mut self) -> Result<()> {

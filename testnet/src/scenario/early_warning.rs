@@ -126,15 +126,19 @@ struct EarlyWarningScenario<'a> {
 
 impl EarlyWarningScenario<'_> {
     fn test_channels_and_publish_contact(&self) -> Result<()> {
-        for command in [&["config", "check"][..], &["notify", "test", "duty"], &["notify", "test", "chat"]] {
+        for command in [
+            &["hub", "config", "check"][..],
+            &["connector", "notify", "test", "duty"],
+            &["connector", "notify", "test", "chat"],
+        ] {
             self.network.hub(AUSTRIA).run_cli(command, &[0])?;
         }
         let file = self.directory.join("contacts.toml");
         let contact = "role = \"duty-officer\"\nname = \"Duty desk\"\nhours = \"24/7\"";
         std::fs::write(&file, format!("[[contact]]\n{contact}\nphones = [{PHONE:?}]\n"))?;
-        self.network.hub(LUXEMBOURG).run_cli(&["contacts", "state", &file.to_string_lossy()], &[0])?;
+        self.network.hub(LUXEMBOURG).run_cli(&["peer", "contacts", "state", &file.to_string_lossy()], &[0])?;
         poll_until_some("Estonia to have the contact", DEADLINE, || {
-            Ok(run_json(self.network.hub(ESTONIA), &["contacts"])?.to_string().contains(PHONE).then_some(()))
+            Ok(run_json(self.network.hub(ESTONIA), &["peer", "contacts"])?.to_string().contains(PHONE).then_some(()))
         })
     }
 

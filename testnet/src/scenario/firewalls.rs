@@ -88,7 +88,7 @@ fn configure_firewalled_hubs(topology: &Topology, proxy_port: u16, desk_port: u1
 fn test_carrier_delivers_queued_alert(network: &mut Network<'_>, roster: &Path, alert: &str) -> Result<()> {
     network.hub(CARRIER).import_roster(roster)?;
     network.wait_until_connected()?;
-    wait_for_command_output(network, AUSTRIA, "peers", 0, "connected through EE")?;
+    wait_for_command_output(network, AUSTRIA, "peer list", 0, "connected through EE")?;
     check_alert_reaches_only_recipient(network, alert)
 }
 
@@ -132,7 +132,7 @@ fn send_alert_and_check_queued(network: &mut Network<'_>) -> Result<String> {
         await_and_count_log_message(network.hub(AUSTRIA).site, "access denied (403)")? == 1,
         "the log repeats a cause"
     );
-    wait_for_command_output(network, AUSTRIA, "peers", 0, "access denied (403)")?;
+    wait_for_command_output(network, AUSTRIA, "peer list", 0, "access denied (403)")?;
     wait_for_command_output(network, AUSTRIA, "status", 0, "1 object queued for LU, which is not connected")?;
     Ok(alert)
 }
@@ -155,7 +155,7 @@ fn test_attachment_fetch_through_carrier(network: &mut Network<'_>, directory: &
     wait_for_manifest(network, LUXEMBOURG, &id)?;
 
     let copy = directory.join("copy.bin");
-    run_program(network.hub(LUXEMBOURG).command(&["attachment", "get", &id, "--out"]).arg(&copy), &[0])?;
+    run_program(network.hub(LUXEMBOURG).command(&["object", "attachment", "get", &id, "--out"]).arg(&copy), &[0])?;
     capture.verify_and_delete_copy(&copy)
 }
 

@@ -228,7 +228,7 @@ fn export_and_verify_evidence(
     for n in honest_hub_indices(network) {
         let hub = network.hub(n);
         let files = hub.site.directory.join("evidence");
-        run_program(hub.command(&["evidence", "--write"]).arg(&files), &[0])?;
+        run_program(hub.command(&["audit", "evidence", "--out"]).arg(&files), &[0])?;
         let file = std::fs::read_dir(&files)?.next().context("no file was written")??;
 
         let mut audit = programs.command("cresset-audit");

@@ -98,7 +98,7 @@ fn test_verification(network: &mut Network<'_>) -> Result<()> {
     wait_for_command_output(network, AUSTRIA, "status", 0, "no good backup")?;
 
     // This gives the journal an entry.
-    hub.run_text(&["benign", "add", "benign.example", "--reason", "ours"])?;
+    hub.run_text(&["blocklist", "benign", "add", "benign.example", "--reason", "ours"])?;
     let backup = run_backup_command(&hub, &[], 0)?;
     ensure!(backup["new_bytes"].as_u64() <= backup["bytes"].as_u64(), "more is new than there is: {backup}");
     wait_for_flag(network, "cresset_backup_overdue", false)?;
@@ -164,7 +164,7 @@ fn test_damaged_database(hub: &Hub<'_>) -> Result<()> {
 
 fn run_backup_command(hub: &Hub<'_>, options: &[&str], code: i32) -> Result<Value> {
     let directory = hub.site.directory.join("backups").display().to_string();
-    let mut arguments = vec!["--json", "backup", directory.as_str()];
+    let mut arguments = vec!["--json", "hub", "backup", directory.as_str()];
     arguments.extend_from_slice(options);
     Ok(serde_json::from_slice(&hub.run_cli(&arguments, &[code])?.stdout)?)
 }

@@ -118,11 +118,17 @@ fn check_history_delivery_and_withdrawal(
 
 fn test_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<'_>) -> Result<()> {
     let waiting = "1 with TLP:AMBER waiting for `cresset sharing history approve demo`";
-    wait_for_command_output(&mut consortium.network, AT, "history", 0, waiting)?;
-    wait_for_command_output(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
-    consortium.hub(AT).run_text(&["history"])?.lines().for_each(|line| story.print_text(line));
+    wait_for_command_output(&mut consortium.network, AT, "sharing history", 0, waiting)?;
+    wait_for_command_output(
+        &mut consortium.network,
+        AT,
+        "sharing history",
+        0,
+        &format!("{} released", GROUP_EVENTS + 1),
+    )?;
+    consortium.hub(AT).run_text(&["sharing", "history"])?.lines().for_each(|line| story.print_text(line));
 
-    consortium.hub(AT).run_cli(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
+    consortium.hub(AT).run_cli(&["sharing", "history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
     check_received_history(consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
 }
 
@@ -171,7 +177,7 @@ fn test_restriction_after_restore(consortium: &mut Consortium<'_>, backup: &Path
     // Like any holder, Portugal gets the withdrawal and an empty version.
     let value = event["Event"]["Attribute"][0]["value"].as_str().context("the event has no value")?;
     consortium.network.wait_for(PT, "the withdrawal", DEADLINE, |hub| {
-        let withdrawals: Value = hub.run_json(&["withdrawals", &uuid])?;
+        let withdrawals: Value = hub.run_json(&["object", "withdrawals", &uuid])?;
         let is_withdrawn = withdrawals["received"][0]["class"] == "source-protection";
         Ok((is_withdrawn && hub.count_search_hits(value)? == 0).then_some(()))
     })
@@ -185,7 +191,7 @@ fn restore_origin(consortium: &mut Consortium<'_>, backup: &Path) -> Result<()> 
     origin.restore_backup(backup)?;
     consortium.network.start_stopped_hub(AT)?;
     consortium.network.wait_for(AT, "the end of its history", DEADLINE, |hub| {
-        let progress: Value = hub.run_json(&["history"])?;
+        let progress: Value = hub.run_json(&["sharing", "history"])?;
         Ok((progress["running"].as_bool() == Some(false)).then_some(()))
     })
 }
@@ -217,7 +223,7 @@ fn publish_samples_and_withdraw_one(hub: Hub<'_>, directory: &Path) -> Result<()
 /// Waits until a hub has exactly `count` objects from Austria, and checks which of the special events are among them.
 fn check_received_history(consortium: &mut Consortium<'_>, hub: usize, count: u64, special: &[&str]) -> Result<()> {
     consortium.network.wait_for(hub, "its history", DEADLINE, |hub| {
-        let progress: Value = hub.run_json(&["history"])?;
+        let progress: Value = hub.run_json(&["sharing", "history"])?;
         ensure!(progress["incoming"][0]["received"] == count, "its progress is {progress}");
         Ok(Some(()))
     })?;

@@ -135,10 +135,10 @@ fn sync_between_misp_servers(
 ) -> Result<Vec<u8>> {
     servers.all[0].publish(serde_json::from_str(&event.build_document(attributes))?)?;
     let began = Instant::now();
-    network.hub(0).run_cli(&["misp", "pull", "national"], &[0])?;
+    network.hub(0).run_cli(&["connector", "misp", "pull", "national"], &[0])?;
     let published = began.elapsed().as_secs_f64();
     wait_for_events(network, HUBS - 1, 1)?;
-    network.hub(HUBS - 1).run_cli(&["misp", "push", "national"], &[0])?;
+    network.hub(HUBS - 1).run_cli(&["connector", "misp", "push", "national"], &[0])?;
 
     story.print_text(&format!(
         "Published after {published:.1} s, on the far server after {:.1} s.",

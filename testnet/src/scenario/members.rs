@@ -109,7 +109,7 @@ struct Contact {
 
 /// The contact names that a hub knows, by country.
 fn list_contact_names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
-    let answer = hub.run_cli(&["--json", "contacts"], &[0])?;
+    let answer = hub.run_cli(&["--json", "peer", "contacts"], &[0])?;
     let contacts: Contacts =
         serde_json::from_slice(&answer.stdout).context("unexpected output of `cresset peer contacts`")?;
     let names_with_country =
@@ -135,7 +135,7 @@ impl MembersScenario<'_, '_> {
         );
         std::fs::write(&file, text)?;
         let hub = self.network.hub(n);
-        run_program(hub.command(&["contacts", "state"]).arg(&file), &[0]).map(drop)
+        run_program(hub.command(&["peer", "contacts", "state"]).arg(&file), &[0]).map(drop)
     }
 
     /// Waits until these hubs know exactly these people.
@@ -169,7 +169,7 @@ impl MembersScenario<'_, '_> {
         self.wait_for_contacts(&[0, 1, 2], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
         self.network.start_stopped_hub(3)?;
         self.wait_for_contacts(&[3], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
-        self.network.hub(1).run_cli(&["contacts", "erase"], &[0])?;
+        self.network.hub(1).run_cli(&["peer", "contacts", "erase"], &[0])?;
         self.wait_for_contacts(&[0, 1, 2, 3], &[(0, 3), (2, 1), (3, 1)])?;
         story.print_text(
             "The offline hub received only the newest contacts. One hub erased its contacts, and no hub has them any more.",
@@ -230,8 +230,8 @@ impl MembersScenario<'_, '_> {
     fn test_only_coordinator_gets_contacts(&self) -> Result<()> {
         let copy = self.topology.root.join("contacts.copy");
         let hub = self.network.hub(2);
-        run_program(hub.command(&["contacts", "copy", "--to", "office", "-o"]).arg(&copy), &[0])?;
-        let refused = run_program(hub.command(&["contacts", "copy", "--to", "court", "-o"]).arg(&copy), &[1])?;
+        run_program(hub.command(&["peer", "contacts", "copy", "--to", "office", "-o"]).arg(&copy), &[0])?;
+        let refused = run_program(hub.command(&["peer", "contacts", "copy", "--to", "court", "-o"]).arg(&copy), &[1])?;
         let refusal = String::from_utf8_lossy(&refused.stderr);
         ensure!(refusal.contains("may not read contacts"), "another refusal: {refusal}");
 
@@ -348,7 +348,10 @@ impl MembersScenario<'_, '_> {
     fn decrypt_backup_from_peer_bundle(&self) -> Result<PathBuf> {
         let peer_bundle = self.topology.root.join("kept");
         let opened_bundle = self.topology.root.join("opened");
-        run_program(self.network.hub(1).command(&["--json", "export", "--since", "1h"]).arg(&peer_bundle), &[0])?;
+        run_program(
+            self.network.hub(1).command(&["--json", "audit", "export", "--since", "1h"]).arg(&peer_bundle),
+            &[0],
+        )?;
 
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);

@@ -64,7 +64,7 @@ fn test_sync_through_hubs_only(story: &StepReporter, network: &Network<'_>, serv
     story.run_step("One event crosses from MISP to MISP through the hubs alone", || {
         let (uuid, event) = build_event("AT", "first");
         servers.all[0].publish(event)?;
-        network.hub(0).run_cli(&["misp", "test", "national"], &[0])?;
+        network.hub(0).run_cli(&["connector", "misp", "test", "national"], &[0])?;
         servers.all.iter().try_for_each(|misp| wait_for_event(misp, &uuid))
     })?;
     story.run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || {

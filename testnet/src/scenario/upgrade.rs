@@ -160,7 +160,7 @@ fn fetch_and_verify_attachment(
         network.wait_until_synchronised()?;
         release_if_held(network.hub(n), id)?;
         wait_for_manifest(network, n, id)?;
-        run_program(network.hub(n).command(&["attachment", "get", id, "--out"]).arg(&copy), &[0])?;
+        run_program(network.hub(n).command(&["object", "attachment", "get", id, "--out"]).arg(&copy), &[0])?;
         original.verify_and_delete_copy(&copy)?;
     }
     Ok(())
@@ -184,7 +184,7 @@ fn release_if_held(hub: Hub<'_>, uuid: &str) -> Result<()> {
     let queue: Value = hub.run_json(&["review", "list"])?;
     let cases = queue["cases"].as_array().into_iter().flatten();
     for case in cases.filter(|case| case["uuid"] == uuid && case["reason"] == "format") {
-        hub.run_cli(&["review", "release", &case["id"].to_string(), "--reason", "upgraded"], &[0])?;
+        hub.run_cli(&["review", "approve", &case["id"].to_string(), "--reason", "upgraded"], &[0])?;
     }
     Ok(())
 }

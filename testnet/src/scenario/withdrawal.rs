@@ -109,7 +109,7 @@ impl WithdrawalScenario<'_> {
 
         self.network
             .hub(AWAY)
-            .run_cli(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])?;
+            .run_cli(&["object", "legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])?;
         Ok(())
     }
 
@@ -167,7 +167,7 @@ impl WithdrawalScenario<'_> {
         self.check_canary_is_gone(AWAY)?;
         self.network
             .hub(AWAY)
-            .run_cli(&["withdrawals", "confirm", "--from", &self.network.hub(OWNER).site.country], &[0])?;
+            .run_cli(&["object", "withdrawals", "confirm", "--from", &self.network.hub(OWNER).site.country], &[0])?;
         wait_for_withdrawal_receipts(
             &mut self.network,
             OWNER,
@@ -194,7 +194,10 @@ impl WithdrawalScenario<'_> {
         self.network.wait_until_synchronised()?;
         self.network.stop_hub(n)?;
         disk::remove_directory(&hub.site.data_directory())?;
-        hub.run_cli(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
+        hub.run_cli(
+            &["hub", "restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium],
+            &[0],
+        )?;
 
         // The event must stay hidden even before `recover` has run.
         self.network.start_stopped_hub(n)?;
@@ -213,7 +216,7 @@ impl WithdrawalScenario<'_> {
         let hub = self.network.hub(n);
         if n == OWNER {
             // The owner has erased its copy again because of the ERASE leaves in its log.
-            hub.run_cli(&["legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
+            hub.run_cli(&["object", "legal-hold", "add", &self.uuid, "--ground", "too late"], &[NOT_FOUND])?;
         } else {
             destroy_copy_once_withdrawn(&mut self.network, n, &self.uuid)?;
         }
@@ -278,7 +281,7 @@ impl WithdrawalScenario<'_> {
         let hub = self.network.hub(n);
         let mut found = Vec::new();
         let show = ["show", &self.uuid, "-v"];
-        for command in [&["list"][..], &show, &["review", "list"], &["withdrawals"], &["orders"]] {
+        for command in [&["list"][..], &show, &["review", "list"], &["object", "withdrawals"], &["audit", "orders"]] {
             if has_canary(&hub.run_cli(command, &[0, NOT_FOUND])?.stdout) {
                 found.push(command.join(" "));
             }
@@ -296,7 +299,7 @@ impl WithdrawalScenario<'_> {
     /// Calls each reading route in the OpenAPI description of hub `n`, and returns those that answer with the canary.
     fn find_canary_in_routes(&self, n: usize) -> Result<Vec<String>> {
         let hub = self.network.hub(n);
-        let description: Value = serde_json::from_slice(&hub.run_cli(&["openapi"], &[0])?.stdout)?;
+        let description: Value = serde_json::from_slice(&hub.run_cli(&["connector", "openapi"], &[0])?.stdout)?;
 
         let mut requests = Vec::new();
         for (path, methods) in description["paths"].as_object().context("no routes")? {

@@ -37,7 +37,7 @@ pub struct AttachmentQuery {
     #[arg(long, value_name = "UUID")]
     pub(crate) about: Option<String>,
     /// Continue at a cursor that an earlier call printed.
-    #[arg(long, value_name = "CURSOR")]
+    #[arg(long = "cursor", value_name = "CURSOR")]
     pub(crate) offset: Option<usize>,
     /// Maximum number of attachments to list [default: 100].
     #[arg(long, value_name = "NUMBER")]

@@ -22,7 +22,7 @@ pub enum BlocklistCommand {
     /// Show each source's value count and daily limit, and the objects awaiting a decision.
     Status,
     /// Add a source's waiting values to the block lists.
-    Accept {
+    Approve {
         /// The source and the reason.
         #[command(flatten)]
         about: GrowthSourceArguments,
@@ -56,8 +56,8 @@ pub struct GrowthSourceArguments {
 pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
     let (about, action) = match command {
         BlocklistCommand::Status => return output.print_success(&client.get(ROUTE)?, format_status),
-        BlocklistCommand::Accept { about, rejected: false } => (about, GrowthAction::Accept),
-        BlocklistCommand::Accept { about, rejected: true } => (about, GrowthAction::AcceptRejected),
+        BlocklistCommand::Approve { about, rejected: false } => (about, GrowthAction::Accept),
+        BlocklistCommand::Approve { about, rejected: true } => (about, GrowthAction::AcceptRejected),
         BlocklistCommand::Reject(about) => (about, GrowthAction::Reject),
         BlocklistCommand::Limit { about, values } => (about, GrowthAction::Limit(*values)),
     };

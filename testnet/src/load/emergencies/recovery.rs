@@ -48,7 +48,7 @@ fn back_up_and_lose_disk(pool: &mut Pool<'_>) -> Result<()> {
 }
 
 fn time_restore(hub: Hub<'_>, consortium: &str) -> Result<Duration> {
-    let mut restore = hub.command(&["restore", "--consortium", consortium]);
+    let mut restore = hub.command(&["hub", "restore", "--consortium", consortium]);
     let began = Instant::now();
     run_expecting_exit_codes(restore.arg(hub.site.directory.join(BACKUP)), &[0])?;
     Ok(began.elapsed())

@@ -24,8 +24,8 @@ const OFFICERS: usize = 3;
 const TOKEN: i32 = 7;
 /// Exit code of `cresset-audit`: everything verifies, but other hubs have not confirmed the newest leaves yet.
 const SIGNED_ONLY: i32 = 10;
-const RECOVER: &str = "recover --recovery-key recovery.key";
-const NEW_TOKEN: &str = "recover --recovery-key recovery.key --new-token --request recovery.request";
+const RECOVER: &str = "hub recover --recovery-key recovery.key";
+const NEW_TOKEN: &str = "hub recover --recovery-key recovery.key --new-token --request recovery.request";
 const OTHER_TOKEN: &str = "the token is another one";
 const RECEIVED_LATER: &str = "received-after-the-backup";
 
@@ -120,7 +120,7 @@ impl<'a> DeadTokenDrill<'a> {
         token_loss::replace_token(hub)?;
         check_refused(hub, "run", TOKEN, "--new-token")?;
 
-        run_expecting(hub, "export offline.tar", &[0], "the hub is not running")?;
+        run_expecting(hub, "audit export offline.tar", &[0], "the hub is not running")?;
         self.check_audit(self.programs, &[self.path("offline.tar")])
     }
 
@@ -128,11 +128,16 @@ impl<'a> DeadTokenDrill<'a> {
         let hub = self.austria();
         self.lose_disk()?;
         check_refused(hub, NEW_TOKEN, 1, "restore` a backup first")?;
-        run_expecting(hub, &format!("restore without-escrow --consortium {}", self.consortium), &[0], "has no escrow")?;
+        run_expecting(
+            hub,
+            &format!("hub restore without-escrow --consortium {}", self.consortium),
+            &[0],
+            "has no escrow",
+        )?;
         check_refused(hub, NEW_TOKEN, 1, "has no escrow")?;
 
         self.lose_disk()?;
-        run_expecting(hub, &format!("restore backups --consortium {}", self.consortium), &[0], OTHER_TOKEN)?;
+        run_expecting(hub, &format!("hub restore backups --consortium {}", self.consortium), &[0], OTHER_TOKEN)?;
         check_refused(hub, RECOVER, TOKEN, OTHER_TOKEN)?;
         check_refused(hub, &NEW_TOKEN.replace("recovery.request", "recovery.key"), 1, "this is a recovery file")?;
         std::fs::copy(self.topology.hubs[OLD_PEER].directory.join("recovery.key"), self.path("foreign.key"))?;
@@ -188,7 +193,7 @@ impl<'a> DeadTokenDrill<'a> {
             Ok(hub.fetch_status()?.gate.contains("the log keys that begin at").then_some(()))
         })?;
         run_expecting(hub, "--json doctor", &[1], "the log keys that begin at")?;
-        run_expecting(hub, "next-generation --reason planned -o next.request", &[0], "/prov/2")?;
+        run_expecting(hub, "hub next-generation --reason planned -o next.request", &[0], "/prov/2")?;
 
         // Its leaf is discarded with the old log's queue.
         let withdraw = format!("withdraw {} --class personal-data --reason names", fixture::uuid_of("sent-first"));
@@ -211,14 +216,14 @@ impl<'a> DeadTokenDrill<'a> {
 
     fn replace_recovery_key_and_token(&mut self) -> Result<()> {
         let hub = self.austria();
-        let renew = "renew --keys recovery --recovery-key-out recovery.key -o renewal.request";
+        let renew = "hub renew --keys recovery --recovery-key-out recovery.key -o renewal.request";
         check_refused(hub, renew, 1, "has listed this recovery key before")?;
         std::fs::rename(self.path("recovery.key"), self.path("exposed.key"))?;
         let renew = renew.replace("--keys recovery", "--keys recovery,log");
         self.story.print_quoted(&run_expecting(hub, &renew, &[0], "take it offline")?);
 
         self.list_renewed_keys("168h")?;
-        run_expecting(hub, "enrol check-recovery-key recovery.key", &[0], "that the roster lists")?;
+        run_expecting(hub, "hub enrol check-recovery-key recovery.key", &[0], "that the roster lists")?;
         self.network.wait_for(AUSTRIA, "the escrow to follow", DEADLINE, |hub| {
             check_doctor_verdict(hub, "escrow", "ok").map(Some)
         })?;

@@ -46,7 +46,7 @@ impl HubStateSnapshot {
         adopt_policy(hub, directory)?;
         let contacts = directory.join("contacts.toml");
         std::fs::write(&contacts, CONTACTS)?;
-        hub.run_cli(&["contacts", "state", path_to_str(&contacts)?], &[0])?;
+        hub.run_cli(&["peer", "contacts", "state", path_to_str(&contacts)?], &[0])?;
         queue_unreleased_events(hub, directory)?;
 
         // An API account, and a draft that it owns.
@@ -67,7 +67,7 @@ impl HubStateSnapshot {
         for (before, now) in self.state.iter().zip(self.read_state(hub)?) {
             ensure!(*before == now, "before the loss: {before}\nnow: {now}");
         }
-        let waiting = run_json(hub, &["publish", "waiting"], 0)?;
+        let waiting = run_json(hub, &["review", "waiting"], 0)?;
         ensure!(waiting["holds"][0]["refused"].is_string(), "the publish on hold is lost or will go out: {waiting}");
         let status = run_json(hub, &["status"], 0)?;
         ensure!(status["unreadable_objects"] == 0 && status["unreadable_documents"] == 0, "status says {status}");
@@ -93,7 +93,7 @@ impl HubStateSnapshot {
         state.push(list);
 
         // Without `waiting`, which counts deliveries under way.
-        state.push(run_json(hub, &["contacts"], 0)?["hubs"].take());
+        state.push(run_json(hub, &["peer", "contacts"], 0)?["hubs"].take());
         state.push(run_json(hub, &["policy", "show"], 0)?);
         Ok(state)
     }

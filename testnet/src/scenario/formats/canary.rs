@@ -40,7 +40,7 @@ pub(super) fn check_canary_reaches_no_peer(
 /// Returns the requests whose response contains the canary, and the total number of requests.
 fn search_for_canary(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usize)> {
     let mut answers = Vec::new();
-    let others = ["list", "held", "review list", "log AT --limit 200", "search *.example"].map(str::to_owned);
+    let others = ["list", "review held", "review list", "log AT --limit 200", "search *.example"].map(str::to_owned);
     for command in uuids.iter().map(|uuid| format!("show {uuid}")).chain(others) {
         let arguments: Vec<&str> = std::iter::once("--json").chain(command.split(' ')).collect();
         let output = hub.run_cli(&arguments, &[0, NOT_FOUND])?;

@@ -99,7 +99,7 @@ fn enrol_and_measure_memory(network: &Network<'_>) -> Result<Memory> {
     std::fs::remove_file(hub.site.data_directory().join("roster/chain.cbor"))?;
 
     let log = hub.site.directory.join("enrol.log");
-    let mut command = hub.command(&["enrol", "finish"]);
+    let mut command = hub.command(&["hub", "enrol", "finish"]);
     let mut process = Daemon::start(command.arg(hub.site.directory.join("welcome.cbor")), &log)?;
 
     let mut memory = Memory::default();

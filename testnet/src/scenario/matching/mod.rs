@@ -273,7 +273,7 @@ impl MatchingScenario<'_> {
         matching::refresh_offer(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
 
         self.query_with_operator_decision(&value, "approve")?.check_outcome("match", "EE match")?;
-        self.query_with_operator_decision(&value, "refuse")?.check_outcome("unknown", "EE refused declined")?;
+        self.query_with_operator_decision(&value, "reject")?.check_outcome("unknown", "EE refused declined")?;
         Ok(())
     }
 

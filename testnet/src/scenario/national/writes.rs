@@ -73,7 +73,7 @@ fn test_contribution_workflow(
     let plan = |does: &str, event: Value| json!({ "does": does, "key": constituent.key, "event": event });
     let WriteScriptOutput { event } = client.run_script(WRITES, plan("contributes", Value::Null))?;
 
-    let output = client.hub.run_cli(&["--json", "contribution", "list"], &[0])?;
+    let output = client.hub.run_cli(&["--json", "review", "contribution", "list"], &[0])?;
     let waiting: ContributionListOutput = serde_json::from_slice(&output.stdout).context("no list of contributions")?;
     let [contribution] = waiting.contributions.as_slice() else { anyhow::bail!("{waiting:?} instead of one") };
     ensure!(
@@ -81,7 +81,7 @@ fn test_contribution_workflow(
         "{contribution:?}"
     );
 
-    client.hub.run_cli(&["contribution", "publish", &contribution.id.to_string()], &[0])?;
+    client.hub.run_cli(&["review", "contribution", "approve", &contribution.id.to_string()], &[0])?;
     poll_until_some("the contribution to arrive", ARRIVAL_DEADLINE, || Ok(elsewhere.fetch_object(&event)?.map(drop)))?;
     client.run_script::<WriteScriptOutput>(WRITES, plan("hears", json!(event))).map(drop)
 }

@@ -94,19 +94,22 @@ pub(super) fn build_non_isolating_restriction_cases() -> Vec<RestrictionCase> {
 pub(super) fn build_hub_isolating_restriction_cases() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("peer block EE --reason test", Prints("status", "peer unblock EE")),
-        RestrictionCase::new("crl import issuing.crl", Prints("--json peers", "\"connected\"")),
-        RestrictionCase::new("release stop --reason test", Prints("status", "releases are stopped")),
+        RestrictionCase::new("roster crl import issuing.crl", Prints("--json peer list", "\"connected\"")),
+        RestrictionCase::new("sharing stop --reason test", Prints("status", "releases are stopped")),
         RestrictionCase::new(
-            "leave --confirm $ID --reason test --out departure",
-            Prints("leave --dry-run", "as requested by"),
+            "hub leave --confirm $ID --reason test --out departure",
+            Prints("hub leave --dry-run", "as requested by"),
         )
-        .with_setup_capturing_id("leave --dry-run", "/domain"),
+        .with_setup_capturing_id("hub leave --dry-run", "/domain"),
     ]
 }
 
 /// An officer's suspension, which the other hubs pass back.
 pub(super) fn suspension_cases() -> Vec<RestrictionCase> {
-    vec![RestrictionCase::new("roster import suspension", Prints("peers", "suspended")).expect_to_survive(Everything)]
+    vec![
+        RestrictionCase::new("roster import suspension", Prints("peer list", "suspended"))
+            .expect_to_survive(Everything),
+    ]
 }
 
 /// The cases of commands that withdraw, erase, hold or restrict objects.
@@ -146,13 +149,13 @@ fn local_object_cases() -> Vec<RestrictionCase> {
             .with_setup("LU publish received.json"),
         RestrictionCase::new("policy adopt national.cedar --reason test", Serves("public"))
             .with_published_sample("public"),
-        RestrictionCase::new("legal-hold add $ID --ground court", Prints("legal-hold list", "$ID"))
+        RestrictionCase::new("object legal-hold add $ID --ground court", Prints("object legal-hold list", "$ID"))
             .with_published_sample("untouched"),
-        RestrictionCase::new("legal-hold release $ID --reason test", Prints("legal-hold list", "$ID"))
+        RestrictionCase::new("object legal-hold remove $ID --reason test", Prints("object legal-hold list", "$ID"))
             .with_published_sample("released")
-            .with_setup("legal-hold add $ID --ground court"),
-        RestrictionCase::new("contacts erase", Prints("contacts", "Duty desk"))
-            .with_setup("contacts state contacts.toml")
+            .with_setup("object legal-hold add $ID --ground court"),
+        RestrictionCase::new("peer contacts erase", Prints("peer contacts", "Duty desk"))
+            .with_setup("peer contacts state contacts.toml")
             .expect_to_survive(Database),
         RestrictionCase::new("match refresh", Prints("--json match list", "$ID"))
             .with_setup_capturing_id("match refresh", "/id")
@@ -181,19 +184,34 @@ fn build_account_restriction_cases() -> Vec<RestrictionCase> {
 
 fn block_list_cases() -> Vec<RestrictionCase> {
     vec![
-        RestrictionCase::new("benign add resolver.example --reason test", Prints("benign list", "resolver.example")),
-        RestrictionCase::new("benign import warninglist.json --reason test", Prints("benign list", "Popular")),
-        RestrictionCase::new("benign remove hacked.example", Prints("benign list", "hacked.example"))
-            .with_setup("benign allow hacked.example --reason test"),
+        RestrictionCase::new(
+            "blocklist benign add resolver.example --reason test",
+            Prints("blocklist benign list", "resolver.example"),
+        ),
+        RestrictionCase::new(
+            "blocklist benign import warninglist.json --reason test",
+            Prints("blocklist benign list", "Popular"),
+        ),
+        RestrictionCase::new(
+            "blocklist benign remove hacked.example",
+            Prints("blocklist benign list", "hacked.example"),
+        )
+        .with_setup("blocklist benign allow hacked.example --reason test"),
         RestrictionCase::new("blocklist reject LU --reason test", Prints("--json blocklist status", "\"rejected\": 1"))
             .with_setup("blocklist limit LU 0 --reason test")
             .with_setup("LU publish growth.json"),
-        RestrictionCase::new("sites refuse EE --reason test", Prints("sites list", "refused")),
-        RestrictionCase::new("sites declare bank.example --reason test", Prints("sites list", "bank.example"))
-            .expect_to_survive(Everything),
-        RestrictionCase::new("sites retract closed.example --reason test", Prints("sites list", "closed.example"))
-            .with_setup("sites declare closed.example --reason test")
-            .expect_to_survive(Everything),
+        RestrictionCase::new("blocklist sites reject EE --reason test", Prints("blocklist sites list", "refused")),
+        RestrictionCase::new(
+            "blocklist sites add bank.example --reason test",
+            Prints("blocklist sites list", "bank.example"),
+        )
+        .expect_to_survive(Everything),
+        RestrictionCase::new(
+            "blocklist sites remove closed.example --reason test",
+            Prints("blocklist sites list", "closed.example"),
+        )
+        .with_setup("blocklist sites add closed.example --reason test")
+        .expect_to_survive(Everything),
         RestrictionCase::new("blocklist limit AT 77 --reason test", Prints("blocklist status", " 77 ")),
     ]
 }
@@ -205,15 +223,15 @@ fn block_list_cases() -> Vec<RestrictionCase> {
 fn build_operator_decision_cases() -> Vec<RestrictionCase> {
     vec![
         // Decline another hub's query about a value.
-        RestrictionCase::new("match refuse $ID", Prints("match list", "declined"))
+        RestrictionCase::new("match reject $ID", Prints("match list", "declined"))
             .with_setup_capturing_id("LU match ask 203.0.113.7 --to AT --wait 0s", "/id"),
         // Cancel a delayed publish. Only one that will still go out is listed with a time, which ends in `Z`.
-        RestrictionCase::new("publish undo $ID", Prints("publish waiting", "Z "))
+        RestrictionCase::new("publish undo $ID", Prints("review waiting", "Z "))
             .with_setup("publish undone.json --hold 1h")
-            .with_setup_capturing_id("publish waiting", "/holds/0/id")
+            .with_setup_capturing_id("review waiting", "/holds/0/id")
             .expect_to_survive(Everything),
         // A restore may undo the remaining decisions: nothing is served, and the operator is asked again.
-        RestrictionCase::new("review drop $ID --reason test", Prints("review list", "dropped"))
+        RestrictionCase::new("review reject $ID --reason test", Prints("review list", "dropped"))
             .with_setup("publish dropped.json")
             .with_setup_capturing_id("review list", "/cases/0/id")
             .allow_undo_by_restore(),
@@ -221,11 +239,14 @@ fn build_operator_decision_cases() -> Vec<RestrictionCase> {
             .with_setup("publish answered.json")
             .with_setup_capturing_id("review list", "/cases/1/id")
             .allow_undo_by_restore(),
-        RestrictionCase::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
-            .with_setup_capturing_id("contribution list", "/contributions/0/id")
-            .allow_undo_by_restore(),
+        RestrictionCase::new(
+            "review contribution reject $ID --reason test",
+            Prints("review contribution list", "submitted"),
+        )
+        .with_setup_capturing_id("review contribution list", "/contributions/0/id")
+        .allow_undo_by_restore(),
         // Confirm the destruction of a copy that another hub has withdrawn by legal order.
-        RestrictionCase::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
+        RestrictionCase::new("object withdrawals confirm $ID", Prints("object withdrawals $ID", "a person decides"))
             .with_setup_capturing_id("LU publish confirmed.json", "/objects/0/uuid")
             .with_setup("show $ID")
             .with_setup("LU withdraw $ID --class legal-order --reason test")

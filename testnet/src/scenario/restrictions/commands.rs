@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 
 use super::cases::RestrictionCase;
-use crate::command_list::list_commands;
-use crate::process::Programs;
+use crate::process::{Programs, run_expecting_exit_codes};
+use crate::release::parse_subcommands;
 
 pub(crate) const TABLES: &[&str] = &[
     include_str!("../../../../crates/app/control/commands.toml"),
@@ -43,9 +43,8 @@ pub(super) fn check_all_commands_are_classified<'c>(
     programs: &Programs,
     cases: impl Iterator<Item = &'c RestrictionCase>,
 ) -> Result<usize> {
-    let listed = list_commands(programs.command("cresset"))?;
-    let commands = listed.iter().filter(|command| !command.group);
-    let commands: BTreeSet<&str> = commands.map(|command| command.declared.as_str()).collect();
+    let listed = list_commands(programs, &[])?;
+    let commands: BTreeSet<&str> = listed.iter().map(String::as_str).collect();
 
     let tested = cases.filter_map(|case| find_command(&commands, &case.command)).collect();
     let tables = TABLES.iter().copied().map(toml::from_str).collect::<Result<Vec<CommandTable>, _>>()?;
@@ -55,6 +54,23 @@ pub(super) fn check_all_commands_are_classified<'c>(
     ensure!(unknown.is_empty(), "give each of {unknown:?} a case, or list it in commands.toml if it restricts nothing");
     ensure!(known == commands, "these commands no longer exist: {:?}", &known - &commands);
     Ok(commands.len())
+}
+
+/// The commands at and below `path` that do more than group others.
+fn list_commands(programs: &Programs, path: &[&str]) -> Result<Vec<String>> {
+    let output = run_expecting_exit_codes(programs.command("cresset").args(path).arg("--help"), &[0])?;
+    let help = String::from_utf8(output.stdout)?;
+
+    let needs_subcommand = help.lines().any(|line| line.starts_with("Usage:") && line.ends_with("<COMMAND>"));
+    let mut commands = Vec::new();
+    if !path.is_empty() && !needs_subcommand {
+        commands.push(path.join(" "));
+    }
+
+    for subcommand in parse_subcommands(&help) {
+        commands.extend(list_commands(programs, &[path, &[subcommand]].concat())?);
+    }
+    Ok(commands)
 }
 
 /// Finds the longest of `commands` with which a command line begins.

@@ -16,7 +16,6 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use self::cases::{DataLossExtent, Probe, RestrictionCase};
-use crate::command_list::{list_commands, to_shown_spelling};
 use crate::eventually::poll_until_some;
 use crate::hub::PENDING;
 use crate::misp::client::Client;
@@ -194,7 +193,7 @@ impl<'a> RestrictionsScenario<'a> {
         officers.suspend(0, &officers.topology.hubs[EE], &file)?;
         let applied = self.back_up_and_apply_cases(cases, "second")?;
         poll_until_some("LU to learn of it", DEADLINE, || {
-            Ok(self.run_command("LU peers")?.contains("suspended").then_some(()))
+            Ok(self.run_command("LU peer list")?.contains("suspended").then_some(()))
         })?;
 
         let warnings = self.simulate_loss_and_restore(DataLossExtent::Everything, "second")?;
@@ -224,7 +223,7 @@ impl<'a> RestrictionsScenario<'a> {
     ) -> Result<Vec<AppliedRestrictionCase<'c>>> {
         let ids = cases.iter().map(|case| self.run_setup_and_capture_id(case)).collect::<Result<Vec<_>>>()?;
         self.network.wait_until_synchronised()?;
-        self.run_command(&format!("backup {backup}"))?;
+        self.run_command(&format!("hub backup {backup}"))?;
         disk::copy_directory(&self.directory.join(backup), &self.directory.join(format!("{backup}-copy")))?;
 
         let mut applied = Vec::new();
@@ -260,7 +259,7 @@ impl<'a> RestrictionsScenario<'a> {
         delete_lost_data(&data, loss)?;
 
         let suffix = if loss == DataLossExtent::Everything { "-copy" } else { "" };
-        let output = self.run_command(&format!("restore {backup}{suffix} --consortium {consortium}"))?;
+        let output = self.run_command(&format!("hub restore {backup}{suffix} --consortium {consortium}"))?;
         ensure!(
             output.contains(WAIT_WARNING) == (loss == DataLossExtent::Everything),
             "wrong about the journal: {output}"
@@ -269,7 +268,7 @@ impl<'a> RestrictionsScenario<'a> {
     }
 
     fn recover_and_start_hub(&mut self, loss: DataLossExtent) -> Result<()> {
-        let output = self.run_command("recover --recovery-key at/recovery.key")?;
+        let output = self.run_command("hub recover --recovery-key at/recovery.key")?;
         for warning in [WAIT_WARNING, "the national policy"] {
             ensure!(
                 output.contains(warning) == (loss == DataLossExtent::Everything),
@@ -292,13 +291,12 @@ impl<'a> RestrictionsScenario<'a> {
         loss: DataLossExtent,
         warnings: &str,
     ) -> Result<()> {
-        let commands = list_commands(self.network.hub(AT).programs.command("cresset"))?;
         let mut undone = Vec::new();
         for AppliedRestrictionCase { case, id, expected } in applied {
             let is_right = if case.survives >= Some(loss) {
                 self.run_probe(&case.probe, id)? == *expected
             } else {
-                is_quoted_in_warnings(&to_shown_spelling(&commands, &case.command), warnings)
+                is_quoted_in_warnings(&case.command, warnings)
             };
             if !is_right {
                 undone.push((&case.command, &case.probe));
@@ -312,7 +310,7 @@ impl<'a> RestrictionsScenario<'a> {
         let output = self.run_command(&format!("withdraw {uuid} --class error --reason test"))?;
         let given = output.lines().find(|line| line.contains("given to")).context("no recipients are listed")?;
         ensure!(given.contains("LU") && given.contains("EE"), "a recipient is missing: {output}");
-        let receipts = self.run_command(&format!("withdrawals {uuid}"))?;
+        let receipts = self.run_command(&format!("object withdrawals {uuid}"))?;
         ensure!(receipts.matches(" recipient ").count() == 2, "a recipient has another role: {receipts}");
         Ok(())
     }

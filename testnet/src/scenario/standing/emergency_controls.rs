@@ -51,9 +51,9 @@ fn test_peer_block(topology: &Topology, network: &mut Network<'_>, country: &str
     network.wait_for(BLOCKED, "the event that it missed", DEADLINE, |hub| hub.fetch_object(&missed)).map(drop)
 }
 
-/// Checks that `release stop` refuses a publish before and after a restart, until it is lifted.
+/// Checks that `sharing stop` refuses a publish before and after a restart, until it is lifted.
 fn test_emergency_stop(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
-    network.hub(HERE).run_cli(&["release", "stop", "--reason", "wrong marking"], &[0])?;
+    network.hub(HERE).run_cli(&["sharing", "stop", "--reason", "wrong marking"], &[0])?;
     let (_, third) = fixture::write_small(&topology.root, "event-while-stopped")?;
     for _ in 0..2 {
         let refused = capture_output(network.hub(HERE).command(&["publish"]).arg(&third))?;
@@ -63,14 +63,14 @@ fn test_emergency_stop(topology: &Topology, network: &mut Network<'_>) -> Result
         network.start_stopped_hub(HERE)?;
     }
 
-    network.hub(HERE).run_cli(&["release", "start", "--reason", "marking corrected"], &[0])?;
+    network.hub(HERE).run_cli(&["sharing", "start", "--reason", "marking corrected"], &[0])?;
     network.hub(HERE).publish(&third, &[])?;
     Ok(())
 }
 
 /// Checks that `orders` lists the operators' reasons, and that `impact` lists only what `country` was given.
 fn check_orders_and_impact_commands(network: &mut Network<'_>, country: &str) -> Result<()> {
-    let orders = network.hub(HERE).run_cli(&["orders"], &[0])?;
+    let orders = network.hub(HERE).run_cli(&["audit", "orders"], &[0])?;
     let orders = String::from_utf8_lossy(&orders.stdout).into_owned();
     ensure!(
         ["odd requests", "they answered", "wrong marking", "marking corrected"]
@@ -81,13 +81,13 @@ fn check_orders_and_impact_commands(network: &mut Network<'_>, country: &str) ->
 
     // The last event is in the log once the gate has opened after the restart.
     network.wait_for(HERE, "the three events, each once, in `impact`", DEADLINE, |hub| {
-        let impact = hub.run_cli(&["--json", "impact", country, "--since", "2026-01-01"], &[0])?;
+        let impact = hub.run_cli(&["--json", "peer", "impact", country, "--since", "2026-01-01"], &[0])?;
         let impact: serde_json::Value = serde_json::from_slice(&impact.stdout)?;
         let releases = impact["releases"].as_array().context("`impact` names no releases")?.len();
         ensure!(releases == 3, "it names {releases}");
 
         // An intruder who comes later can still read them all.
-        let later = hub.run_cli(&["--json", "impact", country, "--since", "2099-01-01"], &[0])?;
+        let later = hub.run_cli(&["--json", "peer", "impact", country, "--since", "2099-01-01"], &[0])?;
         let later: serde_json::Value = serde_json::from_slice(&later.stdout)?;
         ensure!(
             later["held"] == impact["classes"] && later["held_releases"] == impact["releases"],

@@ -191,7 +191,7 @@ impl<'a> Consortium<'a> {
     fn finish_enrolment_by_file(&self, n: usize) -> Result<()> {
         let hub = self.network.hub(n);
         let packet = self.work.deliver_file(&self.issuing.packet_path(), &hub.site.directory)?;
-        self.work.run_as_operator(hub, &format!("enrol finish {packet}"))?;
+        self.work.run_as_operator(hub, &format!("hub enrol finish {packet}"))?;
         Ok(())
     }
 
@@ -206,7 +206,8 @@ impl<'a> Consortium<'a> {
         self.await_roster_at_issuing_service()?;
 
         let hub = self.network.hub(n);
-        let report = self.work.run_as_operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
+        let report =
+            self.work.run_as_operator(hub, &format!("hub enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
         self.network.start_stopped_hub(n)?;
         self.network.wait_until_connected()?;
         self.check_and_print_task_effort("Join", 5, 1)?;
@@ -227,10 +228,10 @@ impl<'a> Consortium<'a> {
     fn check_recovery_key(&self, n: usize, report: Vec<u8>) -> Result<()> {
         let hub = self.network.hub(n);
         let [own, foreign] = [n, AUSTRIA].map(|owner| self.topology.hubs[owner].directory.join("recovery.key"));
-        let checked: Value = hub.run_json(&["enrol", "check-recovery-key", &own.to_string_lossy()])?;
+        let checked: Value = hub.run_json(&["hub", "enrol", "check-recovery-key", &own.to_string_lossy()])?;
         let fingerprint = checked["fingerprint"].as_str().context("the recovery key has no fingerprint")?;
         ensure!(String::from_utf8(report)?.contains(fingerprint), "`enrol finish` does not name the recovery key");
-        hub.run_cli(&["enrol", "check-recovery-key", &foreign.to_string_lossy()], &[9]).map(drop)
+        hub.run_cli(&["hub", "enrol", "check-recovery-key", &foreign.to_string_lossy()], &[9]).map(drop)
     }
 
     /// Changes every key of these hubs in one roster version.
@@ -241,7 +242,7 @@ impl<'a> Consortium<'a> {
                 this.work.run_as_operator(this.network.hub(n), &renew)?;
             }
             this.network.wait_for(AUSTRIA, "the requests to reach the officers' hub", DEADLINE, |hub| {
-                let proposals: Value = hub.run_json(&["proposals"])?;
+                let proposals: Value = hub.run_json(&["roster", "proposals"])?;
                 Ok((proposals["waiting"].to_string().matches("New keys of").count() >= hubs.len()).then_some(()))
             })?;
             this.sign_pending_changes()
@@ -390,7 +391,7 @@ impl<'a> Consortium<'a> {
         }
 
         let line = format!(
-            "enrol request --consortium {} --country {country} --domain {} --endpoint 127.0.0.1:{}@{NETWORK} --evidence {act} \
+            "hub enrol request --consortium {} --country {country} --domain {} --endpoint 127.0.0.1:{}@{NETWORK} --evidence {act} \
              --so-pin-file so.pin --recovery-key-out recovery.key -o {country}.request",
             self.id, site.domain, site.port
         );
@@ -399,7 +400,10 @@ impl<'a> Consortium<'a> {
     }
 
     fn format_renew_command(&self) -> String {
-        format!("renew --keys log,encryption,tls,authentication --recovery-out recovery-{}.key", self.roster_version)
+        format!(
+            "hub renew --keys log,encryption,tls,authentication --recovery-out recovery-{}.key",
+            self.roster_version
+        )
     }
 
     fn create_account_and_connect_officer(&self, officer: &Person, account: &str) -> Result<()> {

@@ -67,7 +67,7 @@ impl Event {
     /// The layers that a hub shows its operator. Searches must agree.
     fn find_layers_at_hub(&self, hub: Hub<'_>) -> Result<String> {
         let mut answers = Vec::new();
-        for command in [&["show", &self.uuid][..], &["list"], &["held"], &["review", "list"]] {
+        for command in [&["show", &self.uuid][..], &["list"], &["review", "held"], &["review", "list"]] {
             answers.extend(hub.run_cli(&[&["--json"], command].concat(), &[0, NOT_FOUND])?.stdout);
         }
         let shown = self.find_layers_in_text(&String::from_utf8_lossy(&answers));

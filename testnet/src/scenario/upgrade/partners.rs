@@ -135,5 +135,5 @@ fn test_match_leaves_old_hubs_unchanged(west: &mut Consortium<'_>, countries: &[
 
 /// How many objects a hub has, and what it holds back; every release answers this.
 fn fetch_count_and_held_objects(hub: Hub<'_>) -> Result<(u64, Value)> {
-    Ok((hub.fetch_status()?.objects, hub.run_json(&["held"])?))
+    Ok((hub.fetch_status()?.objects, hub.run_json(&["review", "held"])?))
 }

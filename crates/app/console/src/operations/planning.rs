@@ -1,4 +1,4 @@
-//! Making, approving and executing the console's plans, as `cresset publish --plan-out`, `plan approve` and `publish --plan` do.
+//! Making, approving and executing the console's plans, as `cresset publish --plan-out`, `review plan approve` and `publish --plan` do.
 
 use std::sync::Arc;
 

@@ -25,7 +25,7 @@ pub enum ContributionCommand {
         out: Option<PathBuf>,
     },
     /// Approve a contribution and publish it, under the same rules as `cresset publish`.
-    Publish {
+    Approve {
         /// Its number in `cresset review contribution list`.
         id: u64,
         /// Sharing groups by name or id, comma-separated.
@@ -39,7 +39,7 @@ pub enum ContributionCommand {
         dry_run: bool,
     },
     /// Reject a contribution. The author of a MISP event sees the reason; any other document is deleted.
-    Refuse {
+    Reject {
         /// Its number in `cresset review contribution list`.
         id: u64,
         /// Reason; shown to the author.
@@ -63,13 +63,13 @@ pub fn run_contribution_command(
             }
             output.print_success(&answer, text::render_contribution)
         }
-        ContributionCommand::Publish { id, group, to, dry_run } => {
+        ContributionCommand::Approve { id, group, to, dry_run } => {
             let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
             let answer: PublishResponse = client.post("/v1/contributions/publish", &request)?;
             output.print(&answer, |answer| publish::PublishText::new(output).format_response(answer));
             Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
         }
-        ContributionCommand::Refuse { id, reason } => {
+        ContributionCommand::Reject { id, reason } => {
             let request = RefuseContribution { id: *id, reason: reason.clone() };
             output.print_success(&client.post("/v1/contributions/refuse", &request)?, text::render_refusal)
         }

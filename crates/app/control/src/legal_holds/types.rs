@@ -16,6 +16,7 @@ pub enum LegalHoldRequest {
         ground: String,
     },
     /// End a hold. If the object is due for destruction, it is destroyed.
+    #[command(name = "remove")]
     Release {
         /// UUID of the object.
         #[arg(id = "uuid", value_name = "UUID")]

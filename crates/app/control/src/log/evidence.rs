@@ -13,14 +13,14 @@ use super::types::{EvidenceItem, EvidenceResponse};
 #[derive(Debug, Args)]
 pub struct EvidenceArguments {
     /// Write the proofs to this directory, for `cresset-audit evidence verify`.
-    #[arg(long, value_name = "DIRECTORY")]
-    pub(crate) write: Option<PathBuf>,
+    #[arg(long, short, value_name = "DIRECTORY")]
+    pub(crate) out: Option<PathBuf>,
 }
 
 pub fn show_and_save_evidence(client: &ControlClient, arguments: &EvidenceArguments, output: Output) -> CommandResult {
     let answer: EvidenceResponse = client.get("/v1/evidence")?;
     output.print(&answer, text::render_evidence);
-    if let Some(directory) = &arguments.write {
+    if let Some(directory) = &arguments.out {
         std::fs::create_dir_all(directory).map_err(|source| CommandError::file_error(directory, source))?;
         for item in &answer.evidence {
             let path = directory.join(build_evidence_file_name(item));

@@ -23,7 +23,7 @@ pub struct ShowArguments {
     #[arg(long, value_name = "FILE")]
     pub(crate) proof: Option<PathBuf>,
     /// Also save its content as stored here: the rule file, the file shared unchanged, or the JSON document.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
     /// Convert it to a STIX bundle or a MISP event, and report what is lost. Without `--out` the result goes to standard output.
     #[arg(long = "as", value_name = "FORMAT", value_parser = ["stix", "misp"])]

@@ -81,8 +81,6 @@ pub struct PublishArguments {
 
 #[derive(Debug, Subcommand)]
 pub enum PublishCommand {
-    /// List publishes that are on hold or were not sent.
-    Waiting,
     /// Cancel a publish that is on hold.
     Undo(CancelPublishRequest),
     /// Confirm the withdrawals that are pending because one publish restricted many stored STIX files.

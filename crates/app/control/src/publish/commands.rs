@@ -1,4 +1,4 @@
-//! `cresset publish`.
+//! `cresset publish` and `cresset review waiting`.
 
 use std::ops::Range;
 use std::path::Path;
@@ -26,7 +26,6 @@ const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timesta
 
 pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments, output: Output) -> CommandResult {
     match &arguments.command {
-        Some(PublishCommand::Waiting) => output.print_success(&client.get("/v1/holds")?, text::render_holds),
         Some(PublishCommand::Undo(request)) => {
             output.print_success(&client.post("/v1/holds/undo", request)?, text::render_cancellation)
         }
@@ -40,6 +39,10 @@ pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments,
         }
         None => publish_files(client, arguments, output),
     }
+}
+
+pub fn list_waiting_publishes(client: &ControlClient, output: Output) -> CommandResult {
+    output.print_success(&client.get("/v1/holds")?, text::render_holds)
 }
 
 /// The combined responses to all requests of one command.

@@ -69,6 +69,7 @@ pub struct CaseUnit {
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ReviewDecisionRequest {
     /// Accept another hub's object unchanged.
+    #[command(name = "approve")]
     Release {
         /// Its number in `cresset review list`.
         id: u64,
@@ -77,6 +78,7 @@ pub enum ReviewDecisionRequest {
         reason: String,
     },
     /// Erase another hub's object, or leave your own held content unsent.
+    #[command(name = "reject")]
     Drop {
         /// Its number in `cresset review list`.
         id: u64,

@@ -13,13 +13,13 @@ const ROUTE: &str = "/v1/sites";
 #[derive(Debug, Subcommand)]
 pub enum SitesCommand {
     /// Ask all hubs to keep sites of your country out of their block lists. The sites are sent as TLP:CLEAR.
-    Declare(OwnSitesArguments),
+    Add(OwnSitesArguments),
     /// Remove sites from this hub's declaration.
-    Retract(OwnSitesArguments),
+    Remove(OwnSitesArguments),
     /// Ignore sites that another hub declares, now and later.
-    Refuse(PeerSitesArguments),
+    Reject(PeerSitesArguments),
     /// Undo `cresset blocklist sites reject`.
-    Accept(PeerSitesArguments),
+    Approve(PeerSitesArguments),
     /// Show who has declared which sites, and what is refused here.
     List {
         /// Only this hub, by country or domain.
@@ -51,10 +51,10 @@ pub struct PeerSitesArguments {
 
 pub fn run_sites_command(client: &ControlClient, command: &SitesCommand, output: Output) -> CommandResult {
     let (action, hub, sites, reason) = match command {
-        SitesCommand::Declare(own) => (SitesAction::Declare, None, &own.sites, &own.reason),
-        SitesCommand::Retract(own) => (SitesAction::Retract, None, &own.sites, &own.reason),
-        SitesCommand::Refuse(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
-        SitesCommand::Accept(peer) => (SitesAction::Accept, Some(&peer.hub), &peer.sites, &peer.reason),
+        SitesCommand::Add(own) => (SitesAction::Declare, None, &own.sites, &own.reason),
+        SitesCommand::Remove(own) => (SitesAction::Retract, None, &own.sites, &own.reason),
+        SitesCommand::Reject(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
+        SitesCommand::Approve(peer) => (SitesAction::Accept, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::List { hub } => {
             return output.print_success(
                 &client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("hub", hub.as_ref()))?,

@@ -1,4 +1,4 @@
-//! Judges deadlines, connections, clocks and deliveries, for `status`, `peers`, `doctor`, the service log and the console.
+//! Judges deadlines, connections, clocks and deliveries, for `status`, `peer list`, `doctor`, the service log and the console.
 
 use cresset_api::output::pluralise_count;
 use cresset_cli::deadlines::{Deadline, DeadlineLevel};

@@ -37,7 +37,7 @@ pub enum AttachmentCommand {
     /// Fetch the content from its origin if necessary, and save it. Repeat the command to resume it.
     Get(get::GetArguments),
     /// Delete this hub's copy of another hub's content, or your own unfinished upload.
-    Drop {
+    Remove {
         /// UUID of the attachment or upload.
         #[arg(value_name = "UUID")]
         id: String,
@@ -57,7 +57,7 @@ pub fn run_attachment_command(client: &ControlClient, command: &AttachmentComman
             output.print_success(&client.get_with_query("/v1/attachments", query)?, format_list)
         }
         AttachmentCommand::Get(arguments) => get::run_get_command(client, arguments, output),
-        AttachmentCommand::Drop { id } => {
+        AttachmentCommand::Remove { id } => {
             output.print_success(&drop_copy_or_cancel_upload(client, &percent_encode(id))?, format_drop_response)
         }
     }

@@ -67,7 +67,7 @@ pub enum MatchCommand {
         id: String,
     },
     /// Refuse another hub's query that waits for approval.
-    Refuse {
+    Reject {
         /// The id of the query.
         id: String,
     },
@@ -136,7 +136,7 @@ fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output
         MatchCommand::Approve { id } => {
             output.print_success(&client.post(&path(id, "/approve"), &())?, text::format_decision)
         }
-        MatchCommand::Refuse { id } => {
+        MatchCommand::Reject { id } => {
             output.print_success(&client.post(&path(id, "/refuse"), &())?, text::format_decision)
         }
 

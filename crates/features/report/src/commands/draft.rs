@@ -26,7 +26,7 @@ pub(super) enum DraftCommand {
         position: Option<usize>,
     },
     /// Leave an entry out of the report.
-    Drop(EntryArguments),
+    Remove(EntryArguments),
     /// Comment on an entry.
     Comment {
         #[command(flatten)]
@@ -88,7 +88,7 @@ impl DraftCommand {
     fn scope(&self) -> &ReportScope {
         match self {
             Self::Draft(scope) | Self::Clear(scope) => scope,
-            Self::Pin { entry, .. } | Self::Drop(entry) | Self::Reset(entry) | Self::Comment { entry, .. } => {
+            Self::Pin { entry, .. } | Self::Remove(entry) | Self::Reset(entry) | Self::Comment { entry, .. } => {
                 &entry.scope
             }
             Self::Write(texts) => &texts.scope,
@@ -103,7 +103,7 @@ impl DraftCommand {
             Self::Pin { entry, position } => {
                 change.entry = Some(EntryChange { position: *position, ..entry.to_change(Some(EntryState::Pinned)) });
             }
-            Self::Drop(entry) => change.entry = Some(entry.to_change(Some(EntryState::Dropped))),
+            Self::Remove(entry) => change.entry = Some(entry.to_change(Some(EntryState::Dropped))),
             Self::Reset(entry) => change.entry = Some(entry.to_change(Some(EntryState::Listed))),
             Self::Comment { entry, text } => {
                 change.entry = Some(EntryChange { comment: Some(text.clone()), ..entry.to_change(None) });

@@ -61,7 +61,7 @@ pub struct ReportArguments {
     #[arg(long, value_name = "TAG", conflicts_with_all = ["sharing", "objects"])]
     language: Option<String>,
     /// Write the report as one printable HTML file.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Share the report with other hubs, as a MISP event. It then uses only objects that every hub received.
     #[arg(long)]
@@ -89,7 +89,7 @@ pub struct ReportArguments {
     objects: Option<String>,
     /// The page of the --objects list to show.
     #[arg(long, value_name = "NUMBER", requires = "objects")]
-    page: Option<usize>,
+    cursor: Option<usize>,
 }
 
 #[derive(Serialize)]
@@ -109,7 +109,7 @@ pub fn run_report_command(client: &ControlClient, arguments: &ReportArguments, o
 
     let account = arguments.scope.account.clone();
     if let Some(query) = arguments.objects.clone() {
-        let request = ReportObjectsRequest { account, query, page: arguments.page.unwrap_or(1) };
+        let request = ReportObjectsRequest { account, query, page: arguments.cursor.unwrap_or(1) };
         return output.print_success(&post_retrying_while_busy(client, OBJECTS_ROUTE, &request)?, format_object_page);
     }
 

@@ -189,17 +189,17 @@ impl BridgedScenario<'_> {
     /// Waits until the far hub has withdrawn an event with this class.
     fn wait_for_withdrawal(&mut self, uuid: &str, class: &str) -> Result<()> {
         self.north.network.wait_for(MEMBER, &format!("the withdrawal of {uuid}"), DEADLINE, |hub| {
-            let withdrawals: Value = hub.run_json(&["withdrawals", uuid])?;
+            let withdrawals: Value = hub.run_json(&["object", "withdrawals", uuid])?;
             ensure!(withdrawals["received"][0]["class"] == class, "it is not `{class}`: {withdrawals}");
             Ok(Some(()))
         })
     }
 
     fn stop_releases(&self) -> Result<()> {
-        self.west.hub(BRIDGE).run_text(&["release", "stop", "--reason", "exercise"]).map(drop)
+        self.west.hub(BRIDGE).run_text(&["sharing", "stop", "--reason", "exercise"]).map(drop)
     }
 
     fn start_releases(&self) -> Result<()> {
-        self.west.hub(BRIDGE).run_text(&["release", "start", "--reason", "exercise"]).map(drop)
+        self.west.hub(BRIDGE).run_text(&["sharing", "start", "--reason", "exercise"]).map(drop)
     }
 }

@@ -141,7 +141,13 @@ impl BridgedScenario<'_> {
     fn restore_bridge(&mut self, backup: &Path) -> Result<()> {
         let bridge = self.west.hub(BRIDGE);
         disk::remove_directory(&bridge.site.data_directory())?;
-        bridge.run_text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
+        bridge.run_text(&[
+            "hub",
+            "restore",
+            backup.to_str().context("invalid path")?,
+            "--consortium",
+            &self.west.id,
+        ])?;
         bridge.recover()?;
         self.west.network.start_stopped_hub(BRIDGE)?;
         self.west.network.wait_until_connected()

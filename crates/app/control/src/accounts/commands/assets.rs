@@ -14,7 +14,7 @@ use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
 const ROUTE: &str = "/v1/accounts/assets";
 
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("entries").multiple(true).args(["network", "domain", "product", "from"])))]
+#[command(group(ArgGroup::new("entries").multiple(true).args(["network", "domain", "product", "file"])))]
 pub struct AssetsArguments {
     /// Name or id of any account of the constituent.
     account: String,
@@ -29,7 +29,7 @@ pub struct AssetsArguments {
     product: Vec<String>,
     /// A file with an asset on each line, or CSV with the columns networks, domains and products.
     #[arg(long, value_name = "FILE")]
-    from: Option<PathBuf>,
+    file: Option<PathBuf>,
     /// Remove the given assets instead of adding them.
     #[arg(long, requires = "entries", conflicts_with = "replace")]
     remove: bool,
@@ -60,9 +60,9 @@ pub(super) fn show_or_change_assets(
 
 /// Joins the assets on the command line with those in the file that it names.
 fn collect_assets(arguments: &AssetsArguments) -> Result<AssetLists, CommandError> {
-    let AssetsArguments { network, domain, product, from, .. } = arguments;
+    let AssetsArguments { network, domain, product, file, .. } = arguments;
     let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
-    if let Some(path) = from {
+    if let Some(path) = file {
         let listed = read_file(files::read_file_or_stdin(path, ASSET_FILE_BYTES_MAX)?)
             .map_err(|error| CommandError::input_error(path, error.to_string(), error.hint))?;
         let listed = AssetLists::from_assets(Some(&listed));
@@ -81,7 +81,7 @@ fn determine_requested_asset_change(arguments: &AssetsArguments, assets: &AssetL
         Some(AssetChange::Remove)
     } else if arguments.replace {
         Some(AssetChange::Replace)
-    } else if arguments.from.is_some() || *assets != AssetLists::default() {
+    } else if arguments.file.is_some() || *assets != AssetLists::default() {
         Some(AssetChange::Add)
     } else {
         None

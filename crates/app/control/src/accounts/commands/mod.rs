@@ -172,7 +172,7 @@ pub struct AccountListArguments {
     limit: Option<usize>,
     /// Continue at a cursor that an earlier call printed.
     #[arg(long, value_name = "CURSOR")]
-    offset: Option<usize>,
+    cursor: Option<usize>,
 }
 
 #[derive(Debug, Args)]
@@ -298,16 +298,16 @@ fn render_account_change(confirmation: &str, answer: &AccountList) -> String {
 }
 
 fn list_accounts(client: &ControlClient, arguments: &AccountListArguments, output: Output) -> CommandResult {
-    let AccountListArguments { search, kind, expiring, limit, offset } = arguments;
+    let AccountListArguments { search, kind, expiring, limit, cursor } = arguments;
     let query = QueryStringBuilder::from_parameter("search", search.as_ref())
         .with_parameter("kind", kind.map(format_account_kind))
         .with_parameter("expiring_days", *expiring)
         .with_parameter("limit", *limit)
-        .with_parameter("offset", *offset);
+        .with_parameter("offset", *cursor);
     let answer: AccountList = client.get_with_query("/v1/accounts", query)?;
 
     let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
-    output.print_success(&answer, |answer| render_account_page(answer, offset.unwrap_or(0), is_filtered))
+    output.print_success(&answer, |answer| render_account_page(answer, cursor.unwrap_or(0), is_filtered))
 }
 
 /// Renders one page of accounts with a hint to the next, or says why the page is empty.

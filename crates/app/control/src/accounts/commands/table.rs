@@ -48,7 +48,7 @@ pub struct ExportArguments {
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
     /// Write to this file instead of standard output.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 

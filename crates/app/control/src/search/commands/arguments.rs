@@ -50,7 +50,7 @@ pub(super) struct SearchFilterArguments {
     pub(super) topic: Vec<String>,
     /// Only objects from these hubs: country codes, domains, `self` or `others`, such as `EE,LU`.
     #[arg(long, value_name = "HUB,..", value_delimiter = ',')]
-    pub(super) country: Vec<String>,
+    pub(super) from: Vec<String>,
     /// Only objects that name one of these sectors, such as `energy,health`.
     #[arg(long, value_delimiter = ',')]
     pub(super) sector: Vec<String>,

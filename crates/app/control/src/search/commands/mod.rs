@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn words_or_filters_make_it_a_search_for_objects() {
-        for arguments in ["--text heron", "--since 12h", "192.0.2.1 --country EE,LU --csv", "--sort title"] {
+        for arguments in ["--text heron", "--since 12h", "192.0.2.1 --from EE,LU --csv", "--sort title"] {
             assert_eq!(has_conditions(arguments), Some(true), "{arguments}");
         }
         for arguments in ["192.0.2.1", "--file list --table", "192.0.2.1 --explain --account grid"] {

@@ -42,7 +42,7 @@ fn build_request(arguments: &SearchArguments) -> SearchRequest {
         text: conditions.text.clone().unwrap_or_default(),
         values: arguments.values.clone(),
         topics: conditions.topic.clone(),
-        countries: conditions.country.clone(),
+        countries: conditions.from.clone(),
         sectors: conditions.sector.clone(),
         formats: conditions.format.clone(),
         tlp: conditions.tlp.clone(),
