@@ -242,7 +242,7 @@ impl Config {
 
         // If the working directory is unavailable, `path` must be absolute, because it was just read.
         let working_directory = std::env::current_dir().unwrap_or_default();
-        config.resolve_paths(working_directory.join(path).parent().unwrap_or(path), &working_directory);
+        config.resolve_paths(working_directory.join(path).parent().unwrap_or(path), &working_directory)?;
         if std::env::var_os("CREDENTIALS_DIRECTORY").is_none() && std::io::stdin().is_terminal() {
             config.replace_credentials_with_prompts();
         }

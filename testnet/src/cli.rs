@@ -173,11 +173,11 @@ struct ScenarioArgs {
     /// Parts of `restore` or `bridged`, separated by commas; all by default. An unknown name lists them.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<String>,
-    /// Directory with the programs that `upgrade` starts from; the current ones by default. Repeat it, oldest first, to run
-    /// hubs of different releases side by side. In `bridged`, the partner runs them. In `dead-token`, they enrol
+    /// Directory with the programs that `upgrade` starts from; the current ones by default. They must be of release
+    /// 0.5.0 or later. In `bridged`, the partner runs them. In `dead-token`, they enrol
     /// the hubs, and one peer keeps them.
     #[arg(long, value_name = "DIRECTORY")]
-    from: Vec<PathBuf>,
+    from: Option<PathBuf>,
     /// Directory with the frozen releases whose data `upgrade` and `adoption` open; testnet/releases by default.
     #[arg(long, value_name = "DIRECTORY")]
     releases: Option<PathBuf>,
@@ -358,7 +358,7 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
         }
         Scenario::DiskLoss => run_in_scratch_directory(dir, "disk-loss", keep, disk_loss::run_disk_loss_scenario),
         Scenario::DeadToken => run_in_scratch_directory(dir, "dead-token", keep, |directory| {
-            dead_token::run_dead_token_scenario(directory, from.first().map(PathBuf::as_path))
+            dead_token::run_dead_token_scenario(directory, from.as_deref())
         }),
         Scenario::TokenFaults => run_in_scratch_directory(dir, "token-faults", keep, |directory| {
             token_faults::run_token_fault_scenario(directory, rounds)
@@ -406,15 +406,11 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
             transfers::run_file_transfer_scenario(directory, seed)
         }),
 
-        // `only` selects parts of the scenario. The partner consortium runs the programs in the last `from`.
+        // `only` selects parts of the scenario. The partner consortium runs the programs in `from`.
         Scenario::Bridged => {
             let only = parse_parts_or_exit(&only);
             run_in_scratch_directory(dir, "bridged", keep, |directory| {
-                transfers::bridged::run_bridged_restrictions_scenario(
-                    directory,
-                    &only,
-                    from.last().map(PathBuf::as_path),
-                )
+                transfers::bridged::run_bridged_restrictions_scenario(directory, &only, from.as_deref())
             })
         }
         Scenario::TransferRing => {
@@ -425,7 +421,7 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
             ten_years::adoption::run_old_consortium_scenario(directory, releases.as_deref())
         }),
         Scenario::Upgrade => run_in_scratch_directory(dir, "upgrade", keep, |directory| {
-            upgrade::run_upgrade_scenario(directory, &from, releases.as_deref())
+            upgrade::run_upgrade_scenario(directory, from.as_deref(), releases.as_deref())
         }),
     }
 }

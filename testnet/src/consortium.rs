@@ -195,9 +195,7 @@ pub(crate) fn configure_outgoing_transfer(
 pub(crate) fn link_bridges(from: &Consortium<'_>, to: &Consortium<'_>) -> Result<()> {
     let directory = to.topology.root.join(format!("from-{}", from.name));
     let key = configure_incoming_transfer(to.hub(BRIDGE), from.name, &directory)?;
-    configure_outgoing_transfer(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)?;
-    // This continues the section that was just written.
-    from.hub(BRIDGE).site.append_config("wire_version = 3")
+    configure_outgoing_transfer(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)
 }
 
 /// The status of the incoming transfer from `partner`.

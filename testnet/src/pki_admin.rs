@@ -69,12 +69,8 @@ impl TestPkiAdmin<'_> {
     fn build_ceremony_command(&self) -> Result<Command> {
         let mut command = self.programs.command("cresset-pki");
         command.args(["ceremony", "found", "--name", NAME, "--quorum", &self.quorum().to_string()]);
-        // Earlier releases lack the option, and start at version 1.
-        let help =
-            run_expecting_exit_codes(self.programs.command("cresset-pki").args(["ceremony", "found", "--help"]), &[0])?;
-        if String::from_utf8_lossy(&help.stdout).contains("--wire-version") {
-            command.arg("--wire-version=3");
-        }
+        // Release 0.5.0 would start at version 1.
+        command.arg("--wire-version=3");
         command.arg("--root").arg(keyholder_file(&self.topology.root_authority));
         command.arg("--issuing").arg(keyholder_file(&self.topology.issuing_authority));
         for officer in &self.topology.officers {

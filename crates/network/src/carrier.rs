@@ -51,12 +51,9 @@ pub(crate) async fn request_circuit(network: &NetworkHandle, carrier: HubId, to:
 fn describe_failure(error: &RequestError) -> &'static str {
     match error {
         RequestError::Refused(RequestRejection::NotFound) => "the hub is not connected to it",
-        RequestError::Refused(RequestRejection::NotAllowed) => {
-            "the hub refuses carriers, or runs a release before 0.4.0"
-        }
+        RequestError::Refused(RequestRejection::NotAllowed) => "the hub refuses carriers",
         RequestError::Refused(RequestRejection::Invalid) => "its role has not reached every hub's roster",
         RequestError::Refused(RequestRejection::Busy) => "it carries too many sessions",
-        RequestError::Unsupported => "it runs a release before 0.4.0",
         _ => "it did not open a circuit",
     }
 }

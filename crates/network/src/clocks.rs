@@ -42,9 +42,6 @@ pub(crate) async fn track_clock_offsets(network: NetworkHandle, clock: Clock) {
 
 impl NetworkHandle {
     /// Asks `hub` for its time now, and updates [`Self::clock_offset`] by comparing it with `clock`.
-    ///
-    /// # Errors
-    /// [`RequestError`], with [`RequestError::Unsupported`] for releases before 0.4.0.
     pub async fn fetch_time(&self, hub: HubId, clock: &Clock) -> Result<UnixSeconds, RequestError> {
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(self, hub)).await;
         let peer_time = response.map_err(|_| RequestError::TimedOut)??;

@@ -93,8 +93,7 @@ impl NetworkHandle {
         self.peers.details(hub).carrier
     }
 
-    /// Seconds by which the clock of `hub` is ahead of ours, measured every 30 seconds. `None` without a full session, and for
-    /// releases before 0.4.0.
+    /// Seconds by which the clock of `hub` is ahead of ours, measured every 30 seconds. `None` without a full session.
     pub fn clock_offset(&self, hub: &HubId) -> Option<i64> {
         self.peers.get(hub).and(self.peers.details(hub).clock_offset)
     }
@@ -310,7 +309,7 @@ impl NetworkHandle {
     /// Asks a hub what it did with its copies of objects that this hub has withdrawn.
     ///
     /// # Errors
-    /// [`RequestError`], with [`RequestError::Unsupported`] if the peer's release does not support withdrawals.
+    /// [`RequestError`].
     pub async fn receipts(&self, hub: HubId, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestError> {
         let mut stream = self.open_stream(hub, StreamKind::Receipts.protocol()).await?;
         frame::write_message(&mut stream, request).await?;

@@ -34,7 +34,7 @@ impl NetworkHandle {
     /// Sends a message about open proposals, and returns the hub's unverified response.
     ///
     /// # Errors
-    /// [`RequestError`], with [`RequestError::Unsupported`] if the hub's release does not carry proposals.
+    /// [`RequestError`].
     pub async fn exchange_proposals(
         &self,
         hub: HubId,

@@ -72,7 +72,6 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     }
     if let Some(status) = status {
         checks.extend(status.queued.iter().filter_map(build_stalled_delivery_warning));
-        checks.extend(environment::suggest_wire_version_upgrade(status));
     }
 
     // This machine, and the systems that it serves.

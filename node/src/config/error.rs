@@ -34,6 +34,11 @@ pub(crate) enum ConfigError {
     Read { path: PathBuf, source: std::io::Error },
     #[error("`{}` is not a valid configuration", path.display())]
     Parse { path: PathBuf, source: Box<toml::de::Error> },
+    #[error(
+        "the configuration's relative paths were found in `{}`, not next to the file; make them absolute",
+        directory.display()
+    )]
+    PathsInWorkingDirectory { directory: PathBuf },
     #[error("`{}` names the same token or `software_keys` in [keys] and [former_keys]", path.display())]
     SameKeys { path: PathBuf },
     #[error("`{}` uses the name `{name}` for two [[taxii]] entries", path.display())]

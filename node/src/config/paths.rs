@@ -5,44 +5,35 @@ use std::path::{Path, PathBuf};
 use cresset_token::{KeyStoreConfig, PinSource};
 
 use super::Config;
+use super::error::ConfigError;
 
 impl Config {
     /// Makes relative paths relative to `directory`, which holds the configuration file.
     ///
-    /// Earlier releases used the working directory. If more of the files exist there, it remains the base for all paths; otherwise
-    /// an upgrade would start the hub on an empty data directory.
-    pub(super) fn resolve_paths(&mut self, directory: &Path, working_directory: &Path) {
+    /// Earlier releases used the working directory. If more of the files exist there, this fails, so that an upgrade
+    /// cannot start the hub on empty directories.
+    pub(super) fn resolve_paths(&mut self, directory: &Path, working_directory: &Path) -> Result<(), ConfigError> {
         // Look for the roster directory, because a `data_dir` such as "." would exist under either base.
         let roster = self.hub.data_dir.join("roster");
         let mut paths = collect_paths_mut(self);
         paths.retain(|path| path.is_relative());
 
         let expected: Vec<&PathBuf> = paths.iter().map(|path| &**path).chain([&roster]).collect();
-        let base = choose_base_directory(&expected, directory, working_directory);
+        let count_existing = |base: &Path| expected.iter().filter(|path| base.join(path).exists()).count();
+        if count_existing(working_directory) > count_existing(directory) {
+            return Err(ConfigError::PathsInWorkingDirectory { directory: working_directory.to_owned() });
+        }
 
         for path in paths {
-            *path = base.join(&*path);
+            *path = directory.join(&*path);
         }
         self.hub.configured_paths = collect_paths_mut(self).into_iter().map(|path| path.clone()).collect();
 
         for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
-            resolve_profile_path(keys, base);
+            resolve_profile_path(keys, directory);
         }
+        Ok(())
     }
-}
-
-/// Returns `directory`, unless more of the relative `paths` exist in the working directory.
-fn choose_base_directory<'a>(paths: &[&PathBuf], directory: &'a Path, working_directory: &'a Path) -> &'a Path {
-    let count_existing = |base: &Path| paths.iter().filter(|path| base.join(path).exists()).count();
-    if count_existing(working_directory) <= count_existing(directory) {
-        return directory;
-    }
-
-    tracing::warn!(
-        directory = %working_directory.display(),
-        "relative paths in the configuration were found in the working directory, not next to the file; make them absolute"
-    );
-    working_directory
 }
 
 /// Resolves a token's profile against `base` if it is an existing file. Without a slash, it is a name.

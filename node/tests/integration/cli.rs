@@ -347,25 +347,29 @@ fn completions_need_no_configuration() {
 }
 
 #[test]
-fn relative_paths_follow_the_file_unless_the_hub_lives_in_the_working_directory() {
+fn relative_paths_follow_the_file_and_a_hub_in_the_working_directory_is_refused() {
     let hub = Hub::new();
     fs::create_dir(hub.path("etc")).unwrap();
     fs::write(hub.path("etc/c.toml"), "data_dir = \"data\"\nkeys = { kind = \"file\", directory = \"keys\" }\n")
         .unwrap();
-    let resolves_to = |directory: &str| {
+    let check = || {
         let mut command = Command::cargo_bin("cresset").unwrap();
-        let output =
-            command.current_dir(hub.path("")).args(["--config", "etc/c.toml", "hub", "config", "check"]).unwrap();
-        let stdout = String::from_utf8(output.stdout).unwrap();
-        let base = hub.path(directory).canonicalize().unwrap();
+        command.current_dir(hub.path("")).args(["--config", "etc/c.toml", "hub", "config", "check"]).assert()
+    };
+    let follows_file = || {
+        let stdout = String::from_utf8(check().success().get_output().stdout.clone()).unwrap();
+        let base = hub.path("etc").canonicalize().unwrap();
         ["data", "keys"].iter().all(|name| stdout.contains(base.join(name).to_str().unwrap()))
     };
-    assert!(resolves_to("etc"));
+    assert!(follows_file());
+
     // A hub that an earlier release set up.
     fs::create_dir_all(hub.path("data/roster")).unwrap();
-    assert!(resolves_to(""));
+    let refusal = String::from_utf8(check().failure().get_output().stderr.clone()).unwrap();
+    assert!(refusal.contains("make them absolute"), "{refusal}");
+
     fs::create_dir_all(hub.path("etc/data/roster")).unwrap();
-    assert!(resolves_to("etc"));
+    assert!(follows_file());
 }
 
 #[test]

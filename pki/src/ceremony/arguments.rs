@@ -49,7 +49,7 @@ pub(crate) struct FoundArguments {
     /// Days for which roster version 0 is valid.
     #[arg(long, default_value_t = 365)]
     pub(super) days: u64,
-    /// Wire version that every hub must support; use 3 if all run release 0.4.0 or later [default: 1].
+    /// Wire version that every hub must support [default: 3].
     #[arg(long, value_name = "N")]
     pub(super) wire_version: Option<u16>,
     /// Address at which hubs will renew their certificates, or `manual`.

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use cresset_protocol::codec;
+use cresset_protocol::membership::roster::WIRE_VERSION;
 use cresset_protocol::membership::spoken::read_consortium_id;
 
 use super::display;
@@ -29,7 +30,7 @@ pub(crate) fn inspect_plan(_: &Path, bytes: &[u8]) -> InspectResult {
             super::display::describe_stolen_key_tolerance(plan.quorum as usize, plan.officers.len())
         ),
         format!("  validity  {} days", plan.days),
-        format!("  wire      version {}", plan.wire_version),
+        format!("  wire      version {}", plan.wire_version.unwrap_or(WIRE_VERSION)),
         format!("  desk      {}", plan.renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
     ];
     Ok(Some(("ceremony-plan", lines)))

@@ -95,6 +95,7 @@ fn resolve_plan(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ce
         }
     };
     let plan = plan.with_renewal(arguments.desk.as_ref())?;
+    plan.check_wire_version()?;
 
     roles.sort_unstable();
     if plan.officers == roles { Ok(plan) } else { Err(CeremonyError::OtherOfficers.into()) }

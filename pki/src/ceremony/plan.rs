@@ -4,7 +4,7 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::limits::{OFFICERS_MAX, ROSTER_LIFETIME_SECONDS_MAX};
 use cresset_protocol::membership::extensions::CertificateRenewal;
-use cresset_protocol::membership::roster::WIRE_VERSIONS;
+use cresset_protocol::membership::roster::{WIRE_VERSION, WIRE_VERSIONS};
 use cresset_protocol::membership::syntax::{is_name, is_role};
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ pub(super) struct CeremonyPlanFile {
     pub(super) days: u64,
     /// The address of the issuing service, or `manual`.
     pub(super) desk: Option<String>,
-    /// The wire version that every hub must speak. Without it 1, so that the transcripts of earlier releases still verify.
+    /// The wire version that every hub must speak. Only earlier releases founded at a version below 3.
     pub(super) wire_version: Option<u16>,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct CeremonyPlan {
     pub(super) quorum: u32,
     pub(super) days: u64,
     pub(super) renewal: Option<CertificateRenewal>,
-    pub(super) wire_version: u16,
+    pub(super) wire_version: Option<u16>,
 }
 
 impl CeremonyPlan {
@@ -73,14 +73,26 @@ impl CeremonyPlan {
             None => None,
         };
 
-        // The consortium starts with a protocol version that this program speaks.
-        let wire_version = file.wire_version.unwrap_or(1);
-        if !(WIRE_VERSIONS.min..=WIRE_VERSIONS.max).contains(&wire_version) {
-            return Err(invalid_value_error("wire version (this program does not support it)", wire_version));
+        // Stored transcripts have plans with older versions, so those are refused only when a founding begins.
+        let wire_version = file.wire_version;
+        if let Some(version) = wire_version
+            && !(WIRE_VERSIONS.min..=WIRE_VERSIONS.max).contains(&version)
+        {
+            return Err(invalid_value_error("wire version (this program does not support it)", version));
         }
 
         // Keep the exact text too: the ceremony's signed steps build on its hash.
         Ok(Self { text: text.to_owned(), name: file.name, officers, quorum, days: file.days, renewal, wire_version })
+    }
+
+    /// Fails if the plan asks for a wire version under which no hub would release anything.
+    pub(super) fn check_wire_version(&self) -> Result<(), CeremonyError> {
+        match self.wire_version {
+            Some(version) if version < WIRE_VERSION => {
+                Err(invalid_value_error("wire version (a new consortium starts at 3)", version))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The plan with a `desk` line added. Fails if it already names another.
@@ -152,7 +164,9 @@ mod tests {
         let plan =
             CeremonyPlan::parse("name = \"Test\"\nofficers = [\"officer-2\", \"officer-1\", \"officer-3\"]").unwrap();
         assert_eq!((plan.quorum, plan.days, plan.officers[0].as_str()), (2, 365, "officer-1"));
-        assert_eq!(plan.wire_version, 1);
+        assert!(plan.check_wire_version().is_ok());
+        let old = CeremonyPlan::parse("name = \"Test\"\nofficers = [\"a\"]\nwire_version = 2").unwrap();
+        assert!(old.check_wire_version().unwrap_err().to_string().contains("starts at 3"));
         for (text, reason) in [
             ("name = \"Test\"\nofficers = [\"a\"]\nwire_version = 99", "wire version"),
             ("name = \"Test\"\nofficers = []", "number of officers"),

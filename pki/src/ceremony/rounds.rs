@@ -8,7 +8,9 @@ use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest};
 use cresset_protocol::membership::extensions::RosterExtensions;
-use cresset_protocol::membership::roster::{Officer, RosterBody, RosterSignature, SignedRoster, VersionRange};
+use cresset_protocol::membership::roster::{
+    Officer, RosterBody, RosterSignature, SignedRoster, VersionRange, WIRE_VERSION,
+};
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::signing::P384PublicKey;
 use cresset_protocol::suite::Suite;
@@ -86,7 +88,7 @@ impl CeremonyKeys {
             hubs: Vec::new(),
             groups: Vec::new(),
             policy: None,
-            versions: VersionRange { min: self.plan.wire_version, max: self.plan.wire_version },
+            versions: VersionRange { min: WIRE_VERSION, max: WIRE_VERSION },
             exceptions: Vec::new(),
             associates: Vec::new(),
         }
@@ -138,7 +140,14 @@ impl CeremonyDraft {
 
         let body: RosterBody = codec::decode(&bytes, ROSTER_BYTES_MAX)?;
         check_body(&body)?;
-        if keys.encode_roster_body(&keys.build_roster_body(&root.0, body.nonce, body.issued))? != bytes {
+        let mut planned = keys.build_roster_body(&root.0, body.nonce, body.issued);
+
+        // Up to release 0.5.0, a founding took the plan's wire version, or 1. Its transcript must still verify.
+        if keys.plan.wire_version.is_some() || body.versions.min == 1 {
+            let version = keys.plan.wire_version.unwrap_or(1);
+            planned.versions = VersionRange { min: version, max: version };
+        }
+        if keys.encode_roster_body(&planned)? != bytes {
             return Err(CeremonyError::NotAsPlanned);
         }
         Ok(Self { head: digest_after_round(&keys.head, &[step]), root: root.0, issuing: issuing.0, bytes, body })

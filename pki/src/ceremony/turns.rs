@@ -19,6 +19,7 @@ use crate::root_ml_dsa;
 use crate::{clock, files, officer};
 
 pub(super) fn create_officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+    folder.plan.check_wire_version()?;
     let role = holder.role()?;
     if !folder.plan.officers.iter().any(|officer| officer == role) {
         return Err(CeremonyError::OtherOfficers.into());
@@ -48,6 +49,8 @@ pub(super) fn create_root_and_draft(folder: &CeremonyDirectory, holder: &Keyhold
 
 /// Creates the root key, both CA certificates and roster version 0, and signs them as the root's step.
 fn create_draft_step(founding_keys: &CeremonyKeys, holder: &Keyholder) -> Result<SignedCeremonyStep> {
+    founding_keys.plan.check_wire_version()?;
+
     let now = clock::now();
     let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
     let ml_dsa = root_ml_dsa::open_or_create(holder.get_or_open_key_store()?)?;

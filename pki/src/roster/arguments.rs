@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_protocol::membership::extensions::CertificateRenewal;
-use cresset_protocol::membership::roster::WIRE_VERSIONS;
+use cresset_protocol::membership::roster::WIRE_VERSION;
 
 use crate::membership::ChainArguments;
 
@@ -88,13 +88,13 @@ pub(crate) struct NextArguments {
     /// Allow a country more than one active hub: "CC: reason".
     #[arg(long, value_name = "TEXT")]
     pub(crate) exception: Vec<String>,
-    /// Set the wire version that every hub must support. Other hubs are cut off; check `cresset status` first.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(WIRE_VERSIONS.max)))]
+    /// Raise the wire version that every hub must support. Other hubs are cut off; check `cresset status` first.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(i64::from(WIRE_VERSION)..=i64::from(WIRE_VERSION)))]
     pub(crate) wire_version: Option<u16>,
     /// Where hubs renew their certificates: `HOST:PORT[@NETWORK]` of `cresset-pki desk`, or `manual`.
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) desk: Option<CertificateRenewal>,
-    /// Replace the root key: the file from `cresset-pki root hand-over`. Cuts off hubs that run 0.3.0 or earlier.
+    /// Replace the root key: the file from `cresset-pki root hand-over`.
     #[arg(long, value_name = "FILE")]
     pub(crate) new_root: Option<PathBuf>,
     /// Extend the validity of the roster, with no other change.

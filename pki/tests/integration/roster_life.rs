@@ -121,16 +121,14 @@ fn officers_resolve_twins_with_the_next_version() {
 }
 
 #[test]
-fn the_wire_version_changes_only_when_officers_raise_it() {
+fn a_consortium_starts_at_wire_version_3_and_takes_no_other() {
     let consortium = Consortium::found();
     let versions = || chain(&consortium).current().body().versions;
-    consortium.next("--renew");
-    assert_eq!((versions().min, versions().max), (1, 1));
+    assert_eq!((versions().min, versions().max), (3, 3));
     consortium.on_chain("roster next --wire-version 4 -o too-new.body", 2);
-    consortium.next("--wire-version 2");
+    consortium.on_chain("roster next --wire-version 2 -o too-old.body", 2);
     consortium.next("--renew");
-    assert_eq!((versions().min, versions().max), (2, 2));
-    contains(&consortium.run("roster show public/roster.cbor", 0), &["wire version   2"]);
+    contains(&consortium.run("roster show public/roster.cbor", 0), &["wire version   3"]);
 }
 
 mod slow {

@@ -10,7 +10,7 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::redact::{redact_attributes, with_explicit_salts};
+use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::{compressed, parts, verify};
 use cresset_protocol::suite::Suite;
@@ -25,10 +25,10 @@ fn check(data: &[u8]) {
     let expanded = compressed::decompress(payload);
     let payload = expanded.as_deref().unwrap_or(payload);
     let joined = split_and_join(payload);
-    let Ok(view) = verify(payload, &share) else { return };
+    if verify(payload, &share).is_err() {
+        return;
+    }
     assert_eq!(joined.as_deref(), Some(payload));
-    let explicit = with_explicit_salts(payload, &share).expect("a valid view converts");
-    assert_eq!(verify(&explicit, &share).expect("the root stays").units().values(), view.units().values());
     if let Ok(cut) = redact_attributes(payload, &share, &|_, field| field.is_none_or(|field| field.value != "2")) {
         verify(&cut, &share).expect("the root stays");
     }

@@ -68,10 +68,7 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
     let mut hubs = Hubs::new(network, officers, &clock)?;
     start_founders(&mut hubs)?;
 
-    // An earlier release tells its clients of no endings.
-    let is_recipient_current = platform.recipient.directory() == platform.programs.directory();
-    let polled_recipient = if is_recipient_current { Member::Lu } else { Member::Ee };
-    let pollers = [PollingClient::create(&hubs, Member::At)?, PollingClient::create(&hubs, polled_recipient)?];
+    let pollers = [PollingClient::create(&hubs, Member::At)?, PollingClient::create(&hubs, Member::Lu)?];
 
     let mut run =
         Run { hubs, pollers, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };

@@ -43,6 +43,10 @@ fn run_call(workspace: &mut Workspace, call: &str, words: &[&str], pinned: &[&st
         // Controlling the hub and the mock servers around it.
         ["start"] => workspace.start_hub(false).map(no_facts),
         ["start", "signing"] => workspace.start_hub(true).map(no_facts),
+        ["start", "raised"] => {
+            workspace.start_hub(true)?;
+            workspace.raise_wire_version().map(no_facts)
+        }
         ["stop"] => workspace.stop_hub().map(no_facts),
         ["configure", file] => {
             workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(no_facts)

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use super::http::Session;
 use super::increments;
 use super::partners::{self, MockConnectorServers, ROOT_PLACEHOLDER};
 use crate::eventually::poll_until_some;
+use crate::founding::{change_roster, newest_roster_version};
 use crate::hub::Hub;
 use crate::network::describe_failure;
 use crate::postgres::Server;
@@ -119,6 +120,8 @@ pub(super) struct Workspace {
     pub(super) site: HubSite,
     pub(super) session: Option<Session>,
     programs: Programs,
+    /// The officers of an unpacked release, without the first hub.
+    topology: Option<Topology>,
     // Dropped in this order: the hub ends before its servers.
     daemon: Option<Daemon>,
     partners: Option<MockConnectorServers>,
@@ -134,18 +137,29 @@ impl Workspace {
         frozen: FrozenReleaseManifest,
         partners: Option<MockConnectorServers>,
     ) -> Self {
-        Self { root: root.to_owned(), frozen, site, session: None, programs, daemon: None, partners, postgres: None }
+        Self {
+            root: root.to_owned(),
+            frozen,
+            site,
+            session: None,
+            programs,
+            topology: None,
+            daemon: None,
+            partners,
+            postgres: None,
+        }
     }
 
     /// A fresh copy of a release, with its first hub and the servers that this hub's connectors call.
     pub(super) fn unpack(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
-        let UnpackedRelease { topology, programs, frozen } =
+        let UnpackedRelease { mut topology, programs, frozen } =
             UnpackedRelease::unpack_and_configure(programs, release, root)?;
-        let site = topology.hubs.into_iter().next().context("the archive holds no data directory")?;
+        ensure!(!topology.hubs.is_empty(), "the archive holds no data directory");
+        let site = topology.hubs.remove(0);
         let has_connectors = root.join(partners::CONNECTORS).exists();
         let partners =
             if has_connectors { Some(MockConnectorServers::start_and_configure_hub(root, &site, None)?) } else { None };
-        Ok(Self::new(programs, root, site, frozen, partners))
+        Ok(Self { topology: Some(topology), ..Self::new(programs, root, site, frozen, partners) })
     }
 
     pub(super) fn mock_servers(&self) -> Result<&MockConnectorServers> {
@@ -192,6 +206,15 @@ impl Workspace {
         }
         self.daemon = Some(daemon);
         Ok(())
+    }
+
+    /// The upgrade step for a release before 0.4.0: the archived officers give the running hub a roster with wire version 3.
+    pub(super) fn raise_wire_version(&self) -> Result<()> {
+        let topology = self.topology.as_ref().context("only an unpacked release has an old wire version")?;
+        let consortium = topology.consortium.as_deref().context("the archive names no consortium")?;
+        let version = newest_roster_version(topology)? + 1;
+        let roster = change_roster(&self.programs, topology, consortium, version, &["--wire-version=3"])?;
+        Hub::new(&self.programs, &self.site).import_roster(&roster)
     }
 
     /// Kills the starting hub a little later each time, until [`KILLS_WHILE_SERVING`] kills have landed while it

@@ -1,6 +1,5 @@
 //! A rolling upgrade of three publishing hubs, followed by running the current programs on each frozen release's data.
 
-mod partners;
 mod stored;
 
 use std::path::{Path, PathBuf};
@@ -13,13 +12,12 @@ use serde_json::{Value, json};
 use crate::attachment::{SparseTestFile, wait_for_manifest};
 use crate::crash::{self, AcknowledgedPublishes};
 use crate::eventually::poll_until_some;
-use crate::founding::{self, TestPkiAdmin};
 use crate::hub::{Hub, PublishOutcome};
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, run_expecting_exit_codes as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
-use crate::{audit, fixture, release, skip};
+use crate::{audit, fixture, founding, release, skip};
 
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
@@ -40,40 +38,36 @@ struct UpgradePublishes {
     red: Vec<String>,
 }
 
-/// End-to-end test of upgrading. Three hubs start with the older programs in the directories `from`, taken in turn,
-/// and are upgraded one by one while they publish. Then the current programs run on the archived data of each
-/// earlier release in `releases`. Finally, the upgraded hubs' logs must pass an audit.
-pub(crate) fn run_upgrade_scenario(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -> Result<()> {
-    ensure!(from.len() <= HUBS, "there are {HUBS} hubs, so --from can be given {HUBS} times at most");
+/// End-to-end test of upgrading. Three hubs start with the last release's programs in the directory `from`, and are
+/// upgraded one by one while they publish. Then the current programs run on the archived data of each earlier
+/// release in `releases`. Finally, the upgraded hubs' logs must pass an audit.
+pub(crate) fn run_upgrade_scenario(directory: &Path, from: Option<&Path>, releases: Option<&Path>) -> Result<()> {
     let current = Programs::locate_without_token()?;
-    let old = from.iter().map(|from| Programs::from_directory(from)).collect::<Result<Vec<_>>>()?;
+    let old = from.map_or_else(|| Ok(current.clone()), Programs::from_directory)?;
     let releases = find_frozen_releases(releases)?;
-    if old.is_empty() {
+    if from.is_none() {
         println!("No --from DIRECTORY: the first three hubs are only restarted one by one, with the current programs.");
     }
 
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
-
-    // The oldest programs make the files, because the newer ones can read them.
-    let oldest = old.first().unwrap_or(&current);
-    let consortium = founding::found_consortium(&story, oldest, &topology, None)?.consortium;
-    let mut network = start_old_hubs(&story, &topology, oldest, &old)?;
-
-    let office = TestPkiAdmin { programs: &current, topology: &topology };
-    if old.is_empty() {
-        // Start at version 1 of the protocol between hubs, like a consortium that an earlier release founded.
-        set_wire_version(&mut network, &office, &consortium, &json!(1))?;
-    }
+    let consortium = founding::found_consortium(&story, &old, &topology, None)?.consortium;
+    let mut network = Network::start(&old, &topology, DaemonLifetime::Story)?;
+    network.wait_until_connected()?;
 
     // A file of 2 MiB, to be shared while old and new hubs run side by side.
     let recording = SparseTestFile::create(directory.join("recording.h5"), 2)?;
-    run_rolling_upgrade(&story, &mut network, &office, &consortium, &recording)?;
+    run_rolling_upgrade(&story, &mut network, &current, directory, &recording)?;
 
     // The audit must cover everything up to now.
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
     // Run these steps during the minute that the upgraded hubs need to confirm each other's logs.
-    test_compatibility_with_earlier_releases(&story, &current, &old, &releases, directory)?;
+    for release in &releases {
+        let name = release.file_name().unwrap_or_default();
+        story.run_step(&format!("The current programs run on the data of release {}", name.display()), || {
+            stored::test_running_on_release_data(&story, &current, release, &directory.join(name))
+        })?;
+    }
 
     story.run_step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
         audit::export_bundles_until_witnessed(
@@ -90,62 +84,22 @@ pub(crate) fn run_upgrade_scenario(directory: &Path, from: &[PathBuf], releases:
     network.stop_all()
 }
 
-/// Starts all hubs with the `oldest` programs, then gives them those of `old` in turn.
-fn start_old_hubs<'a>(
-    story: &StepReporter,
-    topology: &'a Topology,
-    oldest: &'a Programs,
-    old: &'a [Programs],
-) -> Result<Network<'a>> {
-    let mut network = Network::start(oldest, topology, DaemonLifetime::Story)?;
-    for (n, programs) in old.iter().cycle().take(HUBS).enumerate() {
-        if programs.directory() != oldest.directory() {
-            restart_with_programs(&mut network, n, programs)?;
-        }
-        let name = &topology.hubs[n].name;
-        story.print_text(&format!("{name} runs the programs in {}.", programs.directory().display()));
-    }
-    network.wait_until_connected()?;
-    Ok(network)
-}
-
-/// Upgrades the hubs to the programs of `office`, raises the wire version, and checks that nothing was lost.
+/// Upgrades the hubs to the `current` programs, and checks that nothing was lost.
 fn run_rolling_upgrade<'a>(
     story: &StepReporter,
     network: &mut Network<'a>,
-    office: &TestPkiAdmin<'a>,
-    consortium: &str,
+    current: &'a Programs,
+    directory: &Path,
     recording: &SparseTestFile,
 ) -> Result<()> {
-    let directory = &office.topology.root;
     let (loads, attachment) = story.run_step("Replace each hub's program while all publish", || {
-        upgrade_under_load(story, network, office.programs, directory, recording)
+        upgrade_under_load(story, network, current, directory, recording)
     })?;
     story.run_step("The others fetch the attachment whose manifest they got before their upgrade", || {
         fetch_and_verify_attachment(network, &attachment, recording, directory)
     })?;
-    story.run_step("The officers raise the wire version", || raise_wire_version(story, network, office, consortium))?;
     story.run_step("Nothing acknowledged is lost", || {
         check_acknowledged_publishes_survived_upgrade(story, network, &loads)
-    })
-}
-
-/// Runs the current programs on the data of the frozen `releases`, and beside hubs with the `old` programs.
-fn test_compatibility_with_earlier_releases(
-    story: &StepReporter,
-    current: &Programs,
-    old: &[Programs],
-    releases: &[PathBuf],
-    directory: &Path,
-) -> Result<()> {
-    for release in releases {
-        let name = release.file_name().unwrap_or_default();
-        story.run_step(&format!("The current programs run on the data of release {}", name.display()), || {
-            stored::test_running_on_release_data(story, current, release, &directory.join(name))
-        })?;
-    }
-    story.run_step("Hubs that are not upgraded, beside a bridge and private matching", || {
-        partners::test_old_hubs_keep_working(story, current, old, &directory.join("partners"))
     })
 }
 
@@ -158,7 +112,6 @@ fn fetch_and_verify_attachment(
     let copy = directory.join("saved.h5");
     for n in 1..HUBS {
         network.wait_until_synchronised()?;
-        release_if_held(network.hub(n), id)?;
         wait_for_manifest(network, n, id)?;
         run_program(network.hub(n).command(&["object", "attachment", "get", id, "--out"]).arg(&copy), &[0])?;
         original.verify_and_delete_copy(&copy)?;
@@ -177,16 +130,6 @@ fn find_frozen_releases(named: Option<&Path>) -> Result<Vec<PathBuf>> {
         return Ok(Vec::new());
     }
     release::list_frozen_releases(named.unwrap_or(Path::new(RELEASES)))
-}
-
-/// Releases an object that an older version held for its unknown format, as the upgrade guide instructs.
-fn release_if_held(hub: Hub<'_>, uuid: &str) -> Result<()> {
-    let queue: Value = hub.run_json(&["review", "list"])?;
-    let cases = queue["cases"].as_array().into_iter().flatten();
-    for case in cases.filter(|case| case["uuid"] == uuid && case["reason"] == "format") {
-        hub.run_cli(&["review", "approve", &case["id"].to_string(), "--reason", "upgraded"], &[0])?;
-    }
-    Ok(())
 }
 
 fn restart_with_programs<'a>(network: &mut Network<'a>, n: usize, programs: &'a Programs) -> Result<()> {
@@ -257,11 +200,7 @@ fn upgrade_each_hub<'a>(
             attachment = publish_to_other_hubs(network, recording)?;
         }
         wait_for_more_publishes(acknowledged)?;
-
-        // Show which hubs do not yet speak the next version of the protocol.
-        let hub = network.hub(n);
-        let not_ready = &fetch_wire_versions(hub)?["not_ready"];
-        story.print_text(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
+        story.print_text(&format!("{} is back.", network.hub(n).site.name));
     }
     Ok(attachment)
 }
@@ -329,57 +268,6 @@ fn build_mixed_event(name: &str) -> (Value, Value) {
     (event, red)
 }
 
-fn set_wire_version(
-    network: &mut Network<'_>,
-    office: &TestPkiAdmin<'_>,
-    consortium: &str,
-    version: &Value,
-) -> Result<()> {
-    let roster = sign_roster_with_wire_version(office, consortium, version)?;
-    network.hub(0).import_roster(&roster)?;
-
-    for n in 0..HUBS {
-        network.wait_for(n, "the new wire version", DEADLINE, |hub| {
-            Ok((fetch_wire_versions(hub)?["in_force"] == *version).then_some(()))
-        })?;
-    }
-    network.wait_until_connected()?;
-    Ok(())
-}
-
-/// Has the officers sign the next roster, which sets the wire `version`. Returns its file.
-fn sign_roster_with_wire_version(office: &TestPkiAdmin<'_>, consortium: &str, version: &Value) -> Result<PathBuf> {
-    // The scenario changes the roster at most twice.
-    let roster = if office.roster_path(2).exists() { 3 } else { 2 };
-    let body = office.topology.root.join(format!("roster-{roster}.body.cbor"));
-
-    let mut next = office.programs.command("cresset-pki");
-    next.args(["roster", "next", "--wire-version", &version.to_string(), "--out"]).arg(&body);
-    run_program(office.add_roster_arguments(&mut next, roster - 1, consortium), &[0])?;
-    office.sign_and_assemble_roster(&body, roster, consortium)?;
-    Ok(office.roster_path(roster))
-}
-
-fn raise_wire_version(
-    story: &StepReporter,
-    network: &mut Network<'_>,
-    office: &TestPkiAdmin<'_>,
-    consortium: &str,
-) -> Result<()> {
-    let before = fetch_wire_versions(network.hub(0))?;
-    ensure!(before["not_ready"] == json!([]), "some hubs are not ready: {before}");
-    set_wire_version(network, office, consortium, &before["supported"])?;
-
-    let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
-    network.wait_until_synchronised()?;
-    crash::check_acknowledged_data_present(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;
-    story.print_text(&format!(
-        "From {} to {} at every hub; objects go on arriving.",
-        before["in_force"], before["supported"]
-    ));
-    Ok(())
-}
-
 fn check_acknowledged_publishes_survived_upgrade(
     story: &StepReporter,
     network: &mut Network<'_>,
@@ -411,9 +299,4 @@ fn check_red_reaches_only_recipient(network: &mut Network<'_>, publisher: usize,
         );
     }
     Ok(())
-}
-
-fn fetch_wire_versions(hub: Hub<'_>) -> Result<Value> {
-    let mut status: Value = serde_json::from_slice(&hub.run_cli(&["--json", "status"], &[0])?.stdout)?;
-    Ok(status["wire_version"].take())
 }

@@ -50,7 +50,7 @@ impl Consortium {
             hubs: Vec::new(),
             groups: Vec::new(),
             policy: None,
-            versions: VersionRange { min: 1, max: 1 },
+            versions: VersionRange { min: 3, max: 3 },
             exceptions: Vec::new(),
             associates: Vec::new(),
         };

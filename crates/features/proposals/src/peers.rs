@@ -7,7 +7,7 @@ use std::time::Duration;
 use cresset_api::http::run_blocking;
 use cresset_hub::error::ServiceError;
 use cresset_hub::jobs::{Job, Next};
-use cresset_network::{ProposalHandler, RequestError, RequestRejection};
+use cresset_network::{ProposalHandler, RequestRejection};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::proposals::ProposalMessage;
 use cresset_tasks::JoinSetExt;
@@ -77,11 +77,7 @@ async fn exchange_proposal_documents_with_peer(service: &Arc<ProposalService>, h
     let listing = service.clone();
     let known_parts = run_blocking(move || listing.refresh_and_list_pending_digests()).await?;
     let request = ProposalMessage { known_parts, ..ProposalMessage::default() };
-    let response = match service.network.exchange_proposals(hub, &request).await {
-        // An earlier release. It gets the finished roster in the usual way.
-        Err(RequestError::Unsupported) => return Ok(()),
-        response => response.map_err(ServiceError::retryable_error)?,
-    };
+    let response = service.network.exchange_proposals(hub, &request).await.map_err(ServiceError::retryable_error)?;
 
     let merging = service.clone();
     let missing = run_blocking(move || merging.merge_and_reply_to_hub(&response)).await?;

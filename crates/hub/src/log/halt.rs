@@ -1,7 +1,7 @@
 //! Whether this hub may release anything, to peers and partners alike. Withdrawals never depend on it.
 
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::membership::roster::{HubStatus, WIRE_VERSION};
 use thiserror::Error;
 
 use super::LocalLog;
@@ -28,7 +28,14 @@ pub enum ReleaseHaltReason {
     /// Operators have moved this hub to another chain of rosters.
     #[error("too few hubs have confirmed the chain of rosters to which this hub was switched")]
     SwitchUnconfirmed,
+    /// Hubs under such a roster may be unable to read what this program writes.
+    #[error("the roster states wire version {0}, and new releases wait for version {WIRE_VERSION}")]
+    OldWireVersion(u16),
 }
+
+/// The upgrade step that ends [`ReleaseHaltReason::OldWireVersion`].
+pub const RAISE_WIRE_VERSION: &str =
+    "bring every hub to 0.5.0 or later, then the officers run `cresset-pki roster next --wire-version 3`";
 
 impl Diagnostic for ReleaseHaltReason {
     fn problem(&self) -> Problem {
@@ -44,6 +51,7 @@ impl Diagnostic for ReleaseHaltReason {
                 self,
                 "nothing was released; publish again once `cresset peer list` shows more than half of the hubs as connected",
             ),
+            Self::OldWireVersion(_) => Problem::hinted(self, format!("nothing was released; {RAISE_WIRE_VERSION}")),
             Self::Leaving | Self::NotMember => Problem::new(self),
         }
     }
@@ -80,9 +88,18 @@ impl LocalLog {
     /// Whether a release may be logged now. A temporary suspension allows logging, and only delays delivery.
     pub(crate) fn check_may_log_release(&self) -> Result<(), ReleaseHaltReason> {
         match self.check_release_allowed() {
-            Err(ReleaseHaltReason::SuspendedTemporarily(_)) => Ok(()),
-            decision => decision,
+            Ok(()) | Err(ReleaseHaltReason::SuspendedTemporarily(_)) => self.check_wire_version(),
+            halted => halted,
         }
+    }
+
+    /// Whether the roster allows the form in which new releases are written. Logged ones do not depend on it.
+    pub fn check_wire_version(&self) -> Result<(), ReleaseHaltReason> {
+        let in_force = self.membership.snapshot().roster.body().versions.min;
+        if in_force < WIRE_VERSION {
+            return Err(ReleaseHaltReason::OldWireVersion(in_force));
+        }
+        Ok(())
     }
 
     /// Whether releases that are logged already may be delivered now. A leaving hub still hands over the end of its log.

@@ -303,7 +303,7 @@ impl PublishError {
         matches!(
             self,
             Self::Halted(ReleaseHaltReason::Stopped(_) | ReleaseHaltReason::SuspendedByQuorum | ReleaseHaltReason::SuspendedTemporarily(_))
-                | Self::Halted(ReleaseHaltReason::SwitchUnconfirmed)
+                | Self::Halted(ReleaseHaltReason::SwitchUnconfirmed | ReleaseHaltReason::OldWireVersion(_))
                 | Self::RosterChanged
                 | Self::PolicyChanged
                 | Self::Policy(_)

@@ -18,21 +18,13 @@ impl PublishSecrets {
         self.derive_hmac_secret(b"uuids\0")
     }
 
-    /// The root of a version's seed tree.
+    /// The root of a version's seed tree. If a restore has lost the version, the same document gets the root that its
+    /// recipients know. It covers the digest of the whole document, so the key alone opens nothing that was withheld
+    /// or destroyed.
     pub(super) fn derive_tree_seed(&self, object: &CtiObject) -> AttributeSeed {
-        AttributeSeed::tree(self.derive_seed(b"tree\0", object))
-    }
-
-    /// The seed of a version's flat salts.
-    pub(super) fn derive_flat_seed(&self, object: &CtiObject) -> AttributeSeed {
-        AttributeSeed::new(self.derive_seed(b"flat\0", object))
-    }
-
-    /// Covers the digest of the whole document, so the key alone opens nothing that was withheld or destroyed.
-    fn derive_seed(&self, scheme: &[u8], object: &CtiObject) -> [u8; 32] {
-        self.derive_hmac_secret(
-            &[scheme, &object.uuid.0, &object.version.0.to_be_bytes(), &object.native_digest].concat(),
-        )
+        let version = object.version.0.to_be_bytes();
+        let input = [b"tree\0".as_slice(), &object.uuid.0, &version, &object.native_digest].concat();
+        AttributeSeed::tree(self.derive_hmac_secret(&input))
     }
 
     fn derive_hmac_secret(&self, input: &[u8]) -> [u8; 32] {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_network::RequestError;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::events::HubEvent;
 use cresset_tasks::block_in_place;
@@ -77,7 +76,7 @@ pub(crate) async fn run_time_checks(sync: Arc<Replicator>, mut job: Job<'_>) {
     }
 }
 
-/// The time of each connected hub, or `None` if it does not answer. Hubs before 0.4.0 cannot, and are left out.
+/// The time of each connected hub, or `None` if it does not answer.
 async fn fetch_peer_times(sync: &Replicator) -> Vec<Option<UnixSeconds>> {
     let mut requests = Vec::new();
     for peer in sync.network.peers() {
@@ -86,8 +85,7 @@ async fn fetch_peer_times(sync: &Replicator) -> Vec<Option<UnixSeconds>> {
         }
     }
 
-    let responses = join_all(requests).await.into_iter();
-    responses.filter(|response| !matches!(response, Err(RequestError::Unsupported))).map(Result::ok).collect()
+    join_all(requests).await.into_iter().map(Result::ok).collect()
 }
 
 /// Tells operators, auditors and the inbox of a jump.

@@ -80,7 +80,6 @@ async fn poll_hub_for_receipts(sync: &Replicator, hub: HubId, recalls: &[&Withdr
         let response = tokio::time::timeout(ASK_TIMEOUT, fetch_worst_receipt_per_withdrawal(sync, hub, recalls)).await;
         let receipts = match response.unwrap_or(Err(RequestError::TimedOut)) {
             Ok(receipts) => receipts,
-            Err(RequestError::Unsupported) => vec![None; recalls.len()],
             Err(error) => return tracing::debug!(%hub, %error, "cannot fetch receipts"),
         };
 

@@ -54,7 +54,7 @@ pub struct WithdrawalRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ComplianceReport {
-    /// The least compliant of its receipts; `None` if its software release does not support withdrawals.
+    /// The least compliant of its receipts; `None` in stored reports about hubs of release 0.1.0.
     #[n(0)]
     pub receipt: Option<Receipt>,
     /// When it was asked.

@@ -198,7 +198,7 @@ fn founding_roster(root_certificate: [u8; 32]) -> RosterBody {
         hubs: vec![],
         groups: vec![],
         policy: None,
-        versions: VersionRange { min: 1, max: 1 },
+        versions: VersionRange { min: 3, max: 3 },
         exceptions: vec![],
         associates: vec![],
     }

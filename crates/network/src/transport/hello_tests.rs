@@ -270,7 +270,8 @@ impl SplitMix {
 #[test]
 fn a_hub_of_wire_version_1_is_limited_once_the_roster_raises_it() {
     let pair = Pair::new();
-    let before = pair.consortium.membership();
+    let mut before = pair.consortium.membership();
+    before.versions = VersionRange { min: 1, max: 1 };
     let mut raised = before.clone();
     raised.versions = VersionRange { min: 2, max: 2 };
     let meet = |membership: &Membership, max: u16| {

@@ -73,19 +73,12 @@ pub struct RosterBody {
     pub associates: Vec<Associate>,
 }
 
-/// Protocol (wire) versions that this build speaks. Version 2 has the messages of version 1, and adds that a hub mirrors leaves
-/// and keeps objects that it cannot read. Version 3 adds seed trees, compression and patches.
-pub const WIRE_VERSIONS: VersionRange = VersionRange { min: 1, max: 3 };
+/// The wire version of all that this build releases. It has seed trees, compressed views and patches.
+pub const WIRE_VERSION: u16 = 3;
 
-/// The first wire version with seed trees, compressed views and patches.
-pub const COMPACT_VIEWS_WIRE_VERSION: u16 = 3;
-
-impl RosterBody {
-    /// Whether every hub reads views of seed trees, compressed views and patches.
-    pub fn allows_compact_views(&self) -> bool {
-        self.versions.min >= COMPACT_VIEWS_WIRE_VERSION
-    }
-}
+/// The wire versions that this build accepts in a roster or a handshake. Under an older one it reads and withdraws,
+/// but releases nothing.
+pub const WIRE_VERSIONS: VersionRange = VersionRange { min: 1, max: WIRE_VERSION };
 
 /// Inclusive range of protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

@@ -1,7 +1,5 @@
 //! Redaction by anyone who holds a view: needs no key and can only remove.
 
-use std::borrow::Cow;
-
 use crate::codec::encode;
 use crate::diagnostic::ensure;
 use crate::ids::NodeHash;
@@ -13,10 +11,9 @@ use crate::object::tree_leaf::Salt;
 use crate::object::unit::{Attribute, Unit};
 use crate::object::view::ViewError;
 use crate::object::view::disclosed::{DisclosedLeafHasher, compute_root};
-use crate::object::view::parts::split;
 use crate::object::view::read::{ParsedView, ProofPart, narrow_read_error, read_verified_with_proof};
 use crate::object::view::seeded::{SeededLeaves, SeededPartBuilder};
-use crate::object::view::wire::{FullPart, RedactedPart, SeedTreeUse, UnitOpening, ViewPayload, ViewUnit};
+use crate::object::view::wire::{FullPart, RedactedPart, UnitOpening, ViewPayload, ViewUnit};
 
 /// Keeps the units for which `keep` returns true, and replaces the others with hashes.
 ///
@@ -26,40 +23,10 @@ pub fn redact(payload: &[u8], share: &PublishShare, keep: &dyn Fn(&Unit) -> bool
     redact_attributes(payload, share, &|unit, _| keep(unit))
 }
 
-/// Like [`redact`], per attribute. Units left without attributes are dropped.
+/// Like [`redact`], per attribute. Units left without attributes are dropped. The copy verifies under the same root.
 pub fn redact_attributes(
     payload: &[u8],
     share: &PublishShare,
-    keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
-) -> Result<Vec<u8>, ViewError> {
-    verify_and_redact(payload, share, SeedTreeUse::Allowed, keep)
-}
-
-/// The same disclosure in a form of wire versions 1 and 2. A view of a seed tree becomes a redacted copy with explicit salts, under
-/// the same root. Any other view is returned as it is, without being verified.
-///
-/// # Errors
-/// The payload is not a view, or is that of a seed tree and does not verify against the share.
-pub fn with_explicit_salts<'p>(
-    payload: impl Into<Cow<'p, [u8]>>,
-    share: &PublishShare,
-) -> Result<Cow<'p, [u8]>, ViewError> {
-    let payload: Cow<'p, [u8]> = payload.into();
-    if narrow_read_error(split(&payload[..], |_| Ok(())))?.has_seed_tree() {
-        return verify_and_redact(&payload, share, SeedTreeUse::Forbidden, &|_, _| true).map(Cow::Owned);
-    }
-    Ok(payload)
-}
-
-/// Verifies the document in `payload` against `share`, its publisher's log record, and encodes a copy with only the
-/// units (records) and attributes that `keep` selects.
-///
-/// Removed parts are replaced by their hashes, so the copy verifies under the same Merkle root. `seed_tree` says
-/// whether its reader understands the compact form, in which one seed yields the salts of a whole subtree.
-fn verify_and_redact(
-    payload: &[u8],
-    share: &PublishShare,
-    seed_tree: SeedTreeUse,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
     let view = narrow_read_error(read_verified_with_proof(payload, share))?;
@@ -68,7 +35,7 @@ fn verify_and_redact(
     // salts.
     match &view.proof {
         // Nothing is hidden yet, and one seed yields all salts.
-        ProofPart::Full(full) => redact_full_copy(&view, full, seed_tree, keep),
+        ProofPart::Full(full) => redact_full_copy(&view, full, keep),
         ProofPart::Explicit(part) => {
             // Already redacted, and each disclosed leaf has its own salt. The callback that supplies salts therefore
             // does nothing. `rest` has the hashes of what was hidden before.
@@ -80,9 +47,7 @@ fn verify_and_redact(
             // remove. Expand them to one salt per leaf, redact, and then derive seeds that cover only what remains.
             let leaves = view.locate_seeded_leaves(part, share)?;
             let mut redacted = redact_seeded_copy(payload, share, &part.rest, &leaves, keep)?;
-            if seed_tree == SeedTreeUse::Allowed {
-                replace_salts_with_seeds(&mut redacted, &leaves)?;
-            }
+            replace_salts_with_seeds(&mut redacted, &leaves)?;
             Ok(encode(&redacted))
         }
     }
@@ -92,15 +57,10 @@ fn verify_and_redact(
 fn redact_full_copy(
     view: &ParsedView,
     full: &FullPart,
-    seed_tree: SeedTreeUse,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
     let tree = AttributeTree::from_units(&view.units, full.native_digest, full.seed.clone())?;
-    let keep = |_: usize, unit: &Unit, attribute: Option<&Attribute>| keep(unit, attribute);
-    let redacted = match seed_tree {
-        SeedTreeUse::Allowed => tree.view_attributes(&keep)?,
-        SeedTreeUse::Forbidden => tree.view_without_seed_tree(&keep)?,
-    };
+    let redacted = tree.view_attributes(&|_, unit, attribute| keep(unit, attribute))?;
     Ok(redacted.to_bytes())
 }
 

@@ -23,7 +23,7 @@ pub struct AttributeSeed {
 }
 
 impl AttributeSeed {
-    /// Wraps 32 fresh random bytes for flat salts, which every wire version has. Never reuse a seed for another object or version.
+    /// Wraps 32 fresh random bytes for flat salts, as in versions from before wire version 3. Never reuse a seed for another object or version.
     pub fn new(bytes: [u8; 32]) -> Self {
         Self { bytes, is_tree: false }
     }

@@ -10,7 +10,7 @@ use cresset_api::output::format_byte_size;
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, describe_missing_attachments_and_remedy};
 use cresset_control::status::checks;
-use cresset_control::status::types::{PeerResponse, StatusResponse, WireVersions};
+use cresset_control::status::types::{PeerResponse, StatusResponse};
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
@@ -62,19 +62,6 @@ pub(super) fn is_standby(response: &Result<StatusResponse, ClientError>) -> bool
 pub(super) fn check_disk_fault(status: &StatusResponse) -> Option<Finding> {
     let DiskState::Faulty(fault) = &status.disk else { return None };
     Some(Finding::fail("store", fault.clone(), "publishes wait or are rejected until this is fixed"))
-}
-
-pub(super) fn suggest_wire_version_upgrade(status: &StatusResponse) -> Option<Finding> {
-    let WireVersions { in_force, supported, not_ready } = &status.wire_version;
-    let can_be_raised = in_force < supported && not_ready.is_empty();
-    if !can_be_raised {
-        return None;
-    }
-
-    let finding =
-        format!("the roster says {in_force}, but every hub speaks {supported}, which needs less traffic and disk");
-    let remedy = "ask the officers to raise it with `cresset-pki roster next --wire-version`";
-    Some(Finding::warn("wire version", finding, remedy))
 }
 
 pub(super) fn check_attachments(status: &StatusResponse) -> Option<Finding> {

@@ -25,7 +25,7 @@ use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, 
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::patch::{Patch, PatchBase};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::view::{View, verify};
+use cresset_protocol::object::view::verify;
 use cresset_protocol::signing::{LogKeys, LogSignatures, MlDsa65PublicKey, P384PublicKey};
 use cresset_protocol::suite::Suite;
 use cresset_spec_tests::{check_vectors, hex, signed_note, text, unhex};
@@ -346,7 +346,10 @@ fn attribute_trees_and_views() {
     let object = object();
     let tree = AttributeTree::build(&object, AttributeSeed::new([3; 32])).unwrap();
     let redacted = tree.view(&|_, unit| unit.marking.tlp != Tlp::Red).unwrap();
-    let views = vec![("full", tree.full_view(), Tlp::Red), ("without the RED unit", redacted, Tlp::Green)];
+    let views = vec![
+        ("full", tree.full_view().to_bytes(), Tlp::Red),
+        ("without the RED unit", redacted.to_bytes(), Tlp::Green),
+    ];
     check_views("object.json", [3; 32], &tree, views);
 }
 
@@ -357,25 +360,28 @@ fn seed_trees_and_views() {
     let keep = |_: usize, unit: &Unit, field: Option<&Attribute>| {
         unit.marking.tlp != Tlp::Red && field.is_none_or(|field| field.value != "\"v3-1\"")
     };
+
+    // Nothing writes explicit salts for a seed tree any more, but stored views have them and must verify.
+    let vectors: Value = serde_json::from_str(&text("protocol-spec/vectors/seed-tree.json")).unwrap();
+    let stored_payload = |number: usize| unhex(vectors["views"][number]["payload"].as_str().unwrap());
     let views = vec![
-        ("full", tree.full_view(), Tlp::Red),
-        ("redacted", tree.view_attributes(&keep).unwrap(), Tlp::Green),
-        ("full, explicit salts", tree.view_without_seed_tree(&|_, _, _| true).unwrap(), Tlp::Red),
-        ("redacted, explicit salts", tree.view_without_seed_tree(&keep).unwrap(), Tlp::Green),
+        ("full", tree.full_view().to_bytes(), Tlp::Red),
+        ("redacted", tree.view_attributes(&keep).unwrap().to_bytes(), Tlp::Green),
+        ("full, explicit salts", stored_payload(2), Tlp::Red),
+        ("redacted, explicit salts", stored_payload(3), Tlp::Green),
     ];
     check_views("seed-tree.json", [4; 32], &tree, views);
 }
 
-fn check_views(file: &str, seed: [u8; 32], tree: &AttributeTree<'_>, views: Vec<(&str, View<'_>, Tlp)>) {
+fn check_views(file: &str, seed: [u8; 32], tree: &AttributeTree<'_>, views: Vec<(&str, Vec<u8>, Tlp)>) {
     let share = |marking: Tlp| {
         let published = PublishedObject::new(&object(), tree);
         PublishShare::new(Suite::Hybrid2026, published, Marking::new(marking))
     };
     let views: Vec<Value> = views
         .into_iter()
-        .map(|(name, payload, tlp)| {
+        .map(|(name, bytes, tlp)| {
             let share = share(tlp);
-            let bytes = payload.to_bytes();
             let verified = verify(&bytes, &share).unwrap();
             json!({
                 "name": name, "share": hex(share.to_bytes()), "payload": hex(bytes), "units": verified.units().len(),

@@ -51,7 +51,7 @@ pub(super) fn migrate_old_key_holder_directory(
     Ok(person)
 }
 
-/// Signs a roster that names the issuing service, a carrier and the current ports of the first `count` hubs.
+/// Signs a roster that names wire version 3, the issuing service, a carrier and the current ports of the first `count` hubs.
 pub(super) fn issue_roster_for_unpacked_release(
     programs: &Programs,
     topology: &Topology,
@@ -61,6 +61,7 @@ pub(super) fn issue_roster_for_unpacked_release(
     count: usize,
 ) -> Result<PathBuf> {
     let mut options = vec![format!("--desk=127.0.0.1:{desk_port}@{NETWORK}"), "--roles=EE=carrier".to_owned()];
+    options.push("--wire-version=3".to_owned());
     for site in &topology.hubs[..count] {
         options.push(format!("--endpoints={}=127.0.0.1:{}@{NETWORK}", site.country, site.port));
     }

@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
 use crate::crash::{self, AcknowledgedPublishes};
 use crate::founding::{change_roster, newest_roster_version};
 use crate::hub::Hub;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs};
+use crate::process::{DaemonLifetime, Programs, capture_output};
 use crate::release::{PARTNER_ROSTER, UnpackedRelease};
 use crate::story::StepReporter;
 use crate::topology::Topology;
@@ -44,7 +45,10 @@ pub(super) fn test_running_on_release_data(
     // Count the log entries (leaves) at the start, for the printed summary.
     let stored_leaves = network.hubs().map(|hub| Ok(hub.fetch_status()?.size)).sum::<Result<u64>>()?;
 
+    check_old_wire_version_is_reported(network.hub(0), root)?;
+
     // The archived member list (roster) has the ports of another machine, so the hubs need a new one to connect.
+    // It also takes the upgrade step.
     let roster = issue_roster_with_local_ports(&programs, &topology, consortium)?;
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
     network.wait_until_connected()?;
@@ -66,6 +70,23 @@ pub(super) fn test_running_on_release_data(
 
     audit_logs_from_first_leaf(story, &programs, &topology, &network, consortium, root)?;
     network.stop_all()
+}
+
+/// If the archived roster states a wire version below 3, the hub must refuse to publish, and name the upgrade step.
+fn check_old_wire_version_is_reported(hub: Hub<'_>, root: &Path) -> Result<()> {
+    const STEP: &str = "roster next --wire-version 3";
+
+    let status: Value = hub.run_json(&["status"])?;
+    if status["wire_version"]["in_force"] == 3 {
+        return Ok(());
+    }
+    ensure!(status["warnings"].to_string().contains(STEP), "`status` does not name the step: {}", status["warnings"]);
+
+    let event = fixture::write_small(root, "too-early")?.1;
+    let refused = capture_output(hub.command(&["publish", "--lane", "urgent"]).arg(event))?;
+    let error = String::from_utf8_lossy(&refused.stderr);
+    ensure!(!refused.status.success() && error.contains(STEP), "the publish was not refused with the step: {error}");
+    Ok(())
 }
 
 /// Waits until every running hub finds `value`.
@@ -134,14 +155,15 @@ fn export_and_audit_single_hub(
     Ok(())
 }
 
-/// The archived officers sign a roster with the hubs' ports on this machine; returns its file.
+/// The archived officers sign a roster with wire version 3 and the hubs' ports on this machine; returns its file.
 fn issue_roster_with_local_ports(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
     let version = newest_roster_version(topology)? + 1;
-    let endpoints = Vec::from_iter(
+    let mut options = Vec::from_iter(
         topology
             .hubs
             .iter()
             .map(|site| format!("--endpoints={}={}:{}@{}", site.country, site.address(), site.port, site.network)),
     );
-    change_roster(programs, topology, consortium, version, &Vec::from_iter(endpoints.iter().map(String::as_str)))
+    options.push("--wire-version=3".to_owned());
+    change_roster(programs, topology, consortium, version, &Vec::from_iter(options.iter().map(String::as_str)))
 }

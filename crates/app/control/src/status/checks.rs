@@ -85,10 +85,10 @@ fn describe_failed_dial(peer: &PeerResponse) -> Option<String> {
 /// Health check that compares this hub's clock with those of the connected hubs. A difference alone does not show
 /// which side is wrong, so a clock is called wrong only if a majority of the hubs agree on another time.
 pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
-    // Estimate how far each peer's clock is from ours, and describe those outside the tolerance.
+    // Collect how far each peer's clock is from ours, and describe those outside the tolerance.
     let connected = Vec::from_iter(peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected));
-    let mut offsets: Vec<i64> = connected.iter().filter_map(|peer| estimate_clock_offset(peer, now)).collect();
-    let deviations: Vec<String> = connected.iter().filter_map(|peer| describe_clock_deviation(peer, now)).collect();
+    let mut offsets: Vec<i64> = connected.iter().filter_map(|peer| peer.clock_offset_s).collect();
+    let deviations: Vec<String> = connected.iter().filter_map(|peer| describe_clock_deviation(peer)).collect();
 
     if offsets.is_empty() {
         return Finding::ok(CLOCK_CHECK, format!("{}; no other hub to compare with", format_utc_time(now.0)));
@@ -124,8 +124,8 @@ pub fn check_confirmed_time(lag_s: u64) -> Option<Finding> {
 }
 
 /// Says how far a peer's clock is from ours, if that is known and outside the tolerance.
-fn describe_clock_deviation(peer: &PeerResponse, now: UnixSeconds) -> Option<String> {
-    let offset_s = estimate_clock_offset(peer, now)?;
+fn describe_clock_deviation(peer: &PeerResponse) -> Option<String> {
+    let offset_s = peer.clock_offset_s?;
     if offset_s.unsigned_abs() <= CLOCK_TOLERANCE_S {
         return None;
     }
@@ -161,12 +161,6 @@ fn diagnose_clock_skew_by_majority(offsets: &[i64], voters: usize, deviations: &
 fn majority_agrees_with_offset(candidate: i64, offsets: &[i64], voters: usize) -> bool {
     let agreeing = offsets.iter().filter(|other| other.abs_diff(candidate) <= CLOCK_TOLERANCE_S).count();
     agreeing * 2 > voters
-}
-
-/// Hubs before 0.4.0 do not tell their time, but a checkpoint from the future shows that their clock is ahead.
-fn estimate_clock_offset(peer: &PeerResponse, now: UnixSeconds) -> Option<i64> {
-    let ahead = peer.head_time.map(|head| head.saturating_sub(now.0)).filter(|ahead| *ahead > CLOCK_SKEW_SECONDS_MAX);
-    peer.clock_offset_s.or_else(|| i64::try_from(ahead?).ok())
 }
 
 /// An offset, to the nearest minute.
@@ -226,12 +220,10 @@ mod tests {
 
     #[test]
     fn the_majority_decides_whose_clock_is_wrong() {
-        let old = PeerResponse { head_time: Some(NOW.0 + 1_200), ..peer("EE", None) };
         for (peers, verdict, text) in [
             ([peer("EE", Some(2)), peer("LU", Some(-1))], Verdict::Ok, "agrees with 2 other hubs"),
             ([away("EE"), peer("LU", None)], Verdict::Ok, "no other hub to compare with"),
             ([peer("EE", Some(1_199)), peer("LU", Some(0))], Verdict::Warn, "EE is 20 min ahead; this hub agrees"),
-            ([old, peer("LU", Some(0))], Verdict::Warn, "EE is 20 min ahead; this hub agrees"),
             ([peer("AT", Some(-1_200)), peer("LU", Some(-1_201))], Verdict::Fail, "this hub's clock is 20 min ahead"),
             ([peer("EE", Some(-1_200)), away("LU")], Verdict::Warn, "either clock may be wrong"),
             ([peer("EE", Some(i64::MIN)), peer("LU", Some(i64::MAX))], Verdict::Warn, "either clock may be wrong"),

@@ -86,7 +86,7 @@ pub struct PeerResponse {
     /// The country of the hub that carries the session, if it is not direct.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub carrier: Option<String>,
-    /// Its clock minus this hub's; absent without a session, and for hubs before 0.4.0.
+    /// Its clock minus this hub's; absent without a session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_offset_s: Option<i64>,
 }

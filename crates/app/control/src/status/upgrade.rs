@@ -1,5 +1,6 @@
 //! What `status` reports about wire versions and upgrades.
 
+use cresset_hub::log::halt::RAISE_WIRE_VERSION;
 use cresset_network::transport::SUPPORTED_VERSIONS;
 
 use super::StatusService;
@@ -27,6 +28,11 @@ impl StatusService {
     /// speak it is cut off.
     pub(crate) fn list_upgrade_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
+
+        // The roster is too old.
+        if let Err(halt) = self.log.check_wire_version() {
+            warnings.push(format!("{halt}; {RAISE_WIRE_VERSION}"));
+        }
 
         // This hub is too old.
         if let Some(version) = self.log.membership.unsupported_wire_version() {

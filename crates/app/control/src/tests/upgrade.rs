@@ -29,12 +29,22 @@ async fn a_hub_says_when_the_roster_demands_a_wire_version_that_it_does_not_spea
     );
     let status = hub.control.status.collect_status().await.unwrap();
     assert!(status.warnings.iter().any(|warning| warning.contains("raises the wire version to 4")));
-    assert_eq!((status.wire_version.in_force, status.wire_version.not_ready.len()), (1, 2));
+    assert_eq!((status.wire_version.in_force, status.wire_version.not_ready.len()), (3, 2));
 
     hub.control.rosters.import_roster_suspension_or_policy(roster(3)).await.unwrap();
     let status = hub.control.status.collect_status().await.unwrap();
-    assert_eq!(status.wire_version.in_force, 3);
     assert!(!status.warnings.iter().any(|warning| warning.contains("wire version")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_names_the_upgrade_step_while_the_roster_states_an_old_wire_version() {
+    let hub = TestNode::start(|_| ()).await;
+    for (version, is_named) in [(1, true), (2, true), (3, false)] {
+        hub.set_wire_version(version, &[]);
+        let status = hub.control.status.collect_status().await.unwrap();
+        let has_step = status.warnings.iter().any(|warning| warning.contains("roster next --wire-version 3"));
+        assert_eq!((status.wire_version.in_force, has_step), (version, is_named));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -310,7 +310,7 @@ fn describe_request_error(error: &RequestError) -> String {
     match error {
         RequestError::NotConnected => "is not connected".to_owned(),
         // A hub accepts connections a moment before it serves attachments.
-        RequestError::Unsupported => "is starting, or runs a release without attachments".to_owned(),
+        RequestError::Unsupported => "is starting".to_owned(),
         RequestError::Refused(RequestRejection::Busy) => "is busy or starting, or has stopped sharing data".to_owned(),
         RequestError::Refused(RequestRejection::Failed) => "cannot read the file; tell its operators".to_owned(),
         error => format!("did not send the content: {error}"),

@@ -13,7 +13,6 @@ use cresset_hub::withdrawal::Class;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::publish_share::PublishShare;
-use cresset_protocol::object::redact::with_explicit_salts;
 use cresset_provenance::StoreError;
 
 use super::entry::{ExportEntry, SentWithdrawal};
@@ -40,8 +39,6 @@ pub(super) struct ExportCollector<'a, 'l> {
     pub(super) checkpoints: &'a mut CoveringCheckpoints<'l>,
     /// Whether only withdrawals are sent.
     pub(super) is_paused: bool,
-    /// Whether the receiver reads the views of a seed tree, so that they need no explicit salts.
-    pub(super) allows_seed_trees: bool,
     pub(super) now: UnixSeconds,
     pub(super) started: Instant,
     pub(super) gathered: CollectedFile,
@@ -321,12 +318,11 @@ impl ExportCollector<'_, '_> {
     /// nothing may be sent after all, and `NotYet` if the object must be tried again later.
     fn add_object(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
         // Decrypt the object and remove the other parts. `share` describes it, and `payload` is its content.
-        let VerifiableView { share, mut payload, publication, .. } =
-            match self.reader.decrypt_and_redact_offer(offer)? {
-                OpenOfferOutcome::View(view) => *view,
-                OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
-                OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
-            };
+        let VerifiableView { share, payload, publication, .. } = match self.reader.decrypt_and_redact_offer(offer)? {
+            OpenOfferOutcome::View(view) => *view,
+            OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
+            OpenOfferOutcome::Unreadable => return Ok(AddObjectOutcome::NotYet),
+        };
 
         // The proof needs the publisher's signature over that log entry (a checkpoint), and there may be none yet.
         let mut origin_proof = None;
@@ -336,17 +332,6 @@ impl ExportCollector<'_, '_> {
             if origin_proof.is_none() {
                 return Ok(AddObjectOutcome::NotYet);
             }
-        }
-
-        // Each part is hashed with a salt. An older receiver cannot derive the salts from a seed, so write them out.
-        if !self.allows_seed_trees {
-            payload = match with_explicit_salts(payload, &share) {
-                Ok(explicit) => explicit.into_owned(),
-                Err(error) => {
-                    self.gathered.refused = Some(format!("object {}: {error}", share.uuid.hyphenated()));
-                    return Ok(AddObjectOutcome::NotYet);
-                }
-            };
         }
 
         Ok(self.add_to_draft(offer, share, payload, origin_proof))

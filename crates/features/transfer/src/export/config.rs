@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use cresset_federation::ReceiverKey;
 use cresset_federation::limits::KEY_FILE_BYTES_MAX;
 use cresset_protocol::diagnostic::Problem;
-use cresset_protocol::membership::roster::COMPACT_VIEWS_WIRE_VERSION;
+use cresset_protocol::membership::roster::WIRE_VERSION;
 use serde::Deserialize;
 use thiserror::Error;
 
@@ -26,7 +26,7 @@ pub struct ExportConfig {
     pub directory: PathBuf,
     /// For a bridge: the partner's name in the roster. By default it is `name`.
     pub partner: Option<String>,
-    /// The highest wire version that the receiver's program speaks. Without it, the files suit every release.
+    /// The highest wire version that the receiver's program speaks. Only a version that reads our files is accepted.
     pub wire_version: Option<NonZeroU16>,
 }
 
@@ -53,19 +53,16 @@ impl ExportConfig {
         vec![&mut self.key_file, &mut self.directory]
     }
 
-    /// Whether the receiver reads the views of a seed tree. Nothing flows back, so only the operators can know.
-    pub(super) fn allows_seed_trees(&self) -> bool {
-        self.wire_version.is_some_and(|version| version.get() >= COMPACT_VIEWS_WIRE_VERSION)
-    }
-
     /// Validates the settings, including conflicts with `earlier` sections, and returns the receiver's key.
     pub(super) fn validate_and_read_key(&self, earlier: &[Self]) -> Result<ReceiverKey, Problem> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        let is_receiver_old = self.wire_version.is_some_and(|version| version.get() < WIRE_VERSION);
         let problems = [
             (self.name.is_empty() || !is_plain, "`name` must consist of letters, digits, `.`, `_` and `-`"),
             (earlier.iter().any(|other| other.name == self.name), "another [[transfer_out]] has this name"),
             (self.account.is_empty(), "`account` is empty"),
             (self.directory.as_os_str().is_empty(), "`directory` is empty"),
+            (is_receiver_old, "`wire_version` is below 3; bring the receiver to 0.5.0 or later, and remove the line"),
         ];
         if let Some((_, problem)) = problems.into_iter().find(|(applies, _)| *applies) {
             return Err(Problem::new(problem));

@@ -213,7 +213,6 @@ impl ExportJob {
             ledger,
             checkpoints: &mut checkpoints,
             is_paused: permissions.paused.is_some(),
-            allows_seed_trees: self.config.allows_seed_trees(),
             now,
             started: Instant::now(),
             gathered,

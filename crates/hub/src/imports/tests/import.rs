@@ -137,7 +137,7 @@ async fn a_uuid_has_one_owner_and_nobody_here_versions_an_imported_object() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seed_tree_reaches_hubs_of_wire_version_1_with_explicit_salts_and_its_origin() {
+async fn a_seed_tree_reaches_other_hubs_whole_and_with_its_origin() {
     use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 
     let world = World::new(PartnerLinkKind::Bridge).await;
@@ -147,6 +147,6 @@ async fn a_seed_tree_reaches_hubs_of_wire_version_1_with_explicit_salts_and_its_
     share.object_root = tree.object_root();
     assert_eq!(world.import((share, tree.full_view().to_bytes())), Published);
     assert_eq!(world.hosts(1), [Some(vec![1, 2]), Some(vec![1, 2])]);
-    assert!(served(world.hub(), 1).unwrap().is_full() && !served(&world.peer, 1).unwrap().is_full());
+    assert!(served(world.hub(), 1).unwrap().is_full() && served(&world.peer, 1).unwrap().is_full());
     assert_eq!(from(&world.peer, 1), "AT in north, through AT; origin verified");
 }

@@ -52,8 +52,7 @@ pub(super) struct DeskStatus {
     pub(super) issuing_certificate: Option<String>,
     /// Why the service can issue no certificate.
     pub(super) problem: Option<String>,
-    /// The first version that a welcome bundle should have. A service of release 0.4.0 always sends all.
-    #[serde(default)]
+    /// The first version that a welcome bundle should have.
     pub(super) welcome_from: u64,
 }
 
@@ -72,7 +71,7 @@ impl DeskClient {
     /// Fetches the welcome bundle of the hub that signed the request, without the old versions of a long chain. Returns it with
     /// the number of versions, from 0 on, that [`Self::fetch_rosters`] has to supply first.
     pub async fn fetch_welcome(&self, request: &RenewalRequest) -> Result<(Vec<u8>, u64), DeskError> {
-        let omitted = self.fetch_status().await?.map_or(0, |status| status.welcome_from);
+        let omitted = self.fetch_status().await?.welcome_from;
         if omitted > ROSTER_FILE_ROSTERS_MAX as u64 {
             return Err(DeskError::InvalidResponse);
         }
@@ -81,12 +80,14 @@ impl DeskClient {
         Ok((self.send_request(Method::POST, &path, request.to_bytes(), ROSTER_CHAIN_BYTES_MAX).await?, omitted))
     }
 
-    /// `None` for a service older than 0.4.0, which has only certificates and the revocation list.
-    pub(super) async fn fetch_status(&self) -> Result<Option<DeskStatus>, DeskError> {
-        let call = tokio::time::timeout(STATUS_TIMEOUT, self.get("/v1/status", STATUS_BYTES_MAX));
-        let Some(body) = call.await.map_err(|_| DeskError::Timeout)?? else { return Ok(None) };
+    pub(super) async fn fetch_status(&self) -> Result<DeskStatus, DeskError> {
+        let call = tokio::time::timeout(
+            STATUS_TIMEOUT,
+            self.send_request(Method::GET, "/v1/status", Vec::new(), STATUS_BYTES_MAX),
+        );
+        let body = call.await.map_err(|_| DeskError::Timeout)??;
         let status: DeskStatus = serde_json::from_slice(&body).map_err(|_| DeskError::InvalidResponse)?;
-        Ok(Some(DeskStatus { problem: status.problem.as_deref().map(sanitise_message), ..status }))
+        Ok(DeskStatus { problem: status.problem.as_deref().map(sanitise_message), ..status })
     }
 
     pub(super) async fn send_rosters(&self, rosters: Vec<SignedRoster>) -> Result<(), DeskError> {
@@ -115,16 +116,8 @@ impl DeskClient {
         codec::decode(&body, CERTIFICATES_BYTES_MAX).map_err(|_| DeskError::InvalidResponse)
     }
 
-    /// `None` if a service older than 0.4.0 has no list.
-    pub(super) async fn fetch_revocation_list(&self) -> Result<Option<Vec<u8>>, DeskError> {
-        self.get("/v1/crl", REVOCATION_LIST_BYTES_MAX).await
-    }
-
-    async fn get(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DeskError> {
-        match self.send_request(Method::GET, path, Vec::new(), bytes_max).await {
-            Err(DeskError::NotFound) => Ok(None),
-            response => response.map(Some),
-        }
+    pub(super) async fn fetch_revocation_list(&self) -> Result<Vec<u8>, DeskError> {
+        self.send_request(Method::GET, "/v1/crl", Vec::new(), REVOCATION_LIST_BYTES_MAX).await
     }
 
     /// Sends one HTTP request over a new connection, and returns the body of a 200 response of at most `bytes_max`.
@@ -152,8 +145,6 @@ impl DeskClient {
             // The body was cut off or too long.
             None => Err(DeskError::InvalidResponse),
             Some((StatusCode::OK, body)) => Ok(body.into()),
-
-            // Kept apart from other errors, because an older service lacks some routes.
             Some((StatusCode::NOT_FOUND, _)) => Err(DeskError::NotFound),
             Some((status, body)) => Err(DeskError::Rejected {
                 status: status.as_u16(),
@@ -190,7 +181,7 @@ pub enum DeskError {
     #[error("the response is malformed, truncated or too long")]
     InvalidResponse,
     /// The server does not have the route.
-    #[error("the server is not an issuing service of version 0.4.0 or later")]
+    #[error("the server is not an issuing service of release 0.5.0 or later")]
     NotFound,
     /// The service refused.
     #[error("the request was rejected with status {status}: \"{message}\"")]

@@ -151,22 +151,19 @@ async fn sync_rosters_certificate_and_revocations(
 ) -> Result<(), IssuerError> {
     let client = DeskClient::new(address, network)?;
 
-    // A service older than 0.4.0 has no status, and exchanges no rosters.
     let mut status = client.fetch_status().await?;
+    if status.consortium != lifecycle.log.consortium.to_string() {
+        return Err(IssuerError::OtherConsortium);
+    }
 
     // If the member lists (rosters) differ, exchange them, and read the status that results.
     let mut roster_result = Ok(());
-    if let Some(initial_status) = &status {
-        if initial_status.consortium != lifecycle.log.consortium.to_string() {
-            return Err(IssuerError::OtherConsortium);
-        }
-        if !has_same_rosters(lifecycle, initial_status) {
-            roster_result = exchange_rosters(lifecycle, &client, RosterVersion(initial_status.roster_version)).await;
-            status = client.fetch_status().await?;
-        }
+    if !has_same_rosters(lifecycle, &status) {
+        roster_result = exchange_rosters(lifecycle, &client, RosterVersion(status.roster_version)).await;
+        status = client.fetch_status().await?;
     }
 
-    let certificate_result = renew_certificate_if_service_ready(lifecycle, &client, status.as_ref()).await;
+    let certificate_result = renew_certificate_if_service_ready(lifecycle, &client, &status).await;
     let revocation_result = update_revocation_list(lifecycle, &client).await;
 
     roster_result.and(certificate_result).and(revocation_result)
@@ -176,13 +173,12 @@ async fn sync_rosters_certificate_and_revocations(
 async fn renew_certificate_if_service_ready(
     lifecycle: &LifecycleService,
     client: &DeskClient,
-    status: Option<&DeskStatus>,
+    status: &DeskStatus,
 ) -> Result<(), IssuerError> {
-    if let Some(problem) = status.and_then(|status| status.problem.clone()) {
+    if let Some(problem) = status.problem.clone() {
         return Err(IssuerError::NotReady(problem));
     }
-    let issuer = status.and_then(|status| status.issuing_certificate.as_deref());
-    renew_certificate_if_due(lifecycle, client, issuer).await
+    renew_certificate_if_due(lifecycle, client, status.issuing_certificate.as_deref()).await
 }
 
 fn has_same_rosters(lifecycle: &LifecycleService, status: &DeskStatus) -> bool {
@@ -255,7 +251,7 @@ async fn renew_certificate_if_due(
 }
 
 async fn update_revocation_list(lifecycle: &LifecycleService, client: &DeskClient) -> Result<(), IssuerError> {
-    let Some(list) = client.fetch_revocation_list().await? else { return Ok(()) };
+    let list = client.fetch_revocation_list().await?;
     match block_in_place(|| revocation::import_list(&lifecycle.membership, &list, lifecycle.log.now())) {
         // An operator may have imported a newer list.
         Ok(_) | Err(RevocationError::Older) => Ok(()),

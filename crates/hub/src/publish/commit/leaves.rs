@@ -206,13 +206,13 @@ impl ViewBuilder<'_> {
 
     /// Builds the plaintext of a view: the units that its hubs may have, and its metadata.
     fn build_content(&self, number: usize, view: &PlannedView) -> Result<ViewContent<'_>, PublishError> {
-        let Self { service, snapshot, planned, source, .. } = *self;
+        let Self { service, planned, source, .. } = *self;
         let object = &planned.parsed.object;
         let schema = service.catalog.formats.schema(&object.media_type);
 
-        let mut payload = source.build_view(snapshot, &view.payload_filter_in(schema, object))?;
-        let patch = build_patch(service, snapshot, planned, view, &payload, self.base);
-        if let Some(smaller) = patch.or_else(|| compress_view(snapshot, object, view, &payload)) {
+        let mut payload = source.build_view(&view.payload_filter_in(schema, object))?;
+        let patch = build_patch(service, planned, view, &payload, self.base);
+        if let Some(smaller) = patch.or_else(|| compress_view(object, view, &payload)) {
             payload = OutgoingView::Bytes(Cow::Owned(smaller));
         }
 
@@ -227,15 +227,9 @@ impl ViewBuilder<'_> {
 
 /// Compresses an announced view of an IntelMQ batch. Other objects are sent again with each edit, which would let a contributor probe
 /// their content by the sizes of the envelopes.
-fn compress_view(
-    snapshot: &MembershipSnapshot,
-    object: &CtiObject,
-    view: &PlannedView,
-    payload: &OutgoingView<'_>,
-) -> Option<Vec<u8>> {
+fn compress_view(object: &CtiObject, view: &PlannedView, payload: &OutgoingView<'_>) -> Option<Vec<u8>> {
     let applies = object.media_type == INTELMQ_MEDIA_TYPE
         && matches!(view.carriage, DeliveryMode::Audience)
-        && snapshot.roster.body().allows_compact_views()
         && compressed::VIEW_BYTES.contains(&payload.payload_bytes());
     if !applies {
         return None;

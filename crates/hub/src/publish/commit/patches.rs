@@ -23,7 +23,6 @@ use crate::catalog::BaseVersion;
 use crate::catalog::ownership::{load_own_versions, load_release_table};
 use crate::catalog::views::ReleasedView;
 use crate::log::erasures::find_version_at_leaf;
-use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::plan::planner::Planner;
@@ -53,14 +52,13 @@ pub(super) fn preload_previous_version(
 /// most half as large. `None`, also after an error, means that the full content is sent.
 pub(in crate::publish) fn build_patch(
     service: &Publisher,
-    snapshot: &MembershipSnapshot,
     planned: &PlannedPublish,
     view: &PlannedView,
     payload: &OutgoingView<'_>,
     preloaded: Option<&BaseVersion>,
 ) -> Option<Vec<u8>> {
     // Very small and very large payloads are always sent whole.
-    if !may_send_patch(snapshot, planned, view) || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
+    if !may_send_patch(planned, view) || !PATCHED_BYTES.contains(&payload.payload_bytes()) {
         return None;
     }
 
@@ -85,10 +83,9 @@ pub(in crate::publish) fn build_patch(
     Some(patch)
 }
 
-/// Whether the roster and the kind of release allow sending a view as a patch.
-fn may_send_patch(snapshot: &MembershipSnapshot, planned: &PlannedPublish, view: &PlannedView) -> bool {
-    let is_allowed = snapshot.roster.body().allows_compact_views()
-        && view.carriage == DeliveryMode::Audience
+/// Whether the kind of release allows sending a view as a patch.
+fn may_send_patch(planned: &PlannedPublish, view: &PlannedView) -> bool {
+    let is_allowed = view.carriage == DeliveryMode::Audience
         && planned.plan.audit.situation.lane == Lane::Normal
         && planned.history.is_none()
         && planned.foreign.is_none();

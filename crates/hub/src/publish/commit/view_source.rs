@@ -10,14 +10,12 @@ use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
-use cresset_protocol::object::redact::with_explicit_salts;
 use cresset_protocol::object::view::View;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::catalog::ownership::{UNKNOWN_ROOT, load_accepted_versions};
 use crate::catalog::stored_view::{self, StoredViewError};
-use crate::membership::MembershipSnapshot;
 use crate::publish::{ForeignView, PlannedPublish, PublishError, Publisher};
 
 /// The source from which an object's views are built.
@@ -35,20 +33,14 @@ impl ViewSource<'_> {
         }
     }
 
-    /// Builds the view of what `keep` selects. If the roster does not allow compact views, a seed tree is replaced
-    /// with explicit salts.
+    /// Builds the view of what `keep` selects.
     pub(in crate::publish) fn build_view(
         &self,
-        snapshot: &MembershipSnapshot,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<OutgoingView<'_>, PublishError> {
-        let view = match (self, snapshot.roster.body().allows_compact_views()) {
-            (Self::Tree(tree), true) => OutgoingView::View(tree.view_attributes(keep)?),
-            (Self::Tree(tree), false) => OutgoingView::View(tree.view_without_seed_tree(keep)?),
-            (Self::Foreign(foreign), true) => OutgoingView::Bytes(foreign.redact_payload(keep)?),
-            (Self::Foreign(foreign), false) => {
-                OutgoingView::Bytes(with_explicit_salts(foreign.redact_payload(keep)?, foreign.view.share())?)
-            }
+        let view = match self {
+            Self::Tree(tree) => OutgoingView::View(tree.view_attributes(keep)?),
+            Self::Foreign(foreign) => OutgoingView::Bytes(foreign.redact_payload(keep)?),
         };
         view.check_size()
     }
@@ -124,7 +116,7 @@ fn choose_seed(
     match planned.seed.clone() {
         Some(seed) => Ok(seed),
         None if has_versions => load_or_derive_seed(service, &planned.parsed.object),
-        None => Ok(derive_new_seed(service, &planned.parsed.object)),
+        None => Ok(service.secrets.derive_tree_seed(&planned.parsed.object)),
     }
 }
 
@@ -145,14 +137,7 @@ fn load_or_derive_seed(service: &Publisher, object: &CtiObject) -> Result<Attrib
             Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
         }
     }
-    Ok(derive_new_seed(service, object))
-}
-
-/// The seed of a version that is not stored, for the best scheme that every hub reads. If a restore has lost the version, the same
-/// document gets the root that its recipients know.
-fn derive_new_seed(service: &Publisher, object: &CtiObject) -> AttributeSeed {
-    let allows_tree = service.membership.snapshot().roster.body().allows_compact_views();
-    if allows_tree { service.secrets.derive_tree_seed(object) } else { service.secrets.derive_flat_seed(object) }
+    Ok(service.secrets.derive_tree_seed(object))
 }
 
 /// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.

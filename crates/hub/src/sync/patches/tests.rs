@@ -6,8 +6,6 @@ use std::time::Duration;
 use cresset_interop::Formats;
 use cresset_network::{RequestRejection, ViewHandler, ViewRequest};
 use cresset_protocol::ids::{HeaderDigest, SECONDS_PER_DAY, UnixSeconds};
-use cresset_protocol::membership::chain::RosterFile;
-use cresset_protocol::membership::roster::{RosterBody, VersionRange};
 use cresset_protocol::object::patch::PatchTarget;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
@@ -30,26 +28,10 @@ struct Pair {
 
 impl Pair {
     /// Unless AT listens, EE gets envelopes only from [`replicate`], as from a relay while the origin is away.
-    async fn start(wire: u16, listen: Vec<SocketAddr>) -> Self {
+    async fn start(listen: Vec<SocketAddr>) -> Self {
         let at = TestHub::start(|config| config.network.listen = listen).await;
         let ee = at.start_peer("EE", Formats::default()).await;
-        let pair = Self { at, ee };
-        pair.set_wire(wire);
-        pair
-    }
-
-    fn set_wire(&self, wire: u16) {
-        let body = self.ee.log.membership.snapshot().roster.body().clone();
-        let predecessors = vec![self.ee.log.membership.snapshot().roster.digest()];
-        let mut next = RosterBody { versions: VersionRange { min: wire, max: wire }, predecessors, ..body };
-        next.version.0 += 1;
-        let file = self.at.signed_roster(&next);
-        self.at.adopt_roster(&file).unwrap();
-        self.ee
-            .log
-            .membership
-            .verify_and_apply_rosters(&RosterFile::from_bytes(&file).unwrap().rosters, self.ee.log.now())
-            .unwrap();
+        Self { at, ee }
     }
 
     /// Publishes an event that gains a first attribute with each version. `last` labels its last attribute.
@@ -83,7 +65,7 @@ impl Pair {
 
     /// EE has version 1, never gets version 2, and gets version 3 as a patch.
     async fn with_gap(last: &str) -> Self {
-        let pair = Self::start(3, Vec::new()).await;
+        let pair = Self::start(Vec::new()).await;
         let named = json!({ "to": "EE" });
         pair.publish_with(1, "tlp:green", named.clone()).await;
         let (missed, _) = pair.publish_with(2, last, named.clone()).await;
@@ -117,10 +99,9 @@ async fn until_served(hub: &HubServices, version: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_view_is_a_patch_only_on_wire_3_and_while_its_chain_is_unbroken() {
-    let pair = Pair::start(2, Vec::new()).await;
-    assert!(!pair.is_patch(1, "tlp:green").await && !pair.is_patch(2, "tlp:green").await);
-    pair.set_wire(3);
+async fn a_view_is_a_patch_only_while_its_chain_is_unbroken() {
+    let pair = Pair::start(Vec::new()).await;
+    assert!(!pair.is_patch(1, "tlp:green").await && pair.is_patch(2, "tlp:green").await);
     assert!(pair.is_patch(3, "tlp:green").await && pair.is_patch(4, "tlp:green").await);
     pair.relay();
     until_served(&pair.ee, 4).await;
@@ -138,7 +119,7 @@ async fn a_view_is_a_patch_only_on_wire_3_and_while_its_chain_is_unbroken() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_that_erased_the_base_fetches_its_redacted_view_and_continues_the_chain() {
     let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::reserve_free_port().unwrap()));
-    let pair = Pair::start(3, vec![address]).await;
+    let pair = Pair::start(vec![address]).await;
     assert!(!pair.is_patch(1, "tlp:red").await);
     until_served(&pair.ee, 1).await;
     pair.ee.log.store.objects.erase_object(&served(&pair.ee).unwrap().object).unwrap();
@@ -192,7 +173,7 @@ async fn a_repair_does_not_serve_a_hidden_version_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_view_goes_only_to_a_recipient_or_the_origin_and_not_after_a_withdrawal() {
-    let pair = Pair::start(3, Vec::new()).await;
+    let pair = Pair::start(Vec::new()).await;
     for version in [1, 2] {
         pair.publish_with(version, "tlp:red", json!({})).await;
     }

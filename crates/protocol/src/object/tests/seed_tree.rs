@@ -1,14 +1,13 @@
-//! Views of a seed tree: their size, what their seeds open, and their conversion for older readers.
+//! Views of a seed tree: their size, and what their seeds open.
 
 use proptest::prelude::*;
 
 use super::{arbitrary_units, marking, numbered, object, open, sample, verify};
-use crate::codec;
 use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
 use crate::object::cti::{Attribute, CtiObject, Unit};
 use crate::object::marking::Tlp;
 use crate::object::publish_share::{PublishShare, PublishedObject};
-use crate::object::redact::{redact_attributes, with_explicit_salts};
+use crate::object::redact::redact_attributes;
 use crate::object::seed_tree::{NodePosition, SeedTree};
 use crate::object::view::wire::{Gap, SeededPart, ViewPayload};
 use crate::object::view::{self, ViewError};
@@ -21,6 +20,11 @@ fn publish(object: &CtiObject) -> (AttributeTree<'_>, PublishShare) {
     let strictest = object.units.iter().fold(marking(Tlp::Red), |all, unit| all.merge(&unit.marking));
     let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, &tree), strictest);
     (tree, share)
+}
+
+/// The same layout with flat salts. Its redacted views state the index of each leaf.
+fn flat_tree(object: &CtiObject) -> AttributeTree<'_> {
+    AttributeTree::build(object, AttributeSeed::new(SEED)).unwrap()
 }
 
 /// Withholds the TLP:RED units of the sample, and one attribute of another unit.
@@ -36,15 +40,11 @@ fn is_in(mask: u64, unit: &Unit, attribute: Option<&Attribute>) -> bool {
 
 proptest! {
     #[test]
-    fn any_holder_redacts_and_converts_as_the_origin_would(units in arbitrary_units(), first: u64, second: u64) {
+    fn any_holder_redacts_as_the_origin_would(units in arbitrary_units(), first: u64, second: u64) {
         let object = object(units);
         let (tree, share) = publish(&object);
         let Ok(held) = tree.view_attributes(&|_, unit, field| is_in(first, unit, field)) else { return Ok(()) };
         let held = held.to_bytes();
-
-        let explicit = tree.view_without_seed_tree(&|_, unit, field| is_in(first, unit, field)).unwrap().to_bytes();
-        prop_assert!(view::verify(&explicit, &share).is_ok());
-        prop_assert_eq!(with_explicit_salts(&held, &share).unwrap().into_owned(), explicit);
 
         let direct = tree.view_attributes(&|_, unit, field| is_in(first, unit, field) && is_in(second, unit, field));
         let further = redact_attributes(&held, &share, &|unit, field| is_in(second, unit, field));
@@ -68,7 +68,7 @@ proptest! {
         let opened: Vec<u64> = root.leaf_range().filter(is_open).collect();
 
         let mut disclosed = Vec::new();
-        for unit in open(&tree.view_without_seed_tree(&keep).unwrap()).units {
+        for unit in open(&flat_tree(&object).view_attributes(&keep).unwrap()).units {
             let index = unit.opening.unwrap().index;
             disclosed.push(index);
             disclosed.extend(unit.leaves.iter().map(|leaf| index + 1 + u64::from(leaf.opened.unwrap().0)));
@@ -89,19 +89,14 @@ fn one_withheld_field_adds_less_than_a_tenth() {
 }
 
 #[test]
-fn a_full_copy_keeps_its_scheme_and_gives_older_readers_every_unit() {
+fn a_full_copy_keeps_its_scheme() {
     let object = sample();
     let (tree, share) = publish(&object);
     let full = tree.full_view().to_bytes();
     assert_eq!(view::verify(&full, &share).unwrap().seed(), Some(&AttributeSeed::tree(SEED)));
 
-    let explicit = with_explicit_salts(&full, &share).unwrap();
-    assert_eq!(codec::map_entries(&explicit).unwrap().into_keys().collect::<Vec<_>>(), [0, 1, 3]);
-    assert_eq!(view::verify(&explicit, &share).unwrap().units().values(), object.units.values());
-
-    let flat = AttributeTree::build(&object, AttributeSeed::new(SEED)).unwrap().full_view().to_bytes();
+    let flat = flat_tree(&object).full_view().to_bytes();
     assert_eq!(view::verify(&flat, &share).unwrap_err(), ViewError::Root);
-    assert_eq!(with_explicit_salts(&flat, &share).unwrap().into_owned(), flat);
 }
 
 #[test]
@@ -126,7 +121,7 @@ fn a_wrong_proof_is_refused() {
     assert_eq!(refusal(&|part| part.gaps.push(gap(4, 1))), ViewError::Index);
     assert_eq!(refusal(&|part| part.gaps.push(gap(0, 1))), ViewError::Index);
 
-    let explicit = open(&tree.view_without_seed_tree(&is_shown).unwrap());
+    let explicit = open(&flat_tree(&object).view_attributes(&is_shown).unwrap());
     let with_openings = ViewPayload { units: explicit.units, ..good.clone() };
     assert_eq!(verify(&with_openings, &share).unwrap_err(), ViewError::Form);
     let two_proofs = ViewPayload { redacted: explicit.redacted, ..good };

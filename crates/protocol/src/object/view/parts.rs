@@ -11,7 +11,7 @@ use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Decoder, Encode, decode};
 
 use super::items::CborItemReader;
-use super::wire::{FULL, FullPart, MARKINGS, SEEDED, TREE_FULL, UNITS, UnitOpening, ViewUnit, encode_framing};
+use super::wire::{FULL, FullPart, MARKINGS, TREE_FULL, UNITS, UnitOpening, ViewUnit, encode_framing};
 use super::write::View;
 use super::{ReadError, VerifiedView, ViewError};
 use crate::codec::{self, CodecError, encode};
@@ -73,11 +73,6 @@ impl ViewProof {
     /// Whether the payload is a full copy.
     pub fn is_full(&self) -> bool {
         self.decode_full_part().is_some()
-    }
-
-    /// Whether the payload has a form that only readers of wire version 3 know.
-    pub fn has_seed_tree(&self) -> bool {
-        matches!(self.entries.first(), Some((TREE_FULL | SEEDED, _)))
     }
 
     fn decode_full_part(&self) -> Option<FullPart> {

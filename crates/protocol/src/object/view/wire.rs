@@ -19,14 +19,6 @@ pub(super) const SEEDED: u64 = 5;
 /// Spare capacity in a decoded path, so that prepending a typical prefix (`Event`, `Attribute`, UUID) does not reallocate.
 const USUAL_PREFIX_STEPS: usize = 3;
 
-/// Whether a payload may carry the seeds of a seed tree, which only readers of wire version 3 know.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::object) enum SeedTreeUse {
-    Allowed,
-    /// A view of a seed tree gets explicit salts, even if it hides nothing.
-    Forbidden,
-}
-
 /// A whole payload. Large ones are read and written part by part instead.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]

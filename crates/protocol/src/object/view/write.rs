@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::ViewError;
 use super::seeded::SeededPartBuilder;
 use super::wire::{
-    FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeedTreeUse, SeededPart, TREE_FULL, UNITS, UnitOpening,
-    ViewUnitRef, encode_framing,
+    FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, TREE_FULL, UNITS, UnitOpening, ViewUnitRef,
+    encode_framing,
 };
 use crate::codec::{VecWriter, encode};
 use crate::ids::NodeHash;
@@ -123,12 +123,8 @@ fn push_unit_flags(flags: &mut Vec<bool>, unit: &Unit, keep: &dyn Fn(Option<&Att
 impl<'t> View<'t> {
     /// Builds a copy of a document with only the units (records) and attributes that `keep` selects, and the proof
     /// that they belong to its salted Merkle `tree`.
-    ///
-    /// `seed_tree` says whether the recipient understands the compact form, in which one seed yields the salts of a
-    /// whole subtree.
     fn from_filter(
         tree: &'t AttributeTree<'t>,
-        seed_tree: SeedTreeUse,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<Self, ViewError> {
         let mut selection = Selection::new(tree, keep);
@@ -137,17 +133,15 @@ impl<'t> View<'t> {
         }
 
         // If nothing is hidden, send a full copy (`None`: no redaction). That carries the one seed of all salts
-        // instead of a proof, so it only works if the recipient understands this document's kind of seed.
-        let allows_seed_tree = seed_tree == SeedTreeUse::Allowed;
-        let hides_nothing = !selection.flags.contains(&false);
-        if hides_nothing && (allows_seed_tree || !tree.seed.is_tree()) {
+        // instead of a proof.
+        if !selection.flags.contains(&false) {
             return Ok(Self::new(tree, None));
         }
 
         // Hidden parts are replaced by their hashes, so that the recipient can still compute the root. The salts of
-        // the disclosed parts travel as seeds if recipient and document both allow it, and otherwise one by one.
+        // the disclosed parts travel as seeds if the document has a seed tree, and otherwise one by one.
         let hidden_hashes = tree.hash_hidden_subtrees(&selection.flags);
-        let proof = if allows_seed_tree && tree.seed.is_tree() {
+        let proof = if tree.seed.is_tree() {
             RedactionProof::Seeded(selection.build_seeded_proof(tree, hidden_hashes)?)
         } else {
             RedactionProof::Explicit(RedactedPart { rest: hidden_hashes })
@@ -424,14 +418,6 @@ impl AttributeTree<'_> {
         &self,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<View<'_>, ViewError> {
-        View::from_filter(self, SeedTreeUse::Allowed, keep)
-    }
-
-    /// Like [`AttributeTree::view_attributes`], in a form of wire versions 1 and 2: a view of a seed tree gets explicit salts.
-    pub fn view_without_seed_tree(
-        &self,
-        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
-    ) -> Result<View<'_>, ViewError> {
-        View::from_filter(self, SeedTreeUse::Forbidden, keep)
+        View::from_filter(self, keep)
     }
 }

@@ -44,9 +44,6 @@ pub(crate) enum BridgedScenarioPart {
 }
 
 impl BridgedScenarioPart {
-    /// The parts that a partner of release 0.3.0 passes.
-    const WITH_OLD_PARTNER: &[Self] = &[Self::Withdrawal, Self::Suspension, Self::Resend];
-
     /// The title of the part's step, which is its help text on the command line.
     fn title(self) -> String {
         self.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string)).unwrap_or_default()
@@ -93,7 +90,8 @@ pub(crate) fn run_bridged_restrictions_scenario(
     })?;
 
     // After each part, both sides must serve the same.
-    for part in select_parts(only, partner.as_ref()) {
+    let parts = if only.is_empty() { BridgedScenarioPart::value_variants() } else { only };
+    for part in parts {
         story.run_step(&part.title(), || {
             scenario.run_part(*part)?;
             scenario.wait_for_matching_event_versions()
@@ -102,15 +100,6 @@ pub(crate) fn run_bridged_restrictions_scenario(
 
     scenario.west.network.stop_all()?;
     scenario.north.network.stop_all()
-}
-
-/// The parts that were named, or else all that the partner's programs support.
-fn select_parts<'p>(only: &'p [BridgedScenarioPart], partner: Option<&Programs>) -> &'p [BridgedScenarioPart] {
-    match (only, partner) {
-        ([], Some(_)) => BridgedScenarioPart::WITH_OLD_PARTNER,
-        ([], None) => BridgedScenarioPart::value_variants(),
-        _ => only,
-    }
 }
 
 impl BridgedScenario<'_> {

@@ -250,21 +250,17 @@ async fn what_came_by_transfer_crosses_an_air_gap_but_no_bridge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seed_tree_crosses_only_to_a_receiver_that_is_said_to_read_it() {
-    for (wire_version, has_seed_tree) in [(None, false), (std::num::NonZeroU16::new(3), true)] {
-        let mut fixture = Fixture::start(AccountKind::Organisation).await;
-        fixture.hub.hub.set_wire_version(3, &[]);
-        fixture.publish(1, &[GREEN], &[domain("open.example", &[]), domain("canary.example", &["tlp:red"])]).await;
-        fixture.publish(2, &[GREEN], &[domain("whole.example", &[])]).await;
-        let config = ExportConfig { wire_version, ..fixture.far.config() };
-        let job = ExportJob::new(&fixture.hub.context, fixture.log(), &config, &[]);
-        let files = fixture.run(&job);
-        assert_eq!(objects(&files), [1, 2]);
-        assert!(shows(&files, "open.example") && shows(&files, "whole.example") && !fixture.far.has_seen("canary"));
-        for object in files.iter().flat_map(|file| &file.objects) {
-            assert_eq!(view::parts::split(&object.view[..], |_| Ok(())).unwrap().has_seed_tree(), has_seed_tree);
-        }
-    }
+async fn a_whole_and_a_redacted_seed_tree_cross() {
+    let mut fixture = Fixture::start(AccountKind::Organisation).await;
+    fixture.publish(1, &[GREEN], &[domain("open.example", &[]), domain("canary.example", &["tlp:red"])]).await;
+    fixture.publish(2, &[GREEN], &[domain("whole.example", &[])]).await;
+    let job = ExportJob::new(&fixture.hub.context, fixture.log(), &fixture.far.config(), &[]);
+    let files = fixture.run(&job);
+    assert_eq!(objects(&files), [1, 2]);
+    assert!(shows(&files, "open.example") && shows(&files, "whole.example") && !fixture.far.has_seen("canary"));
+
+    let old = ExportConfig { wire_version: std::num::NonZeroU16::new(2), ..fixture.far.config() };
+    assert!(old.validate_and_read_key(&[]).unwrap_err().message.contains("bring the receiver to 0.5.0"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
