@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cresset_gateway::storage::IdRegistry;
 use cresset_hub::access::{Memo, ReadGrant, Reader};
-use cresset_interop::misp::server::{EventName, Numbering, candidate_number, first_uuid};
+use cresset_interop::misp::server::{EventName, Numbering, candidate_number};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::PathStep;
 use cresset_protocol::object::view::VerifiedView;
@@ -84,7 +84,7 @@ impl NumericIds {
         claimed.is_ok()
     }
 
-    /// Replaces a registered id with its UUID. Any other number stays: it may be a legacy id, which is a UUID prefix.
+    /// Replaces a registered id with its UUID. Any other number stays.
     pub(crate) fn resolve(&self, name: EventName) -> Result<EventName, StoreError> {
         let EventName::Number(number) = name else { return Ok(name) };
         let Ok(number) = u32::try_from(number) else { return Ok(name) };
@@ -94,12 +94,4 @@ impl NumericIds {
 
 pub(crate) fn parse_json_uuid(value: Option<&Value>) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(value?.as_str()?).ok()
-}
-
-/// The lowest UUID that a UUID or legacy numeric id can refer to.
-pub(crate) fn lowest_uuid(name: EventName) -> Option<ObjectUuid> {
-    match name {
-        EventName::Uuid(uuid) => Some(uuid),
-        EventName::Number(number) => first_uuid(number),
-    }
 }

@@ -181,7 +181,6 @@ fn unit_has_term(schema: &dyn Schema, unit: &Unit, observables: &[Observable], t
         }
         SearchTerm::Type(name) => is_same(&unit.type_name, name),
         SearchTerm::Element(uuid) => unit.uuid == Some(*uuid),
-        SearchTerm::ElementPrefix(prefix) => unit.uuid.is_some_and(|uuid| uuid.0.starts_with(prefix)),
         SearchTerm::Tlp(tlp) => unit.marking.tlp == *tlp,
         SearchTerm::Sector(name) => {
             let mut sectors = Sectors::default();

@@ -72,7 +72,7 @@ pub use summary::{
     Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, extract_short_title,
 };
 use terms::IndexHasher;
-pub use terms::{ELEMENT_PREFIX_BYTES, SearchTerm};
+pub use terms::SearchTerm;
 pub use timeline::TimelineQuery;
 pub(crate) use value_locator::ValueLocator;
 pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};

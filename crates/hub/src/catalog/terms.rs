@@ -10,7 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::catalog::{Term as Hashed, TermHasher};
 
 /// Length of the UUID prefix under which an element is also indexed.
-pub const ELEMENT_PREFIX_BYTES: usize = 6;
+const ELEMENT_PREFIX_BYTES: usize = 6;
 
 // Term kinds. These values are stored; `IndexKind` uses the lower numbers.
 pub(super) const TAG: u8 = 32;
@@ -42,8 +42,6 @@ pub enum SearchTerm {
     Type(String),
     /// The UUID of the object or of a unit.
     Element(ObjectUuid),
-    /// A prefix of the UUID of the object or of a unit.
-    ElementPrefix([u8; ELEMENT_PREFIX_BYTES]),
     /// The TLP of any unit.
     Tlp(Tlp),
     /// A word, word prefix or phrase in a title, tag, name or description.
@@ -59,7 +57,7 @@ pub enum SearchTerm {
 impl SearchTerm {
     /// Whether the index knows every unit that has the term. For other terms it knows only that the object has them.
     pub(crate) const fn is_indexed_per_unit(&self) -> bool {
-        matches!(self, Self::Value(_) | Self::Exact(_) | Self::Tag(_) | Self::Element(_) | Self::ElementPrefix(_))
+        matches!(self, Self::Value(_) | Self::Exact(_) | Self::Tag(_) | Self::Element(_))
     }
 
     /// Whether the term needs the word index, which must be backfilled for objects stored by earlier releases.
@@ -99,7 +97,6 @@ impl IndexHasher<'_> {
             SearchTerm::Tag(name) => vec![self.hash_name(TAG, name)],
             SearchTerm::Type(name) => vec![self.hash_name(TYPE, name)],
             SearchTerm::Element(uuid) => vec![self.hash_element_uuid(&uuid.0)],
-            SearchTerm::ElementPrefix(prefix) => vec![self.hash_element_uuid(prefix)],
             SearchTerm::Tlp(tlp) => vec![self.hash_tlp(*tlp)],
         }]
     }
@@ -162,11 +159,8 @@ impl IndexHasher<'_> {
         self.hash_name(TLP, &tlp.to_string())
     }
 
-    /// Hashes a whole UUID or a UUID prefix.
-    pub(super) fn hash_element_uuid(self, uuid: &[u8]) -> Hashed {
-        match uuid.get(..ELEMENT_PREFIX_BYTES).filter(|prefix| *prefix != uuid) {
-            Some(prefix) => self.0.nested(ELEMENT, &[(prefix, 3), (uuid, 4)]),
-            None => self.0.nested(ELEMENT, &[(uuid, 3)]),
-        }
+    /// Hashes a UUID under its prefix, as the stored index has it.
+    pub(super) fn hash_element_uuid(self, uuid: &[u8; 16]) -> Hashed {
+        self.0.nested(ELEMENT, &[(&uuid[..ELEMENT_PREFIX_BYTES], 3), (uuid, 4)])
     }
 }

@@ -76,7 +76,6 @@ async fn objects_are_found_and_summarised_without_being_opened() {
         (SearchTerm::Type("url".into()), vec![2]),
         (SearchTerm::Tlp(Tlp::Red), vec![1]),
         (SearchTerm::Element(uuid(50)), vec![1]),
-        (SearchTerm::ElementPrefix(*uuid(2).0.first_chunk().unwrap()), vec![2]),
     ] {
         assert_eq!(find(&hub, term.clone()), expected, "{term:?}");
     }

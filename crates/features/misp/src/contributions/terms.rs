@@ -128,7 +128,6 @@ pub(super) fn can_match_only_elements(term: &SearchTerm, event: &ObjectUuid) -> 
     match term {
         SearchTerm::Exact(_) => true,
         SearchTerm::Element(uuid) => uuid != event,
-        SearchTerm::ElementPrefix(prefix) => !event.0.starts_with(prefix),
         _ => false,
     }
 }
@@ -143,7 +142,6 @@ fn compute_hash_ranges(term: &SearchTerm) -> Option<Vec<RangeInclusive<u64>>> {
         SearchTerm::Tag(name) => vec![exactly(hash_name("tag", name))],
         SearchTerm::Type(name) => vec![exactly(hash_name("type", name))],
         SearchTerm::Element(uuid) => vec![exactly(hash_element(uuid))],
-        SearchTerm::ElementPrefix(prefix) => vec![with_prefix(hash("element", prefix))],
         SearchTerm::Words(phrase) => {
             let mut words = phrase.words();
             let prefix = if phrase.is_prefix() { words.next_back() } else { None };
@@ -171,7 +169,7 @@ fn hash_name(kind: &str, name: &str) -> u64 {
 }
 
 fn hash_element(uuid: &ObjectUuid) -> u64 {
-    // A legacy numeric id names the first six bytes.
+    // Stored drafts were indexed with this hash, which has a part for the first six bytes.
     let [a, b, c, d, e, f, ..] = uuid.0;
     combine_hashes(hash("element", &[a, b, c, d, e, f]), hash("element", &uuid.0))
 }

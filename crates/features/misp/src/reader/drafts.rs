@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
 use cresset_hub::access::{ALL_OBJECTS, AuthorisedView, Memo, ObjectHandle, Query, SearchTerm};
-use cresset_interop::misp::server::{EventName, IndexEntry, PackedEntry, ServedEvent, first_uuid};
+use cresset_interop::misp::server::{EventName, IndexEntry, PackedEntry, ServedEvent};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
@@ -43,7 +43,6 @@ impl EventReader<'_> {
         let name = self.events.ids.resolve(name)?;
         let entry = match name {
             EventName::Uuid(uuid) => contributions.queue.find(&uuid, &self.account.organisation.uuid)?,
-            EventName::Number(number) if first_uuid(number).is_none() => None,
             EventName::Number(_) => contributions
                 .queue
                 .list(|one| name.is_of(&one.event) && self.is_own_contribution_in_scope(one))?

@@ -6,7 +6,7 @@ use cresset_hub::access::{
 use cresset_interop::indicator::{Indicator, plain_matches};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::server::{
-    EventName, EventPortions, IndexEntry, SearchCriteria, ServerContext, annotation_events, first_uuid, portable_uuid,
+    EventName, EventPortions, IndexEntry, SearchCriteria, ServerContext, annotation_events, portable_uuid,
 };
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
@@ -21,28 +21,10 @@ use crate::organisations::{host_organisation, member_organisation};
 impl<'a> EventReader<'a> {
     /// One event; `None` if it is absent or hidden.
     pub(crate) fn open_published(&self, name: EventName) -> Result<Option<EventView>, StoreError> {
-        let uuid = match self.events.ids.resolve(name)? {
-            EventName::Uuid(uuid) => self.events.resolve_stored_uuid(&uuid)?,
-            EventName::Number(number) => return self.open_by_legacy_id(name, number),
-        };
+        let EventName::Uuid(uuid) = self.events.ids.resolve(name)? else { return Ok(None) };
+        let uuid = self.events.resolve_stored_uuid(&uuid)?;
         let Some(handle) = self.current_handle(&uuid)? else { return Ok(None) };
         self.load_content(&handle)
-    }
-
-    /// Opens an event by an unregistered number, which may be a legacy id: a prefix of the UUID.
-    fn open_by_legacy_id(&self, name: EventName, number: u64) -> Result<Option<EventView>, StoreError> {
-        let Some(first) = first_uuid(number) else { return Ok(None) };
-        let last = first_uuid(number + 1).unwrap_or(ObjectUuid([u8::MAX; 16]));
-        // Several events may have the same legacy id, some of them hidden.
-        for handle in self.scan_current_versions(&Query { uuids: first..=last, ..Query::default() }) {
-            let handle = handle?;
-            if name.is_of(&handle.object.uuid)
-                && let Some(event) = self.load_content(&handle)?
-            {
-                return Ok(Some(event));
-            }
-        }
-        Ok(None)
     }
 
     /// Whether policy shows the current version of an event.

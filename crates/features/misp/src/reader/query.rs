@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::access::{Query, SearchTerm};
-use cresset_interop::misp::server::{EventName, IndexFeature, IndexSelection, SearchCriteria, first_uuid};
+use cresset_interop::misp::server::{EventName, IndexFeature, IndexSelection, SearchCriteria};
 use cresset_interop::words::NormalisedWords;
 use cresset_provenance::StoreError;
 
@@ -73,18 +73,13 @@ impl EventReader<'_> {
             IndexFeature::Tag(name) => terms.push(SearchTerm::Tag(name.clone())),
             IndexFeature::Tlp(tlp) => terms.push(SearchTerm::Tlp(*tlp)),
             IndexFeature::Type(name) => terms.push(SearchTerm::Type(name.clone())),
-            // A number is a registered id, a legacy id, or both.
             IndexFeature::Element(name) => {
-                terms.extend([*name, self.events.ids.resolve(*name)?].into_iter().filter_map(element_search_term))
+                // A number that was never served names nothing.
+                if let EventName::Uuid(uuid) = self.events.ids.resolve(*name)? {
+                    terms.push(SearchTerm::Element(uuid));
+                }
             }
         }
         Ok(())
-    }
-}
-
-fn element_search_term(name: EventName) -> Option<SearchTerm> {
-    match name {
-        EventName::Uuid(uuid) => Some(SearchTerm::Element(uuid)),
-        EventName::Number(number) => first_uuid(number)?.0.first_chunk().copied().map(SearchTerm::ElementPrefix),
     }
 }

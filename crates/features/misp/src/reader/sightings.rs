@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::converted::has_non_misp_format;
 use super::{EventReader, EventView, ListingScope};
 use crate::contributions::Result;
-use crate::ids::{lowest_uuid, parse_json_uuid};
+use crate::ids::parse_json_uuid;
 use crate::organisations::{host_organisation, hub_uuid, member_organisation};
 
 /// Maximum attributes sighted per reported value.
@@ -204,9 +204,8 @@ impl EventReader<'_> {
 
     /// Removes a sighting that the account's organisation reported; returns whether there was one.
     pub(crate) fn remove_sighting(&self, name: EventName) -> Result<bool, StoreError> {
-        let name = self.events.ids.resolve(name)?;
-        let Some(from) = lowest_uuid(name) else { return Ok(false) };
-        self.events.sightings.remove_first_removable_sighting(self.objects.principal(), &from, |uuid| name.is_of(uuid))
+        let EventName::Uuid(uuid) = self.events.ids.resolve(name)? else { return Ok(false) };
+        self.events.sightings.remove_first_removable_sighting(self.objects.principal(), &uuid, |other| *other == uuid)
     }
 
     /// Assigns ids and reporters to sightings. An undisclosed reporter is replaced by this hub.

@@ -1,6 +1,6 @@
-//! Numeric ids: distinct, stable, 31 bits wide, and those of the first release still resolve.
+//! Numeric ids: distinct, stable and 31 bits wide.
 
-use cresset_interop::misp::server::{legacy_number_of, number_of};
+use cresset_interop::misp::server::number_of;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::*;
@@ -53,18 +53,20 @@ async fn colliding_uuids_get_distinct_stable_ids() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn legacy_ids_still_resolve() {
+async fn a_number_that_was_never_served_names_nothing() {
     let bench = Bench::open().await;
     let key = bench.account(AccountKind::Organisation, &[]);
-    let mut event = event(LAYERED, "Stored id", "tlp:green");
+    let mut event = event(EVENTS[0], "Stored", "tlp:green");
     event["Attribute"] = json!([{ "uuid": ATTRIBUTES[0], "type": "domain", "value": "stored.example.org" }]);
     bench.publish(event).await;
-    let [event_id, attribute_id] = [LAYERED, ATTRIBUTES[0]].map(|uuid| legacy_number_of(&parsed(uuid)));
 
-    let event = json(&bench, &key, "GET", &format!("/events/view/{event_id}"), Value::Null).await;
-    assert_eq!(event["Event"]["uuid"], LAYERED);
-    let found = json(&bench, &key, "POST", "/events/restSearch", json!({ "eventid": event_id })).await;
-    assert_eq!(found["response"][0]["Event"]["uuid"], LAYERED);
-    let seen = json(&bench, &key, "POST", &format!("/sightings/add/{attribute_id}"), json!({})).await;
-    assert_eq!(seen["Sighting"]["attribute_id"], event["Event"]["Attribute"][0]["id"]);
+    // The second is the start of both UUIDs, which release 0.1.0 served as their id.
+    for number in [7, 0x5a3c_2fda_78f4_u64] {
+        let (parts, _) = bench.ask(&key, "GET", &format!("/events/view/{number}"), &Value::Null).await;
+        assert_eq!(parts.status, StatusCode::NOT_FOUND);
+        let found = json(&bench, &key, "POST", "/events/restSearch", json!({ "eventid": number })).await;
+        assert_eq!(found["response"], json!([]));
+        let found = json(&bench, &key, "POST", "/attributes/restSearch", json!({ "eventid": number })).await;
+        assert_eq!(found["response"]["Attribute"], json!([]));
+    }
 }

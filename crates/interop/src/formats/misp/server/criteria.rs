@@ -11,12 +11,8 @@ mod words;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::fields::uuid_of;
 use super::terms::{CriteriaError, FilterTerms, MatchMode};
-use super::{
-    Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain_members, tag_names,
-    text_field,
-};
+use super::{Fields, IndexEntry, ServedEvent, is_true, members, members_mut, retain_members, tag_names, text_field};
 use attributes::AttributeCriteria;
 use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, is_parameter_enabled, passes_filter, read_terms};
 
@@ -88,12 +84,11 @@ impl EventCriteria {
     }
 }
 
-/// Whether an event or organisation passes `filter` by its ID, legacy ID, UUID or name.
+/// Whether an event or organisation passes `filter` by its ID, UUID or name.
 fn matches_id_uuid_or_name(filter: &Option<FilterTerms>, element: Option<&Fields>) -> bool {
     let Some(filter) = filter else { return true };
-    let legacy_id = element.and_then(uuid_of).map(|uuid| legacy_number_of(&uuid).to_string());
     let names = ["id", "uuid", "name"].into_iter().filter_map(|key| element?.get(key)?.as_str());
-    filter.matches_values(names.chain(legacy_id.as_deref()))
+    filter.matches_values(names)
 }
 
 /// Index parameters that are not filters. A MISP server sends the last two with its pull rules, and applies them itself.

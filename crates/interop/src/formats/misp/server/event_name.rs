@@ -2,7 +2,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::{legacy_number_of, number_of};
+use super::number_of;
 
 /// The identifier of an event or element in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ impl EventName {
     pub fn is_of(self, uuid: &ObjectUuid) -> bool {
         match self {
             Self::Uuid(own) => own == *uuid,
-            Self::Number(number) => number == legacy_number_of(uuid) || number == number_of(uuid),
+            Self::Number(number) => number == number_of(uuid),
         }
     }
 }

@@ -90,7 +90,7 @@ pub use index::{IndexEntry, PackedEntry};
 pub use index_parts::IndexPart;
 pub use local_data::{is_local, is_unexported};
 pub use merge::{MergeContext, MergeError, MergedEvent, UpdateSender, merge, merge_packed};
-pub use number::{Numbering, candidate_number, first_uuid, legacy_number_of, number_of, number_of_name};
+pub use number::{Numbering, candidate_number, number_of, number_of_name};
 pub use outline::EventOutline;
 pub use packed::{PackedEvent, PackedServedEvent};
 pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, portable_uuid};

@@ -12,8 +12,6 @@ use cresset_protocol::ids::ObjectUuid;
 use sha2::{Digest, Sha256};
 
 const NUMBER_MAX: u32 = i32::MAX.unsigned_abs();
-/// Bytes of a UUID that make its legacy id.
-const LEGACY_BYTES: usize = 6;
 
 /// The default numeric id of a UUID. [`Numbering`] handles collisions.
 pub fn number_of(uuid: &ObjectUuid) -> u64 {
@@ -26,20 +24,10 @@ pub fn candidate_number(uuid: &ObjectUuid, attempt: u32) -> u32 {
     (u32::from_be_bytes([a, b, c, d]) & NUMBER_MAX).max(1)
 }
 
-/// The id that the first release served: the first 48 bits of the UUID. Requests may still use it.
-pub fn legacy_number_of(uuid: &ObjectUuid) -> u64 {
-    uuid.0.iter().take(LEGACY_BYTES).fold(0, |number, byte| number << 8 | u64::from(*byte))
-}
-
-/// The lowest UUID with a legacy id; `None` if no UUID has it.
-pub fn first_uuid(number: u64) -> Option<ObjectUuid> {
-    let [0, 0, a, b, c, d, e, f] = number.to_be_bytes() else { return None };
-    Some(ObjectUuid([a, b, c, d, e, f, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]))
-}
-
 /// The id of something that has a name and no UUID, for example a tag.
 pub fn number_of_name(name: &str) -> u64 {
-    legacy_number_of(&derive_v8_uuid(&[b"name", name.as_bytes()])) >> 17
+    let [a, b, c, d, ..] = derive_v8_uuid(&[b"name", name.as_bytes()]).0;
+    u64::from(u32::from_be_bytes([a, b, c, d]) >> 1)
 }
 
 /// The ids of one server: [`number_of`], except for UUIDs whose first candidate collided. Clones share their state.
@@ -85,16 +73,6 @@ pub(super) fn derive_v4_uuid(parts: &[&[u8]]) -> ObjectUuid {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_legacy_id_finds_the_uuids_that_have_it() {
-        let uuid = ObjectUuid::parse_hyphenated("4075a79b-df77-4627-9e48-3a807c357204").unwrap();
-        let number = legacy_number_of(&uuid);
-        assert_eq!(number, 0x4075_a79b_df77);
-        let first = first_uuid(number).unwrap();
-        assert!(first <= uuid && legacy_number_of(&first) == number);
-        assert_eq!(first_uuid(1 << 48), None);
-    }
 
     /// Older MISP versions begin each UUID with the time.
     #[test]

@@ -6,7 +6,7 @@ use super::parameters::{TimeFilter, find_parameter, parse_pagination, read_terms
 use super::{FilterTerms, MatchMode, Page, is_true, passes_filter};
 use crate::formats::misp::server::event_name::EventName;
 use crate::formats::misp::server::terms::CriteriaError;
-use crate::formats::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
+use crate::formats::misp::server::{Fields, ServedSighting, number_of};
 
 const SUBJECTS_MAX: usize = 10_000;
 /// The default search period, as in MISP.
@@ -83,12 +83,12 @@ impl SightingCriteria {
     pub fn accept(&self, served: &ServedSighting) -> bool {
         let reporter = &served.reporter;
         let kind = served.sighting.kind.number().to_string();
-        let [id, legacy_id] = [number_of, legacy_number_of].map(|id| id(&reporter.uuid).to_string());
+        let id = number_of(&reporter.uuid).to_string();
         let uuid = reporter.uuid.hyphenated();
         self.seen.contains(served.sighting.seen.0)
             && passes_filter(&self.kind, [kind.as_str()])
             && passes_filter(&self.source, [served.source.as_str()])
-            && passes_filter(&self.organisation, [&uuid, &id, &legacy_id, &reporter.name].map(String::as_str))
+            && passes_filter(&self.organisation, [&uuid, &id, &reporter.name].map(String::as_str))
     }
 }
 

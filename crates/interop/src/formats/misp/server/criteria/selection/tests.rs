@@ -6,7 +6,7 @@ use super::*;
 use crate::Format;
 use crate::formats::misp::MispFormat;
 use crate::formats::misp::server::tests::serve;
-use crate::formats::misp::server::{IndexEntry, RestSearchScope, legacy_number_of, number_of, number_of_name};
+use crate::formats::misp::server::{IndexEntry, RestSearchScope, number_of, number_of_name};
 use crate::values::fields::last_modified;
 use crate::values::observable::{of_unit, readings};
 
@@ -97,7 +97,6 @@ fn every_event_that_a_search_finds_is_selected() {
         json!({ "uuid": derived }),
         json!({ "eventid": [EVENT, "nonsense"] }),
         json!({ "eventid": number_of(&uuid) }),
-        json!({ "eventid": legacy_number_of(&uuid) }),
         json!({ "attribute_timestamp": 1_790_000_500 }),
         json!({ "timestamp": [1_790_000_000, 1_790_000_001] }),
         json!({ "publish_timestamp": [STORED, STORED] }),
