@@ -34,6 +34,7 @@
 //! | [`lifecycle`] | Enrol, rotate, recover, leave |
 //! | [`history`] | Earlier objects for new members |
 //! | [`missed`] | Updates for hubs that were blocked or suspended |
+//! | `migrate` | One-time repairs of what earlier releases stored |
 //! | [`startup`] | Builds the services and lists their background tasks |
 
 #![warn(missing_docs)]
@@ -60,6 +61,7 @@ pub mod jobs;
 pub mod lifecycle;
 pub mod log;
 pub mod membership;
+mod migrate;
 pub mod missed;
 pub mod order;
 pub mod parallel;

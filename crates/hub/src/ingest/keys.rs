@@ -56,7 +56,7 @@ pub(super) fn record_exclusion_from_audience(
     ingest.store.cursors.set_cursor(&exclusion_row_name(log, audience), &[1])
 }
 
-pub(super) fn is_outside_audience(
+pub(crate) fn is_outside_audience(
     ingest: &IngestService,
     log: &LogId,
     audience: &AudienceId,

@@ -55,13 +55,14 @@ pub use checks::find_format_fault;
 pub use error::ReceiveError;
 pub use inbox::load_entries;
 pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, mark_missing_envelopes_due, retry_due_inbox_rows};
+pub(crate) use keys::is_outside_audience;
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
 pub(crate) use receive::receive_envelopes;
 pub(crate) use restrictions::{
     WaitCause, apply_restrictions, apply_restrictions_of_large, find_waiting_envelope, is_key_missing,
 };
-pub(crate) use upgrade::{defer_until_upgrade, requeue_deferred_envelopes, requeue_legacy_refusals_once};
+pub(crate) use upgrade::{defer_until_upgrade, requeue_deferred_envelopes};
 pub use waiting::{PatchFailure, WaitingPatch};
 
 /// Envelope bytes per write; a larger envelope is written alone.

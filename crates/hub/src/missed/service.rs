@@ -37,11 +37,6 @@ pub struct MissedUpdateService {
 
 impl MissedUpdateService {
     pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
-        // This must precede the first publish, but must not keep a hub with a full disk from starting.
-        if let Err(error) = resend::record_log_sizes_at_upgrade(&publisher) {
-            tracing::warn!(%error, "missed versions are not sent until the store can be written");
-        }
-
         let follower = Follower::new(publisher.catalog().clone(), "missed-updates");
         Self { publisher, lifecycle, follower, turn: Mutex::default() }
     }
@@ -130,7 +125,6 @@ impl MissedUpdateService {
     pub fn queue_and_send_next_page(&self) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
         let publisher = &self.publisher;
-        resend::record_log_sizes_at_upgrade(publisher)?;
 
         // After a restore, the log may have later versions and releases than the catalog.
         if !publisher.log().writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {

@@ -35,10 +35,6 @@ const HOUR_S: u64 = 3_600;
 
 /// Forwards sightings while the node runs.
 pub async fn run_forwarding_loop(service: Arc<SightingService>, mut job: Job<'_>) {
-    if let Err(error) = cresset_tasks::block_in_place(|| service.backfill_false_positive_values()) {
-        tracing::warn!(%error, "cannot store the values of earlier false positives; the next start tries again");
-    }
-
     let recent_audiences = Arc::new(Mutex::new(RecentAudiences::default()));
     loop {
         let work = service.clone();

@@ -17,9 +17,6 @@ use super::{ReportedSighting, SightingAuthority, SightingReporter, SightingServi
 use crate::access::Principal;
 use crate::catalog::SearchTerm;
 
-/// A row that exists once the reports of earlier releases have their values.
-const BACKFILLED: &str = "sightings/values-backfilled";
-
 impl SightingService {
     /// Stores the values of the false positives among sightings that are about to be added.
     pub(super) fn store_false_positive_values(&self, sightings: &[ReportedSighting]) -> Result<(), StoreError> {
@@ -38,11 +35,7 @@ impl SightingService {
     }
 
     /// Stores the values of the false positives that earlier releases kept only as sightings.
-    pub(super) fn backfill_false_positive_values(&self) -> Result<(), StoreError> {
-        if self.store.cursors.cursor(BACKFILLED)?.is_some() {
-            return Ok(());
-        }
-
+    pub(crate) fn backfill_false_positive_values(&self) -> Result<(), StoreError> {
         let mut values = Vec::new();
         for event in self.refresh_and_list_disputed_objects()? {
             let all = load_for_event(&self.store, &event)?;
@@ -50,8 +43,7 @@ impl SightingService {
             values.extend(self.collect_false_positives(&event, &sightings)?);
         }
 
-        self.reported_values.add(values)?;
-        self.store.cursors.set_cursor(BACKFILLED, &[1])
+        self.reported_values.add(values)
     }
 
     /// Deletes a false positive that the principal may delete, even if its object is destroyed. Returns whether there was one.

@@ -12,11 +12,11 @@ use crate::cleanup;
 use crate::config::HubConfig;
 use crate::error::ServiceError;
 use crate::history::HistoryService;
-use crate::ingest;
 use crate::jobs::{Job, JobFailures, Next};
 use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish, restored_journal};
 use crate::log::LocalLog;
 use crate::log::audiences;
+use crate::migrate::Migrator;
 use crate::missed::MissedUpdateService;
 use crate::policy;
 use crate::publish::hold::{embargo, queue};
@@ -95,11 +95,11 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
 
 /// Starts the tasks that end when their work is done. `unapplied` names the journaled withdrawals to complete.
 pub(super) fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices, unapplied: Vec<String>) {
-    let HubServices { catalog, ingest, withdrawals, lifecycle, log, .. } = services;
+    let HubServices { catalog, withdrawals, lifecycle, log, .. } = services;
     let mut jobs = Spawner { tasks, failures: &log.jobs };
 
     jobs.spawn("search index", catalog, Catalog::backfill_search_indexes);
-    jobs.spawn_procedure("earlier refusals", ingest, ingest::requeue_legacy_refusals_once);
+    jobs.spawn_procedure("migrations", &Arc::new(services.build_migrator()), Migrator::run_in_background);
     let finish_unapplied =
         move |service, job| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone(), job);
     jobs.spawn("journaled withdrawals", withdrawals, finish_unapplied);

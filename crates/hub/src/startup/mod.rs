@@ -35,6 +35,7 @@ use crate::ingest;
 use crate::jobs::Job;
 use crate::lifecycle::renewal::recovery_key;
 use crate::lifecycle::{current_log, restored_journal, succession};
+use crate::migrate::Migrator;
 use crate::policy;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
@@ -120,6 +121,7 @@ impl HubServices {
             .await?;
         let (services, channels) =
             wiring::build_services(config, dependencies, credentials, &manifest, store, peers.clone())?;
+        services.build_migrator().run_at_start()?;
         let log = &services.log;
         log.state.set_sole_signer_since(log.now());
         log.confirmed_clock.save(&log.store);
@@ -155,6 +157,16 @@ impl HubServices {
         catch_up::await_and_apply_missed_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait))
             .await;
         Ok(Self { accounts_folder, tasks, ..services })
+    }
+
+    fn build_migrator(&self) -> Migrator {
+        Migrator {
+            store: self.store.clone(),
+            publisher: self.publisher.clone(),
+            withdrawals: self.withdrawals.clone(),
+            sightings: self.sightings.clone(),
+            ingest: self.ingest.clone(),
+        }
     }
 
     /// Starts the tasks whose end stops the node. Returns a receiver that completes when the data keys are checked.

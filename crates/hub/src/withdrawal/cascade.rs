@@ -13,10 +13,9 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 
-use super::input_changes::REWOUND;
 use super::{Class, WithdrawalCase, Withdrawals, class_name, is_withdrawn, rows};
 use crate::catalog::lineage::{self, LineageSource};
-use crate::catalog::{Change, ChangeKind, Cursor, Follower, superseded};
+use crate::catalog::{Change, ChangeKind, Follower, superseded};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::publish::derived::ALL_VERSIONS;
@@ -25,7 +24,7 @@ use crate::publish::derived::dependents::{self, Dependent, Parent};
 /// Key prefix for withdrawn objects with unprocessed dependents. The key includes the class, so a stronger one is not lost.
 const QUEUED: &str = "withdrawal/cascade/";
 /// The position in the change feed up to which new versions were examined.
-const FEED: &str = "withdrawal/cascade-feed";
+pub(crate) const CASCADE_FEED: &str = "withdrawal/cascade-feed";
 /// Key prefix for the received copies that name a parent which this hub has not opened yet.
 const EARLY: &str = "withdrawal/cascade-early/";
 /// How many of those are examined in a round for each log, and for how long. After that, only their owner takes them back.
@@ -118,14 +117,7 @@ impl Withdrawals {
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
     fn propagate_next_change_page(&self) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
-        let follower = Follower::with_key(catalog.clone(), FEED);
-
-        // Once, start from the beginning, to discover the inputs of what earlier releases stored.
-        if self.store.cursors.cursor(REWOUND)?.is_none() {
-            follower.save_position(Cursor::START)?;
-            self.store.cursors.change_cursors([rows::encode_row(REWOUND.to_owned(), &self.log.now())])?;
-        }
-
+        let follower = Follower::with_key(catalog.clone(), CASCADE_FEED);
         follower.process_next_page(|changes| self.propagate_changes_to_derived_objects(changes))
     }
 

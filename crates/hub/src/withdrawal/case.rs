@@ -59,7 +59,7 @@ impl WithdrawalCase {
     }
 
     /// The record of the withdrawn copy, if this hub has one.
-    pub(super) fn load_copy(&self, store: &Store) -> Result<Option<ObjectRecord>, StoreError> {
+    pub(crate) fn load_copy(&self, store: &Store) -> Result<Option<ObjectRecord>, StoreError> {
         match &self.object {
             Some(object) => store.objects.object(object),
             None => Ok(None),

@@ -108,7 +108,6 @@ struct Erasure {
 pub async fn destroy_when_due(service: Arc<Withdrawals>, job: Job<'_>) {
     job.woken_by(&service.due)
         .run(Next::NoticeOrAfter(PERIOD), || {
-            service.backfill_suppression_list()?;
             let deadline = service.destroy_due_copies(service.list_open_cases()?)?;
             Ok(Next::notice_or_deadline(deadline, service.log.confirmed_now(), PERIOD))
         })

@@ -19,7 +19,7 @@ use crate::publish::derived::dependents::{self, Dependent};
 use crate::publish::derived::{ALL_VERSIONS, RaisedParts, find_missing_restriction, load_container_class};
 
 /// Key of the time at which the feed was rewound, to discover the inputs of what earlier releases stored.
-pub(super) const REWOUND: &str = "withdrawal/cascade-rewound";
+pub(crate) const CASCADE_REWOUND: &str = "withdrawal/cascade-rewound";
 /// These reasons do not name the input, because their readers may not be allowed to know about it.
 const INPUT_WITHDRAWN: &str = "an input was withdrawn";
 const INPUT_RESTRICTED: &str = "an input has a stricter marking now";
@@ -134,7 +134,7 @@ impl Withdrawals {
 
     /// Whether an earlier release stored a dependent and all versions of its input, so that no plan has shown this effect.
     fn predates_upgrade(&self, dependent: &Dependent) -> Result<bool, StoreError> {
-        let upgraded: UnixSeconds = rows::get(&self.store, REWOUND)?.unwrap_or_else(|| self.log.now());
+        let upgraded: UnixSeconds = rows::get(&self.store, CASCADE_REWOUND)?.unwrap_or_else(|| self.log.now());
         if dependent.record.stored >= upgraded {
             return Ok(false);
         }

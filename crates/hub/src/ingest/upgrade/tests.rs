@@ -2,19 +2,23 @@
 
 use std::time::Duration;
 
+use cresset_protocol::codec;
 use cresset_protocol::envelope::header_digest_of_wire;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::{Blinding, Opening};
-use cresset_protocol::log::slot::LeafRef;
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_provenance::ProcessedLeaf;
 use cresset_provenance::queues::Delivery;
 use cresset_provenance::reception::ForeignEnvelope;
+use cresset_tasks::block_in_place;
 use minicbor::Decoder;
 
 use super::*;
 use crate::ingest::tests::published_with;
 use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedBody, ReceivedEnvelope, receive_envelope};
+use crate::migrate::refusals::{REVISITED, requeue_unread_objects};
 use crate::startup::fixture::TestHub;
 
 /// Adds key 99 to the map that begins at `at`.

@@ -6,12 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::ParsedObject;
 use cresset_policy::{Addressing, Engine, Overrides, ReleaseAudit};
-use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 
-use crate::catalog::Cursor;
 use crate::catalog::superseded::SupersededScope;
 use crate::log::is_append_accepted;
 use crate::membership::MembershipSnapshot;
@@ -30,23 +28,7 @@ use crate::publish::{
 /// Memory for versions that are released together. The one that exceeds it ends the batch.
 const BATCH_BYTES: u64 = 4 << 20;
 /// The row with the size of each log when this hub first ran a release that sends missed versions.
-const UPGRADE_ROW: &str = "resend/log-sizes";
-
-/// Records, once, where the publishes of releases up to 0.4.0 end. Their operators did not expect them to go out later.
-pub(crate) fn record_log_sizes_at_upgrade(service: &Publisher) -> Result<(), StoreError> {
-    let store = &service.store;
-    if store.is_read_only() || store.cursors.cursor(UPGRADE_ROW)?.is_some() {
-        return Ok(());
-    }
-
-    let mut sizes = BTreeMap::new();
-    if service.catalog.feed_head()? != Cursor::START {
-        for log in store.logs.logs()? {
-            sizes.insert(log.id, store.logs.log_size(&log.id)?.0);
-        }
-    }
-    store.cursors.set_cursor(UPGRADE_ROW, &codec::encode(&sizes))
-}
+pub(crate) const UPGRADE_ROW: &str = "resend/log-sizes";
 
 fn predates_upgrade(service: &Publisher, copy: &ObjectRef) -> Result<bool, StoreError> {
     let row = service.store.cursors.cursor(UPGRADE_ROW)?;
