@@ -66,6 +66,8 @@ async fn a_value_leaves_every_version_and_extract_and_the_rest_stays() {
     for version in 0..3 {
         uuid = publish(owner, "misp", &large_event(version)).await;
         replicate(owner, &peer);
+        // The peer expands a patch in the background.
+        until(|| versions_with(&peer, &uuid, "Canary") as u64 == version + 1).await;
         [owner, &peer].into_iter().for_each(update_extracts);
     }
     for hub in [&peer, owner] {
