@@ -14,7 +14,7 @@ pub struct PublishQuery {
     pub format: Option<String>,
     /// For `publish_file`: the title of a list, a rule file or a signed file.
     pub title: Option<String>,
-    /// For `publish_file`: the code page of a list that is not Unicode, such as `windows-1250`. Without it, the hub detects it.
+    /// For `publish_file`: the code page of a list that is not Unicode, such as `windows-1250`. Without it, such a list is refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encoding: Option<String>,
     /// For `publish_file`: release a signed file although the hub cannot read all of it for labels.

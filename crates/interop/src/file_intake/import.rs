@@ -2,7 +2,7 @@
 
 use crate::file_intake::list::{self, ColumnChoice, ImportedList, ListFileKind, ListLayout};
 use crate::file_intake::unsupported::{AS_FILE, refuse_unsupported_file_types};
-use crate::formats::extract::{self, CodePage, LegacyText};
+use crate::formats::extract::{self, CodePage};
 use crate::formats::feed::FeedOptions;
 use crate::formats::files::{FILE_BYTES_MAX, FileKind, guess_rule_kind, withhold_title};
 use crate::formats::format::Format;
@@ -35,7 +35,7 @@ pub struct FileImportOptions<'a> {
 pub struct ListOptions {
     /// Overrides for the meaning of columns.
     pub columns: Vec<ColumnChoice>,
-    /// The code page of text that is not Unicode. Without one it is detected.
+    /// The code page of text that is not Unicode. Without one, such text is refused.
     pub encoding: Option<CodePage>,
     /// Imports the list as an edition of this feed.
     pub feed: Option<FeedOptions>,
@@ -159,7 +159,6 @@ impl Formats {
             DetectedFile::Imported(imported) => Ok(imported),
             DetectedFile::Unwrapped(format, text) => {
                 refuse_list_options(format, list)?;
-                refuse_ambiguous_rule_encoding(format, &text)?;
                 Ok((wrap_document(format, text, about)?, None))
             }
         }
@@ -372,17 +371,6 @@ fn refuse_list_options(format: &dyn Format, list: &ListOptions) -> Result<(), In
     if list.encoding.is_some() {
         let cause = format!("`--encoding` is for lists, not for the format `{}`", format.name());
         return Err(IntakeError::new(cause, "leave out `--encoding`"));
-    }
-    Ok(())
-}
-
-/// Rules that are not UTF-8 are read as Windows-1252. Refuses them if another code page would reveal a restriction.
-fn refuse_ambiguous_rule_encoding(format: &dyn Format, text: &[u8]) -> Result<(), IntakeError> {
-    if [FileKind::Sigma, FileKind::Yara].iter().any(|kind| kind.media_type() == format.media_type())
-        && let Some(legacy) = LegacyText::from_bytes(text)
-        && let Some(sign) = list::describe_restriction_hidden_by_encoding(&legacy, CodePage::windows_1252())
-    {
-        return Err(IntakeError::new(format!("it is not UTF-8, and {sign}"), "save the rules as UTF-8"));
     }
     Ok(())
 }

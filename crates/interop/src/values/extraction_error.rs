@@ -52,6 +52,10 @@ pub enum ExtractionError {
     #[error("the process that parses documents does not start")]
     #[n(10)]
     ParserUnavailable,
+    /// Text in a code page that nothing names.
+    #[error("it is not UTF-8 and names no encoding")]
+    #[n(11)]
+    Encoding,
 }
 
 impl ExtractionError {
@@ -64,6 +68,7 @@ impl ExtractionError {
     pub(crate) const fn hint(self) -> &'static str {
         match self {
             Self::Encrypted => "decrypt it, and publish the result",
+            Self::Encoding => "save it as UTF-8",
             Self::TooLarge => "publish it in parts",
             Self::Compression => "unpack it and publish the files",
             Self::ParserFailed => "if you trust the file, save it as text or CSV; otherwise do not open it",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::str::Utf8Error;
 use std::sync::{Mutex, PoisonError};
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
@@ -70,6 +71,11 @@ impl IntakeError {
     /// The error for a document, such as a `spreadsheet`, whose text cannot be extracted.
     pub(crate) fn unreadable_error(what: &str, reason: ExtractionError) -> Self {
         Self::new(format!("the {what} cannot be read: {reason}"), reason.hint())
+    }
+
+    /// The error for text in a code page that nothing names.
+    pub(crate) fn encoding_error(text: &[u8], error: Utf8Error, hint: &'static str) -> Self {
+        Self::new(ExtractionError::Encoding.to_string(), hint).with_position(text, error.valid_up_to())
     }
 
     pub(crate) fn with_position(self, text: &[u8], offset: usize) -> Self {

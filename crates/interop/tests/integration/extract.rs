@@ -24,16 +24,13 @@ fn property(name: &str) -> TextLocation {
 #[test]
 fn text_is_decoded_from_the_usual_encodings() {
     let utf16 = |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<_>>();
-    let files = [
-        "\u{feff}für €".into(),
-        b"f\xfcr \x80".to_vec(),
-        utf16("\u{feff}für €", u16::to_le_bytes),
-        utf16("für €", u16::to_le_bytes),
-        utf16("für €", u16::to_be_bytes),
-    ];
-    for file in files {
-        assert_eq!(decode_text(&file).as_deref(), Some("für €"));
+    let marked = "\u{feff}für €";
+    for file in ["für €".into(), marked.into(), utf16(marked, u16::to_le_bytes), utf16(marked, u16::to_be_bytes)] {
+        assert_eq!(decode_text(&file).as_deref(), Ok("für €"));
     }
+    assert_eq!(decode_text(b"f\xfcr \x80"), Err(ExtractionError::Encoding));
+    assert_eq!(decode_text(&utf16("für", u16::to_le_bytes)), Err(ExtractionError::Binary));
+    assert!(decode_text(b"<?xml version='1.0' encoding='cp1250'?><a>\xaf</a>").unwrap().ends_with("<a>Ż</a>"));
     assert_eq!(found(b"J=C3=BCr=\r\ngen", TextLocation::Body)[1], "Jürgen");
     let binary = [&b"\0\0\x01plain text\xff\x01\x02"[..], &utf16("wide text", u16::to_le_bytes), &[0xff; 30]].concat();
     assert_eq!(texts(&read(&binary).pieces, &TextLocation::Body), ["plain text\nwide text"]);

@@ -51,9 +51,11 @@ pub fn read_file_with_rosters<E>(
 
 /// Reads a list as editors and shells save it: in UTF-8 or UTF-16, with any line ends.
 pub fn read_and_decode_text(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
-    let bytes = intake::decode(read_file_or_stdin(path, bytes_max)?, bytes_max)
-        .map_err(|error| CommandError::input_error(path, error.to_string(), "save the list as a text file in UTF-8"))?;
-    Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
+    let hint = "save the list as a text file in UTF-8";
+    let text = intake::decode(read_file_or_stdin(path, bytes_max)?, bytes_max)
+        .and_then(|bytes| intake::into_text(bytes, hint))
+        .map_err(|error| CommandError::input_error(path, error.to_string(), hint))?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Like [`read_file_or_stdin`], but says what the file is if it is recognisably not the wanted kind.
@@ -149,5 +151,6 @@ mod tests {
             assert_eq!(list(bytes).unwrap(), "192.0.2.1\nm\u{fc}ller.example\n192.0.2.2\n");
         }
         assert!(list(b"PK\x03\x04....").unwrap_err().to_string().contains("archive"));
+        assert!(list(b"m\xfcller.example").unwrap_err().to_string().contains("not UTF-8"));
     }
 }

@@ -36,7 +36,7 @@ pub struct FileOptions {
     /// Title of a list, a rule file or a file shared unchanged. The file's name stays at this hub.
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
-    /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2 [default: detected].
+    /// Code page of a list that is not Unicode, such as windows-1250 or iso-8859-2.
     #[arg(long, value_name = "NAME", value_parser = validate_option::<CodePage>)]
     pub(crate) encoding: Option<String>,
     /// With --format file: publish a file that the hub cannot inspect for TLP labels, such as an archive, a scan or an encrypted

@@ -160,7 +160,7 @@ fn submit_query_and_print_results(client: &ControlClient, arguments: &AskArgumen
 /// Reads and validates a file's lines. Validating here makes line numbers in errors refer to the file.
 fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
     let unreadable =
-        |error: IntakeError| CommandError::input_error(file, error.to_string(), "save the list as text or CSV");
+        |error: IntakeError| CommandError::input_error(file, error.to_string(), "save the list as text or CSV in UTF-8");
     // This rejects workbooks, because only their first sheet would be queried.
     let text = decode(files::read_file_or_stdin(file, LIST_BYTES_MAX)?, LIST_BYTES_MAX).map_err(unreadable)?;
     let mut lines = Vec::new();
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_list_is_read_as_a_spreadsheet_saves_it_and_keeps_its_line_numbers() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), b"# case 4711\r\n\r\nb\xfccher.example;Dom\xe4ne\r\n").unwrap();
+        std::fs::write(file.path(), "\u{feff}# case 4711\r\n\r\nbücher.example;Domäne\r\n").unwrap();
         assert_eq!(read_values(file.path()).unwrap(), ["", "", "bücher.example;Domäne"]);
     }
 

@@ -3,8 +3,6 @@
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde::Serialize;
 
-use super::cell::sanitise_and_shorten_name;
-use crate::formats::extract::{CodePage, LegacyText};
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::HELD;
 
@@ -105,20 +103,6 @@ impl ListLabels {
         ];
         Some(parts.into_iter().flatten().collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())
     }
-}
-
-/// Reports a restriction, or a victim or label header, that appears only when the text is decoded in another code page.
-pub(crate) fn describe_restriction_hidden_by_encoding(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
-    let level = |text: &str| {
-        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' '])).and(find_restrictions_in_prose(text));
-        signs.tlp.max(signs.suspected).filter(|tlp| *tlp > Tlp::Clear)
-    };
-    let reading = legacy.decode_with_alternatives(chosen).find_map(|(text, others)| {
-        let known = level(&text);
-        let is_header = signs::field_kind(&text).is_some();
-        others.into_iter().find(|other| level(other) > known || !is_header && signs::field_kind(other).is_some())
-    })?;
-    Some(format!("in a code page other than {chosen} it says `{}`", sanitise_and_shorten_name(reading.trim())))
 }
 
 /// The restrictions in the prose around a list, where "confidential" counts even in the middle of a sentence.

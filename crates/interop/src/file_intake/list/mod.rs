@@ -50,7 +50,6 @@ pub use column::ColumnChoice;
 pub(super) use decode::decode_container_in_place;
 pub(crate) use decode::{ListFileKind, NO_RECORDS, is_n6_stix1_or_openioc, may_be_json_records};
 pub use known::{KnownFeed, KnownFeeds};
-pub(crate) use labels::describe_restriction_hidden_by_encoding;
 pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 pub use rows::{Row, TableRows, read_rows};
 pub(super) use workbook::read_workbook_in_place;
@@ -96,7 +95,7 @@ pub(crate) struct ImportedList {
 /// Decodes a file and reads it as a list.
 ///
 /// # Errors
-/// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unclear encoding or an invalid column choice.
+/// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unnamed encoding or an invalid column choice.
 pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Result<ImportedList, IntakeError> {
     if file.len() > LIST_BYTES_MAX {
         return Err(IntakeError::limit_error(LIST_BYTES_MAX >> 20, "MiB"));
@@ -132,7 +131,7 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     }
 
     complete_feed_header(&mut reader, &choices);
-    Ok(ImportedList { is_empty_edition, ..build_imported_list(reader, decoder, document.kind, options.title, text)? })
+    Ok(ImportedList { is_empty_edition, ..build_imported_list(reader, document.kind, options.title, text) })
 }
 
 /// Adds what is known only once the whole file is read.
@@ -169,29 +168,15 @@ fn refuse_unknown_columns(reader: &ListReader<'_>) -> Result<(), IntakeError> {
     Ok(())
 }
 
-/// Writes the event and the report. Fails if the event has text whose encoding is uncertain.
-fn build_imported_list(
-    reader: ListReader<'_>,
-    decoder: Decoder,
-    kind: ListFileKind,
-    title: &str,
-    text: String,
-) -> Result<ImportedList, IntakeError> {
+/// Writes the event and the report.
+fn build_imported_list(reader: ListReader<'_>, kind: ListFileKind, title: &str, text: String) -> ImportedList {
     let ListReader { event, other_lines, .. } = reader;
     let has_evident_value = event.has_unambiguous_indicator();
     let (event, report) = event.finish_and_serialise(title);
 
-    // The encoding matters only for text that is shared. The title is not from the file.
-    let non_ascii = |bytes: &[u8]| bytes.iter().filter(|byte| !byte.is_ascii()).count();
-    if let Some(error) = decoder.uncertain_code_page
-        && non_ascii(&event) > non_ascii(title.as_bytes())
-    {
-        return Err(error);
-    }
-
     let understood = report.count_lines(|outcome| outcome <= LineOutcome::Victim);
     let (layout, notes) = report.finish();
-    Ok(ImportedList {
+    ImportedList {
         kind,
         event,
         understood,
@@ -201,7 +186,7 @@ fn build_imported_list(
         layout,
         text,
         is_empty_edition: false,
-    })
+    }
 }
 
 /// Decides what becomes of an imported list if some of its file, such as an encrypted attachment, could not be

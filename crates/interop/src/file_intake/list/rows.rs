@@ -4,8 +4,7 @@ use cresset_protocol::csv::unguard;
 
 use super::record::Separator;
 use super::workbook;
-use crate::formats::extract::{CodePage, LegacyText};
-use crate::formats::intake::{IntakeError, decode};
+use crate::formats::intake::{IntakeError, decode, into_text};
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// How many non-blank lines are searched for the header, since a title may precede it.
@@ -30,7 +29,7 @@ pub struct Row {
     pub cells: Vec<String>,
 }
 
-/// Reads CSV as spreadsheets save it, in UTF-8, UTF-16 or a detected code page, or the first sheet of an Excel or OpenDocument file.
+/// Reads CSV as spreadsheets save it, in UTF-8 or UTF-16, or the first sheet of an Excel or OpenDocument file.
 ///
 /// # Errors
 /// Fails for an oversized file, an unsupported encoding, a stray quotation mark, or a row wider than the header.
@@ -95,21 +94,14 @@ fn decode_table_text(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeEr
     if file.len() > bytes_max {
         return Err(IntakeError::new(format!("it has more than {} MiB", bytes_max >> 20), "split the file"));
     }
-    let with_hint = |error: IntakeError| IntakeError { hint: "save it as CSV in UTF-8", ..error };
+    let hint = "save it as CSV in UTF-8";
+    let with_hint = |error: IntakeError| IntakeError { hint, ..error };
     if workbook::is_workbook(&file) {
         let sheets = workbook::read(&file).map_err(with_hint)?.sheets;
         return Ok(sheets.into_iter().find(|sheet| !sheet.is_hidden).map(|sheet| sheet.text).unwrap_or_default());
     }
 
-    let bytes = decode(file, bytes_max).map_err(with_hint)?;
-    let text = match LegacyText::from_bytes(&bytes).map(|legacy| legacy.detect_code_page()) {
-        None => String::from_utf8_lossy(&bytes),
-        Some(detection) => {
-            // Callers cannot name a code page, so the most common one wins a tie.
-            let western = detection.rival.filter(|rival| *rival == CodePage::windows_1252());
-            western.unwrap_or(detection.code_page).decode(&bytes).into()
-        }
-    };
+    let text = into_text(decode(file, bytes_max).map_err(with_hint)?, hint)?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 

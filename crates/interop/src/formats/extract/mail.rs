@@ -275,7 +275,7 @@ fn decode_content(headers: &Message<'_>, media_type: &MediaType<'_>, body: &[u8]
 fn parse_declared_code_page(charset: &str, role: MimePartRole) -> Option<CodePage> {
     match charset.parse::<CodePage>() {
         Ok(_) if charset.contains("ascii") => None,
-        Ok(page) if role == MimePartRole::Attachment && page == CodePage::windows_1252() => None,
+        Ok(page) if role == MimePartRole::Attachment && page == CodePage::WINDOWS_1252 => None,
         declared => declared.ok(),
     }
 }

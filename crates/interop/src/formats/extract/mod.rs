@@ -18,14 +18,13 @@ mod xml;
 pub use crate::values::extraction_error::ExtractionError;
 pub(crate) use archive::{Archive, is_system_file, is_zip};
 pub use code_page::CodePage;
-pub(crate) use code_page::{CodePageGuess, LegacyText};
 pub(crate) use collector::INFLATED_BYTES_MAX;
 pub use collector::{ExtractedText, TextFragment, TextLocation};
 use collector::{Result, TEXT_BYTES_MAX, TextCollector, find_bytes, spend_budget};
 pub(crate) use grid::{CellSpan, TableTextWriter, to_tsv_cell};
 pub(crate) use pdf::is_pdf;
 pub use text::decode_text;
-pub(crate) use text::{declares_quoted_printable, decode_windows_1252, detect_encoded_content};
+pub(crate) use text::{declares_quoted_printable, detect_encoded_content};
 pub(crate) use xml::unescaped_attributes;
 
 use crate::formats::intake::{is_gzip, is_tar};
@@ -68,7 +67,7 @@ fn extract_text(inflated_left: usize, file: &[u8]) -> (ExtractedText, usize) {
 
 pub(crate) fn extract_text_in_place(inflated_left: usize, file: &[u8]) -> (ExtractedText, usize) {
     let mut sink = TextCollector { inflated_left, ..TextCollector::new() };
-    collect_file_text(&mut sink, file);
+    collect_file_text(&mut sink, file, None);
     (sink.found, sink.inflated_left)
 }
 
@@ -153,7 +152,8 @@ pub(crate) fn extract_document_text(file: &[u8], inflated_left: &mut usize) -> R
     Ok(DocumentText { body, other: pieces, unread })
 }
 
-fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
+/// `declared` is the code page that a mail states for the file.
+fn collect_file_text(sink: &mut TextCollector, file: &[u8], declared: Option<CodePage>) {
     let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
     let outcome = if is_zip(file) {
         collect_package_text(sink, file)
@@ -163,9 +163,8 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
         members::collect_gzip_text(sink, file)
     } else if pdf::is_pdf(file) {
         pdf::collect_document_text(sink, file)
-    } else if let Some(text) = decode_text(file) {
-        return text::collect_text_variants(sink, file, &text)
-            .unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
+    } else if text::collect_text(sink, file, declared).is_ok() {
+        Ok(())
     } else if begins_with(&ARCHIVES) {
         Err(ExtractionError::Archive)
     } else if begins_with(&IMAGES) {
@@ -202,13 +201,17 @@ fn collect_printable_runs(sink: &mut TextCollector, file: &[u8], reason: Extract
 
 impl TextCollector {
     fn read_embedded_file(&mut self, file: &[u8]) {
+        self.read_embedded_part(file, None);
+    }
+
+    fn read_embedded_part(&mut self, file: &[u8], declared: Option<CodePage>) {
         if self.depth == EMBEDDING_DEPTH_MAX {
             return self.record_first_extraction_error(ExtractionError::Embedded);
         }
 
         let before = self.found.unread.take();
         self.depth += 1;
-        collect_file_text(self, file);
+        collect_file_text(self, file, declared);
         self.depth -= 1;
 
         match std::mem::replace(&mut self.found.unread, before) {

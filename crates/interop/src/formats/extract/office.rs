@@ -65,7 +65,7 @@ fn collect_text_of_parts(
         // The extension says how to read the part.
         match name.rsplit('.').next().unwrap_or_default() {
             "xml" | "rels" | "rdf" | "vml" | "svg" => {
-                let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
+                let text = decode_text(&bytes).map_err(|_| ExtractionError::Damaged)?;
                 let first = sink.found.pieces.len();
                 xml::collect_part_text(sink, &text, classify_part_location(name), cells, strings)?;
 

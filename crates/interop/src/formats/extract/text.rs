@@ -1,90 +1,109 @@
 //! Text in the encodings that editors and mail programs write.
 
 use std::borrow::Cow;
+use std::str::from_utf8;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8};
 
-use super::{CodePage, ExtractionError, LegacyText, Result, TextCollector, TextLocation, html, mail};
+use super::{CodePage, ExtractionError, Result, TextCollector, TextLocation, html, mail};
 
-/// Bytes that decide whether a file without a byte order mark is UTF-16.
-const SAMPLE_BYTES: usize = 4096;
 /// The minimum length of a printable run in binary data. Shorter runs mostly occur by chance.
 const RUN_BYTES_MIN: usize = 6;
+/// How much of a text that only looks quoted-printable is searched in several code pages. Logs often look so.
+const UNQUOTED_BYTES_MAX: usize = 64 << 10;
 
-/// Decodes UTF-8, UTF-16 with or without a byte order mark, or else Windows-1252. `None` for binary data.
-pub fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or_else(|| (guess_encoding(bytes), 0));
-    let bytes = bytes.get(mark..)?;
-    let text = match std::str::from_utf8(bytes) {
-        _ if encoding != UTF_8 => encoding.decode_without_bom_handling_and_without_replacement(bytes)?,
-        Ok(text) => text.into(),
-        Err(_) if bytes.contains(&0) => return None,
-        Err(_) => CodePage::windows_1252().decode(bytes).into(),
+/// Decodes UTF-8, UTF-16 with its byte order mark, or XML in the code page that it declares.
+///
+/// # Errors
+/// [`ExtractionError::Encoding`] for any other text, and [`ExtractionError::Binary`] for what is no text.
+pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
+    decode_declared_text(bytes, None)
+}
+
+/// As [`decode_text`]. `declared` is the code page that a mail states for the text.
+fn decode_declared_text(bytes: &[u8], declared: Option<CodePage>) -> Result<Cow<'_, str>> {
+    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let bytes = bytes.get(mark..).unwrap_or_default();
+    let text = encoding.decode_without_bom_handling_and_without_replacement(bytes);
+
+    let content = text.as_deref().map_or(bytes, str::as_bytes);
+    if content.contains(&0) || has_many_controls(content) {
+        return Err(ExtractionError::Binary);
+    }
+    if let Some(text) = text {
+        return Ok(text);
+    }
+
+    let code_page = declared.or_else(|| CodePage::from_xml_declaration(bytes)).ok_or(ExtractionError::Encoding)?;
+    Ok(code_page.decode(bytes).into())
+}
+
+/// Whether over 1 % of the bytes other than zero are control characters that text does not have.
+pub(super) fn has_many_controls(bytes: &[u8]) -> bool {
+    let controls = bytes.iter().filter(|byte| matches!(byte, 1..=8 | 14..=25 | 28..=31)).count();
+    controls > 0 && controls * 100 > bytes.iter().filter(|byte| **byte != 0).count()
+}
+
+/// Adds a file's text as is, and again without transfer encoding and without markup. Fails for binary data only.
+pub(super) fn collect_text(sink: &mut TextCollector, file: &[u8], declared: Option<CodePage>) -> Result<()> {
+    let outcome = match decode_declared_text(file, declared) {
+        Err(ExtractionError::Binary) => return Err(ExtractionError::Binary),
+        Ok(text) if mail::is_mail(file) => collect_mailbox_text(sink, file, &text),
+        Ok(text) => collect_plain_text(sink, &text),
+        // Each part of a mail names its own encoding.
+        Err(_) if mail::is_mail(file) => collect_mailbox_text(sink, file, &String::from_utf8_lossy(file)),
+        Err(reason) => {
+            sink.record_first_extraction_error(reason);
+            collect_european_readings(sink, file, usize::MAX)
+        }
     };
 
-    let controls = text.bytes().filter(|byte| matches!(byte, 0..=8 | 14..=25 | 28..=31)).count();
-    (!text.contains('\0') && controls * 100 <= text.len()).then_some(text)
-}
-
-pub(crate) fn decode_windows_1252(bytes: &[u8]) -> Cow<'_, str> {
-    WINDOWS_1252.decode_without_bom_handling(bytes).0
-}
-
-/// In UTF-16, every second byte of Latin text is zero.
-fn guess_encoding(bytes: &[u8]) -> &'static Encoding {
-    let (pairs, _) = bytes.get(..SAMPLE_BYTES).unwrap_or(bytes).as_chunks::<2>();
-    let is_most = |is_latin: fn(&&[u8; 2]) -> bool| pairs.iter().filter(is_latin).count() * 2 > pairs.len();
-    if is_most(|pair| matches!(pair, [1..=255, 0])) {
-        UTF_16LE
-    } else if is_most(|pair| matches!(pair, [0, 1..=255])) {
-        UTF_16BE
-    } else {
-        UTF_8
+    if let Err(reason) = outcome {
+        sink.record_first_extraction_error(reason);
     }
+    Ok(())
 }
 
-/// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
-pub(super) fn collect_text_variants(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<()> {
-    let is_mail = mail::is_mail(file);
-    collect_text_and_alternative_decodings(sink, file, text, !is_mail && !looks_quoted_printable(text))?;
-    if is_mail {
-        for message in mail::split_messages(file)? {
-            collect_mail_text(sink, message)?;
-        }
-        return Ok(());
-    }
-
+fn collect_plain_text(sink: &mut TextCollector, text: &str) -> Result<()> {
     if looks_quoted_printable(text) {
+        sink.push_within_budget(TextLocation::Body, text)?;
+
         // The text may be a quoted-printable mail fragment without headers.
         let decode = |piece: &str| mail::decode_quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
         let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
-        collect_text_and_alternative_decodings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
+        collect_european_readings(sink, &decoded, UNQUOTED_BYTES_MAX)?;
+    } else {
+        collect_text_with_and_without_markup(sink, text)?;
     }
     detect_encoded_content(text).map_or(Ok(()), Err)
 }
 
-fn collect_text_and_alternative_decodings(
-    sink: &mut TextCollector,
-    bytes: &[u8],
-    text: &str,
-    may_be_html: bool,
-) -> Result<()> {
-    let is_utf16 = bytes.contains(&0) || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    let legacy = if is_utf16 { None } else { LegacyText::from_bytes(bytes) };
-    let legacy = legacy.map(|legacy| (legacy.detect_code_page().code_page, legacy));
-    let text = match &legacy {
-        Some((code_page, _)) => Cow::Owned(code_page.decode(bytes)),
-        None => Cow::Borrowed(text),
-    };
+/// Adds text of an unknown code page in each of the usual ones, so that an erasure still finds a name in it.
+fn collect_european_readings(sink: &mut TextCollector, bytes: &[u8], repeated_bytes_max: usize) -> Result<()> {
+    collect_text_with_and_without_markup(sink, &CodePage::WINDOWS_1252.decode(bytes))?;
 
-    sink.push_within_budget(TextLocation::Body, &text)?;
-    if may_be_html && text.contains("</") {
-        sink.push_within_budget(TextLocation::Body, &html::extract_text(&text)?.text)?;
+    let lines = bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| from_utf8(line).is_err());
+    let repeated: Vec<u8> = lines.flatten().copied().take(repeated_bytes_max).collect();
+    for code_page in CodePage::OTHER_EUROPEAN {
+        sink.push_within_budget(TextLocation::Body, &code_page.decode(&repeated))?;
     }
+    Ok(())
+}
 
-    let Some((code_page, legacy)) = legacy else { return Ok(()) };
-    let others: Vec<String> = legacy.decode_with_alternatives(code_page).flat_map(|(_, others)| others).collect();
-    sink.push_within_budget(TextLocation::Body, &others.join("\n"))
+fn collect_text_with_and_without_markup(sink: &mut TextCollector, text: &str) -> Result<()> {
+    sink.push_within_budget(TextLocation::Body, text)?;
+    if text.contains("</") {
+        sink.push_within_budget(TextLocation::Body, &html::extract_text(text)?.text)?;
+    }
+    Ok(())
+}
+
+fn collect_mailbox_text(sink: &mut TextCollector, file: &[u8], source: &str) -> Result<()> {
+    sink.push_within_budget(TextLocation::Body, source)?;
+    for message in mail::split_messages(file)? {
+        collect_mail_text(sink, message)?;
+    }
+    Ok(())
 }
 
 fn collect_mail_text(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
@@ -99,7 +118,7 @@ fn collect_mail_text(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
     for part in mail.parts {
         match part.content {
             Err(reason) => sink.record_first_extraction_error(reason),
-            Ok(bytes) => sink.read_embedded_file(&bytes),
+            Ok(bytes) => sink.read_embedded_part(&bytes, part.code_page),
         }
     }
     Ok(())

@@ -18,7 +18,7 @@ use super::part::PartKind;
 use super::{dependencies, repair, sigma, units, yara};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
-use crate::formats::intake::{
+use crate::formats::intake::{self, 
     Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
 };
 use crate::values::fields;
@@ -88,7 +88,12 @@ impl Format for FileFormat {
             return Ok((file, false));
         }
         let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
-        let file = if is_rules { repair::repair_rule_text(self.0, file).into_bytes() } else { file };
+        let file = if is_rules {
+            let hint = "save the rules as UTF-8; write the bytes that a YARA string must keep as `\\xNN`";
+            repair::repair_rule_text(self.0, intake::into_text(file, hint)?).into_bytes()
+        } else {
+            file
+        };
         Ok((WrappedFile::from_bytes(self.0, title, file)?.to_json_line(), true))
     }
 

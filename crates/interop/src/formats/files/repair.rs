@@ -2,15 +2,11 @@
 
 use super::document::FileKind;
 use super::{sigma, yara};
-use crate::formats::extract::decode_windows_1252;
 
 const NO_BREAK_SPACE: &str = "\u{a0}";
 
-/// Converts to UTF-8, strips a Markdown code fence, and normalises line ends and spaces. A clean file is unchanged.
-pub(super) fn repair_rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
-    let text = String::from_utf8(bytes).unwrap_or_else(|error| {
-        error.as_bytes().split_inclusive(|byte| b"\r\n".contains(byte)).map(|line| decode_line(kind, line)).collect()
-    });
+/// Strips a Markdown code fence, and normalises line ends and spaces. A clean file is unchanged.
+pub(super) fn repair_rule_text(kind: FileKind, text: String) -> String {
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     // DOS ends a file with Ctrl-Z.
     let text = match strip_code_fence(&text).trim_end_matches('\u{1a}') {
@@ -40,18 +36,6 @@ fn repair_sigma_spaces(text: String) -> String {
     };
     let repaired: String = text.split_inclusive('\n').map(repair).collect();
     if is_valid(&repaired) { repaired } else { text }
-}
-
-/// A line that is not UTF-8 is Windows-1252. YARA searches for the bytes of a string, so those are kept, as escapes.
-fn decode_line(kind: FileKind, line: &[u8]) -> String {
-    match std::str::from_utf8(line) {
-        Ok(line) => line.to_owned(),
-        Err(_) if kind == FileKind::Yara && line.contains(&b'$') => {
-            let escape = |byte: &u8| if byte.is_ascii() { char::from(*byte).into() } else { format!("\\x{byte:02x}") };
-            line.iter().map(escape).collect()
-        }
-        Err(_) => decode_windows_1252(line).into_owned(),
-    }
 }
 
 pub(super) fn strip_code_fence(text: &str) -> &str {

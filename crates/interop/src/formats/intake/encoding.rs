@@ -2,12 +2,13 @@
 
 use std::io::Read;
 
+use encoding_rs::{Encoding, UTF_8};
 use flate2::read::MultiGzDecoder;
 
 use super::IntakeError;
 
 const GZIP: &[u8] = b"\x1f\x8b";
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const SAVE_AS_UTF8: &str = "save the file as UTF-8";
 /// Signatures of containers that are not opened.
 const ARCHIVES: [(&[u8], &str); 5] = [
     (b"PK\x03\x04", "ZIP"),
@@ -21,7 +22,7 @@ const TAR_SIGNATURE: std::ops::Range<usize> = 257..263;
 /// Unpacks gzip, converts UTF-16 and drops a byte order mark. Neither step produces more than `bytes_max`.
 ///
 /// # Errors
-/// Fails for damaged gzip or UTF-16, another kind of archive, or text larger than `bytes_max`.
+/// Fails for damaged gzip, UTF-16 that is damaged or has no mark, another kind of archive, or text larger than `bytes_max`.
 pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
     if bytes.starts_with(GZIP) {
         bytes = gunzip(&bytes, bytes_max)?;
@@ -35,22 +36,31 @@ pub fn decode(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeErr
     convert_to_utf8(bytes, bytes_max)
 }
 
-/// Converts UTF-16 to UTF-8, and drops a byte order mark. Refuses UTF-32.
+/// Takes decoded bytes as text.
+///
+/// # Errors
+/// Fails if they are not UTF-8, with `hint` as the remedy.
+pub fn into_text(bytes: Vec<u8>, hint: &'static str) -> Result<String, IntakeError> {
+    String::from_utf8(bytes).map_err(|error| IntakeError::encoding_error(error.as_bytes(), error.utf8_error(), hint))
+}
+
+/// Converts UTF-16 to UTF-8, and drops a byte order mark.
 fn convert_to_utf8(mut bytes: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
-    // JSON begins with an ASCII character, so a zero byte there indicates UTF-16 without a byte order mark.
-    match bytes.as_slice() {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {
-            return Err(IntakeError::new("it is UTF-32 or binary data", "save the event as UTF-8"));
-        }
-        [0xff, 0xfe, ..] | [_, 0, ..] => bytes = transcode_utf16_to_utf8(&bytes, u16::from_le_bytes, bytes_max)?,
-        [0xfe, 0xff, ..] | [0, _, ..] => bytes = transcode_utf16_to_utf8(&bytes, u16::from_be_bytes, bytes_max)?,
-        _ => {}
+    if matches!(bytes.as_slice(), [0xff, 0xfe, 0, 0, ..] | [0, ..] | [_, 0, ..]) {
+        return Err(IntakeError::new("it is binary data, UTF-32, or UTF-16 without a byte order mark", SAVE_AS_UTF8));
     }
 
-    if bytes.starts_with(UTF8_MARK) {
-        bytes.drain(..UTF8_MARK.len());
+    let (encoding, mark) = Encoding::for_bom(&bytes).unwrap_or((UTF_8, 0));
+    bytes.drain(..mark);
+    if encoding == UTF_8 {
+        return Ok(bytes);
     }
-    Ok(bytes)
+
+    match encoding.decode_without_bom_handling_and_without_replacement(&bytes) {
+        None => Err(IntakeError::new("invalid UTF-16", SAVE_AS_UTF8)),
+        Some(text) if text.len() > bytes_max => Err(too_large_error(bytes_max)),
+        Some(text) => Ok(text.into_owned().into_bytes()),
+    }
 }
 
 fn detect_archive(bytes: &[u8]) -> Option<&'static str> {
@@ -77,23 +87,6 @@ fn gunzip(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
         Ok(length) if length > bytes_max => Err(too_large_error(bytes_max)),
         Ok(_) => Ok(bytes),
     }
-}
-
-fn transcode_utf16_to_utf8(bytes: &[u8], unit: fn([u8; 2]) -> u16, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
-    let invalid = |text: &str| {
-        IntakeError::new("invalid UTF-16", "save the file again, best as UTF-8")
-            .with_position(text.as_bytes(), text.len())
-    };
-    let (pairs, odd) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(pairs.len());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        let character = character.map_err(|_| invalid(&text))?;
-        text.push(character);
-        if text.len() > bytes_max {
-            return Err(too_large_error(bytes_max));
-        }
-    }
-    if odd.is_empty() { Ok(text.into_bytes()) } else { Err(invalid(&text)) }
 }
 
 fn too_large_error(bytes_max: usize) -> IntakeError {

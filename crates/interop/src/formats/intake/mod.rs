@@ -8,7 +8,7 @@ mod summary;
 use cresset_protocol::ids::GroupId;
 
 pub use crate::values::intake_error::{IntakeError, Position};
-pub use encoding::decode;
+pub use encoding::{decode, into_text};
 pub(crate) use encoding::{is_gzip, is_tar};
 pub use sample::FileSample;
 pub(crate) use sample::is_blank_or_json_or_xml;

@@ -300,10 +300,6 @@ fn a_rule_file_is_read_however_it_was_saved() {
     {
         assert_eq!(text(pasted(&clean).as_bytes(), kind), clean);
     }
-    assert_eq!(
-        text(b"// M\xfcller\nrule a { strings:\n$a = \"f\xfcr\" condition: $a }", FileKind::Yara),
-        "// Müller\nrule a { strings:\n$a = \"f\\xfcr\" condition: $a }"
-    );
 }
 
 #[test]

@@ -142,8 +142,7 @@ fn csv_is_read_however_a_spreadsheet_saves_it() {
     let sheet = "Indicators, week 12;;;;\r\n;;;;\r\nTYPE;Indicator;Owner;Description;tlp\r\nip-src;198.51.100[.]7;Bob;\"C2;\r\nGraz\";Green\r\n\
                  \r\nDomain;evil.zip;;für alle;TLP:RED\r\nIP;see mail;;;red\r\nmutex;Global\\x 1;;;amber+strict\r\n;b.example;;;purple\r\n";
     let utf16: Vec<u8> = format!("\u{feff}{sheet}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let windows: Vec<u8> = sheet.chars().map(|c| c as u8).collect();
-    for file in [format!("\u{feff}{sheet}").into_bytes(), utf16, windows] {
+    for file in [format!("\u{feff}{sheet}").into_bytes(), utf16] {
         let (tags, attributes, notes) = listed(&file);
         let expected = [
             "ip-src 198.51.100.7 tlp:green (C2;\nGraz)",

@@ -21,11 +21,10 @@ pub(crate) use document::ListFileKind;
 pub(crate) use json_records::{NO_RECORDS, may_be_json_records};
 
 use super::cell::sanitise_and_shorten_name;
-use super::labels::describe_restriction_hidden_by_encoding;
 use super::{LIST_BYTES_MAX, workbook};
 use crate::formats::extract::mail::{self, MimePartRole};
 use crate::formats::extract::{
-    self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, LegacyText, TextFragment, TextLocation, html,
+    self, Archive, CodePage, ExtractionError, INFLATED_BYTES_MAX, TextFragment, TextLocation, html,
     is_archive_document_or_mail, is_pdf, is_zip,
 };
 use crate::formats::intake::{self, IntakeError, is_blank_or_json_or_xml};
@@ -40,6 +39,8 @@ const RULE_ENDINGS: [&str; 5] = [".yar", ".yara", ".yml", ".yaml", ".rules"];
 /// Markers of n6, STIX or OpenIOC pasted into text. Reading those as lines would lose their markings and negations.
 const PASTED_RECORDS: [&str; 4] = ["\"restriction\":", "\"object_marking_refs\":", "STIX_Package>", "</IndicatorItem>"];
 const BY_ITSELF: &str = "publish it by itself";
+const NAME_ENCODING: &str =
+    "save it as UTF-8, or name its code page, as in `--encoding windows-1250`; a `[[list]]` has the key `encoding`";
 
 /// Whether JSON or XML is n6, STIX 1 or OpenIOC.
 pub(crate) fn is_n6_stix1_or_openioc(text: &[u8]) -> bool {
@@ -66,9 +67,6 @@ pub(in crate::file_intake) struct Decoder {
     /// Reasons to hold the list for review.
     #[n(6)]
     pub(super) holds: Vec<String>,
-    /// The error to give if text in an uncertain code page would be shared.
-    #[n(7)]
-    pub(super) uncertain_code_page: Option<IntakeError>,
 }
 
 /// Decodes an archive, a document, a mail or XML records in this process. Returns the decoder with its notes and what is left of
@@ -166,7 +164,7 @@ impl Decoder {
         let unpacked = intake::decode(file, LIST_BYTES_MAX);
         self.inflated_left = self.inflated_left.saturating_sub(unpacked.as_ref().map_or(cost_of_failure, Vec::len));
         let file = unpacked?;
-        if is_archive_document_or_mail(&file) || extract::decode_text(&file).is_some() {
+        if is_archive_document_or_mail(&file) || extract::decode_text(&file) != Err(ExtractionError::Binary) {
             Ok(file)
         } else {
             Err(IntakeError::new("it is a picture or other binary data", BY_ITSELF))
@@ -179,7 +177,7 @@ impl Decoder {
 
     /// Decodes a file that is text: structured records, a mail, HTML or plain lines.
     fn decode_text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
-        let text = self.convert_to_utf8(file, declared.or_else(|| xml::parse_declared_code_page(file)));
+        let text = self.convert_to_utf8(file, declared.or_else(|| CodePage::from_xml_declaration(file)))?;
 
         if n6::is_n6(text.as_bytes()) {
             return Ok(n6::convert_events_to_table(text.as_bytes())?.finish(&mut self.notes));
@@ -237,33 +235,21 @@ impl Decoder {
         }
     }
 
-    /// Converts text to UTF-8 with line feeds.
-    fn convert_to_utf8(&mut self, bytes: &[u8], declared: Option<CodePage>) -> String {
-        let text = match LegacyText::from_bytes(bytes) {
-            None => String::from_utf8_lossy(bytes),
-            Some(legacy) => {
-                let code_page =
-                    self.code_page.or(declared).unwrap_or_else(|| self.detect_and_report_code_page(&legacy));
-                self.holds.extend(describe_restriction_hidden_by_encoding(&legacy, code_page));
-                code_page.decode(bytes).into()
-            }
-        };
-        // Old spreadsheets for macOS end lines with a carriage return alone.
-        text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+    /// Converts text to UTF-8 with line feeds. Refuses other text than UTF-8, unless its code page is named.
+    fn convert_to_utf8(&self, bytes: &[u8], declared: Option<CodePage>) -> Result<String, IntakeError> {
+        match (std::str::from_utf8(bytes), self.code_page.or(declared)) {
+            (Ok(text), _) => Ok(normalise_line_ends(text)),
+            (Err(_), Some(code_page)) => Ok(normalise_line_ends(&code_page.decode(bytes))),
+            (Err(error), None) => Err(IntakeError::encoding_error(bytes, error, NAME_ENCODING)),
+        }
     }
 
-    fn detect_and_report_code_page(&mut self, legacy: &LegacyText<'_>) -> CodePage {
-        let extract::CodePageGuess { code_page, rival } = legacy.detect_code_page();
-        self.notes
-            .push(format!("the file is not UTF-8 and was read as {code_page}; `--encoding` names another code page"));
-        if let Some(rival) = rival {
-            let [one, other] =
-                legacy.find_first_difference([code_page, rival]).map(|text| sanitise_and_shorten_name(text.trim()));
-            let cause = format!("its encoding is unclear: it says `{one}` in {code_page}, and `{other}` in {rival}");
-            let hint = "name the right one, as in `--encoding windows-1250`, or save the file as UTF-8";
-            self.uncertain_code_page.get_or_insert(IntakeError::new(cause, hint));
-        }
-        code_page
+    /// Converts a part of a mail or an archive. If that fails, a reviewer gets what is readable.
+    fn convert_or_hold(&mut self, name: &str, bytes: &[u8], declared: Option<CodePage>) -> String {
+        self.convert_to_utf8(bytes, declared).unwrap_or_else(|error| {
+            self.require_review_for_unreadable_part(name, &error.cause);
+            normalise_line_ends(&String::from_utf8_lossy(bytes))
+        })
     }
 
     fn decode_zip_file(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
@@ -301,13 +287,14 @@ impl Decoder {
 
     fn decode_archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {
         let mut document = DecodedFile::default();
-        document.add_hidden_text(self.convert_to_utf8(archive.read_comments().trim_ascii(), None));
+        document.add_hidden_text(self.convert_or_hold("the comment", archive.read_comments().trim_ascii(), None));
         for (index, name) in archive.names.clone().iter().enumerate() {
-            // Names are not shared, but are scanned for restriction hints.
-            let name = self.convert_to_utf8(name, "cp850".parse().ok());
-            if name.is_empty() || name.ends_with('/') || extract::is_system_file(&name) {
+            if name.is_empty() || name.ends_with(b"/") || extract::is_system_file(&String::from_utf8_lossy(name)) {
                 continue;
             }
+
+            // Names are not shared, but are scanned for restriction hints.
+            let name = self.convert_or_hold("a member's name", name, None);
             let file = match archive.decompress_member_within_budget(index, &mut self.inflated_left) {
                 Ok(file) if file.len() <= LIST_BYTES_MAX => file,
                 Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text_error()),
@@ -392,7 +379,7 @@ impl Decoder {
 
             // Everything else is text, plain or HTML.
             (Ok(bytes), role) => {
-                let mut text = self.convert_to_utf8(&bytes, part.code_page);
+                let mut text = self.convert_or_hold(name, &bytes, part.code_page);
                 if part.is_html {
                     text = self.extract_visible_and_hidden_text("mail", &text, document)?;
                 } else if matches!(role, MimePartRole::Body) {
@@ -447,6 +434,11 @@ impl Decoder {
     }
 }
 
+/// Old spreadsheets for macOS end lines with a carriage return alone.
+fn normalise_line_ends(text: &str) -> String {
+    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+}
+
 fn is_binary(bytes: &[u8]) -> bool {
-    bytes.contains(&0) || extract::decode_text(bytes).is_none()
+    bytes.contains(&0) || extract::decode_text(bytes) == Err(ExtractionError::Binary)
 }

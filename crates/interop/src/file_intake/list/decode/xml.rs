@@ -4,7 +4,7 @@ use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesRef, BytesStart, Event};
 
-use crate::formats::extract::{CodePage, unescaped_attributes};
+use crate::formats::extract::unescaped_attributes;
 use crate::formats::intake::IntakeError;
 
 /// Maximum number of elements and attributes. A STIX 1 indicator has about 25.
@@ -69,12 +69,6 @@ pub(super) fn parse_root_name(file: &[u8]) -> Option<String> {
             _ => return None,
         }
     }
-}
-
-pub(super) fn parse_declared_code_page(file: &[u8]) -> Option<CodePage> {
-    let declaration = file.strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;
-    let (_, value) = std::str::from_utf8(declaration).ok()?.split_once("encoding")?;
-    value.split(['"', '\'']).nth(1)?.parse().ok()
 }
 
 pub(super) fn parse(xml: &str) -> Result<XmlElement, IntakeError> {

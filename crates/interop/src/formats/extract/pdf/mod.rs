@@ -11,6 +11,7 @@ mod syntax;
 use lopdf::{Object, decode_text_string};
 
 use super::xml::{self, CellHandling, SharedStrings};
+use super::text::has_many_controls;
 use super::{ExtractionError, Result, TextCollector, TextLocation, decode_text, find_bytes};
 use objects::PdfObjects;
 
@@ -29,9 +30,10 @@ pub(super) fn collect_document_text(sink: &mut TextCollector, file: &[u8]) -> Re
         let Object::Stream(stream) = object else { continue };
         if stream.dict.has_type(b"Metadata") {
             let bytes = objects::decode_stream(sink, stream)?;
-            let text = decode_text(&bytes).unwrap_or_default();
             let place = TextLocation::Property(String::new());
-            let outcome = xml::collect_part_text(sink, &text, place, CellHandling::Read, &mut SharedStrings::default());
+            let outcome = decode_text(&bytes).and_then(|text| {
+                xml::collect_part_text(sink, &text, place, CellHandling::Read, &mut SharedStrings::default())
+            });
             outcome.unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
         } else if stream.dict.has_type(b"EmbeddedFile") {
             let bytes = objects::decode_stream(sink, stream)?;
@@ -67,7 +69,7 @@ fn collect_string(sink: &mut TextCollector, key: &[u8], object: &Object) -> Resu
     let text = decode_text_string(object).unwrap_or_default();
     match key {
         // Skip binary strings, such as identifiers, signatures and colour tables.
-        _ if !bytes.starts_with(b"\xfe\xff") && decode_text(bytes).is_none() => Ok(()),
+        _ if !bytes.starts_with(b"\xfe\xff") && has_many_controls(bytes) => Ok(()),
         b"Contents" | b"RC" => sink.push_within_budget(TextLocation::Comment, &text),
         _ => sink.push_within_budget(TextLocation::Property(String::from_utf8_lossy(key).into_owned()), &text),
     }

@@ -43,10 +43,9 @@ async fn an_import_creates_working_accounts_and_changes_nothing_when_it_is_repea
         Österreich Grid;soc;Energy;WAHR;SOC <soc@Grid.example>;198.51.100.0 - 198.51.100.255;2001:db8::/48;grid.example;\
         \"Cisco Systems, Inc. IOS;\";\r\n;;;;\r\nÖsterreich Grid; firewall ;energy;FALSCH;-\r\nBank;;banking;x\r\n";
     let utf16: Vec<u8> = format!("\u{feff}{saved}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let windows: Vec<u8> = saved.chars().map(|c| u8::try_from(c).unwrap()).collect();
     let exported = admin(&hub).export_constituents_csv(None).into_bytes();
     let pasted = TABLE.replace("Österreich Grid", "O\u{308}sterreich\u{a0}Grid\u{200b}").into_bytes();
-    for file in [TABLE.into(), pasted, format!("\u{feff}{saved}").into_bytes(), utf16, windows, exported] {
+    for file in [TABLE.into(), pasted, format!("\u{feff}{saved}").into_bytes(), utf16, exported] {
         let again = import(&hub, file).unwrap();
         assert_eq!((counts(&again), again.keys), ([0, 0, 3], 0));
     }
