@@ -41,12 +41,13 @@ npm=$(command -v npm >/dev/null || echo npm)
 qemu=$(command -v qemu-storage-daemon >/dev/null || echo qemu-system-common)
 clients="python3-aiosmtpd gpg gpg-agent curl"
 servers="$clients postgresql squid"
+site="mkdocs python3-pymdownx"
 token_packages=$(testnet/cluster/tokens --packages)
 both_verifiers="CRESSET_VERIFIER_PYTHON=\$PWD/.ci/verifier-python"
 
 job lint            source   always "$npm"                  "./.ci/lint"
 job deny            source   always ""                      "./.ci/deny"
-job tooling         source   always "python3-markdown-it"   "./.ci/test-tooling"
+job tooling         source   always "$site"                 "./.ci/test-tooling"
 job test            tests    always "$clients"              "make --no-print-directory test"
 job slow-tests      tests    always "$servers"              "./.ci/test-slow"
 job stress-tests    tests    7      ""                      "$both_verifiers ./.ci/rust-tests stress"

@@ -10,7 +10,7 @@ BUILD_UNLESS_GIVEN := $(if $(filter file,$(origin BIN)),optimised)
 
 # Set-up needs Rust, and somebody who only edits the manual may have none.
 site-tools:
-	@/usr/bin/python3 -c 'import markdown_it' 2>/dev/null || ./.ci/setup python3-markdown-it
+	@/usr/bin/python3 -c 'import mkdocs, pymdownx' 2>/dev/null || ./.ci/setup mkdocs python3-pymdownx
 
 site: site-tools ## the manual with search, for offline use, in dist/site/
 	@deploy/package/site/build.py "$(SITE)"

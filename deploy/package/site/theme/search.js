@@ -4,9 +4,18 @@
 const MAX_RESULTS = 50;
 const EXCERPT_LENGTH = 240;
 
+// The index has an entry for each whole page, and one with an anchor for each of its sections.
+const isSection = (entry) => entry.location.includes("#");
+const PAGE_TITLES = new Map(ENTRIES.filter((entry) => !isSection(entry)).map((page) => [page.location, page.title]));
+const SECTIONS = ENTRIES.filter(isSection);
+
+function pageTitle(section) {
+  return PAGE_TITLES.get(section.location.split("#")[0]);
+}
+
 // Zero unless the section has every word.
 function score(section, words) {
-  const [page, title, text] = [section.page, section.title, section.text].map((part) => part.toLowerCase());
+  const [page, title, text] = [pageTitle(section), section.title, section.text].map((part) => part.toLowerCase());
   const weigh = (term) => {
     const count = text.split(term).length - 1;
     // Repetitions count less and less, and less in a long section.
@@ -21,7 +30,7 @@ function score(section, words) {
   const bonus = text.includes(phrase) || title.includes(phrase) ? 3 * (words.length - 1) : 0;
   const total = weights.reduce((sum, weight) => sum + weight, bonus);
   // The specification and the changelog rank below the manual itself.
-  return section.address.startsWith("docs/") ? total : total * 0.7;
+  return section.location.startsWith("docs/") ? total : total * 0.7;
 }
 
 function element(name, ...children) {
@@ -43,8 +52,9 @@ function excerpt(text, words) {
 }
 
 function result(section, words) {
-  const link = element("a", section.title === section.page ? section.page : `${section.page} › ${section.title}`);
-  link.href = section.address;
+  const page = pageTitle(section);
+  const link = element("a", section.title === page ? page : `${page} › ${section.title}`);
+  link.href = section.location;
   return element("li", link, excerpt(section.text, words));
 }
 
