@@ -159,8 +159,9 @@ fn submit_query_and_print_results(client: &ControlClient, arguments: &AskArgumen
 
 /// Reads and validates a file's lines. Validating here makes line numbers in errors refer to the file.
 fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
-    let unreadable =
-        |error: IntakeError| CommandError::input_error(file, error.to_string(), "save the list as text or CSV in UTF-8");
+    let unreadable = |error: IntakeError| {
+        CommandError::input_error(file, error.to_string(), "save the list as text or CSV in UTF-8")
+    };
     // This rejects workbooks, because only their first sheet would be queried.
     let text = decode(files::read_file_or_stdin(file, LIST_BYTES_MAX)?, LIST_BYTES_MAX).map_err(unreadable)?;
     let mut lines = Vec::new();

@@ -18,8 +18,8 @@ use super::part::PartKind;
 use super::{dependencies, repair, sigma, units, yara};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
-use crate::formats::intake::{self, 
-    Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
+use crate::formats::intake::{
+    self, Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
 };
 use crate::values::fields;
 

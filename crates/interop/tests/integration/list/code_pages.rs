@@ -1,8 +1,8 @@
 //! Lists in legacy code pages.
 
 use cresset_interop::extract::{self, ExtractionError};
-use cresset_interop::{ListOptions, signs};
 use cresset_interop::intake::IntakeError;
+use cresset_interop::{ListOptions, signs};
 use cresset_protocol::object::marking::Tlp;
 use encoding_rs::Encoding;
 
@@ -64,7 +64,8 @@ fn a_stamped_file_counts_as_unread_unless_its_mail_names_the_code_page() {
 
 #[test]
 fn an_unread_file_can_still_be_searched_for_a_name() {
-    for (code_page, name) in [("cp1250", "Łukasz Żak"), ("cp1251", "Иван Петров"), ("cp1252", "Zoë Müller")] {
+    for (code_page, name) in [("cp1250", "Łukasz Żak"), ("cp1251", "Иван Петров"), ("cp1252", "Zoë Müller")]
+    {
         assert!(extract::read(&encoded(code_page, name)).text().contains(name), "{name}");
     }
     assert_eq!(extract::read(b"GET /?session=FF01").unread, None);

@@ -10,8 +10,8 @@ mod syntax;
 
 use lopdf::{Object, decode_text_string};
 
-use super::xml::{self, CellHandling, SharedStrings};
 use super::text::has_many_controls;
+use super::xml::{self, CellHandling, SharedStrings};
 use super::{ExtractionError, Result, TextCollector, TextLocation, decode_text, find_bytes};
 use objects::PdfObjects;
 

@@ -70,7 +70,7 @@ fn a_refusal_names_cause_line_column_and_remedy() {
     let index = format!(r#"[{{"id":"4","uuid":"{UUID}","info":"x","timestamp":"1","attribute_count":"1"}}]"#);
     let minimal = format!(r#"[{{"id":"4","uuid":"{UUID}","orgc_uuid":"{UUID}","timestamp":"1"}}]"#);
     let manifest = format!(r#"{{"{UUID}":{{"info":"x"}}}}"#);
-    let cases: [(&[u8], &str, &str); 14] = [
+    let cases: [(&[u8], &str, &str); 16] = [
         (b"{\r\n \"info\": \"\xc3\xa4\",}", "unexpected `}` (line 2, column 14)", "comma"),
         (b"{\"info\":\"a\"}\n{\"info\":\"b", "unexpected end (line 2, column 11)", "cut off"),
         (b"{'info': 'a'}", "(line 1, column 2)", "double quotes"),
