@@ -6,7 +6,6 @@ use anyhow::Result;
 use clap::Args;
 use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
 use cresset_audit::verdict::Verdict;
-use jiff::SignedDuration;
 
 use super::streams::{print, read_file_with_size_limit};
 use crate::locate::{AuditUsageError, open_bundle_source};
@@ -22,13 +21,8 @@ pub(super) struct TimestampsArgs {
     #[arg(long, value_name = "FILE")]
     authority: PathBuf,
     /// Report a gap if a leaf gets no time stamp within this duration.
-    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = parse_duration_as_seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = cresset_cli::duration::parse_seconds)]
     within: u64,
-}
-
-fn parse_duration_as_seconds(text: &str) -> Result<u64, String> {
-    let seconds = text.parse::<SignedDuration>().ok().and_then(|duration| u64::try_from(duration.as_secs()).ok());
-    seconds.ok_or_else(|| "invalid duration; use a form like 90s, 5m or 24h".to_owned())
 }
 
 impl TimestampsArgs {

@@ -5,6 +5,7 @@
 
 pub mod country;
 pub mod deadlines;
+pub mod duration;
 mod error;
 mod file_kind;
 mod help;

@@ -3,12 +3,12 @@
 use cresset_protocol::ids::UnixSeconds;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
-use jiff::{Span, SpanRelativeTo, Timestamp};
+use jiff::{Span, Timestamp};
+
+use crate::duration::parse_signed_seconds;
 
 /// The accepted forms, for error messages.
 pub const FORMS: &str = "a duration (24h, 7d), a year, month or day (2026, 2026-03, 2026-03-31), a time (2026-03-31T12:00:00Z) or Unix time";
-
-const UNIT_SECONDS: [(char, u32); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
 
 /// A year, a month, a day or a single second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Period {
 
         let second = match parse_time(text) {
             Some(second) => second,
-            None => UnixSeconds(now.0.saturating_sub(parse_duration(text)?)),
+            None => UnixSeconds(now.0.saturating_sub(parse_signed_seconds(&text.to_ascii_lowercase())?.unsigned_abs())),
         };
         Some(Self { start: second, end: second })
     }
@@ -79,26 +79,12 @@ fn parse_period_relative_to_now(text: &str) -> Result<Period, String> {
 
 /// Unix time, or ISO 8601, which is in UTC unless it has an offset.
 fn parse_time(text: &str) -> Option<UnixSeconds> {
+    if let Ok(seconds) = text.parse::<f64>() {
+        return (seconds.is_finite() && seconds >= 0.0).then_some(UnixSeconds(seconds as u64));
+    }
+
     let utc = || Some(text.parse::<DateTime>().ok()?.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp());
-    parse_unit_count_as_seconds(text, 1)
-        .map(UnixSeconds)
-        .or_else(|| text.parse().ok().or_else(utc).map(to_unix_seconds))
-}
-
-/// The seconds of `1.5d`, `1h 30m`, `2 weeks` or `P7D`.
-fn parse_duration(text: &str) -> Option<u64> {
-    let lower = text.to_ascii_lowercase();
-    let simple =
-        UNIT_SECONDS.iter().find_map(|(unit, length)| parse_unit_count_as_seconds(lower.strip_suffix(*unit)?, *length));
-    simple.or_else(|| {
-        let span = text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-        Some(span.as_secs().unsigned_abs())
-    })
-}
-
-fn parse_unit_count_as_seconds(count: &str, unit_seconds: u32) -> Option<u64> {
-    let count = count.parse::<f64>().ok().filter(|count| count.is_finite() && *count >= 0.0)?;
-    Some((count * f64::from(unit_seconds)) as u64)
+    text.parse().ok().or_else(utc).map(to_unix_seconds)
 }
 
 fn to_unix_seconds(time: Timestamp) -> UnixSeconds {
@@ -127,7 +113,7 @@ mod tests {
         let midnight = UnixSeconds(1_789_948_800);
         let read = |text| Period::parse(text, UnixSeconds(midnight.0 + 7 * 86_400)).map(|period| period.start);
         let times = ["2026-09-21", "20260921", "2026-09-21 00:00", "2026-09-21T02:00:00+02:00", "1789948800.5"];
-        for text in times.into_iter().chain(["7d", " 7D ", "1w", "168h", "7.0d", "6d 24h", "7 days ago", "P7D"]) {
+        for text in times.into_iter().chain(["7d", " 7D ", "1w", "168h", "168.0h", "6d 24h", "7 days ago", "P7D"]) {
             assert_eq!(read(text), Some(midnight), "{text}");
         }
         assert_eq!(parse_end("9999-12-31"), Ok(UnixSeconds(253_402_300_799)));

@@ -29,7 +29,7 @@ pub(crate) fn parse_search_time(value: &Value, now: u64) -> Option<u64> {
     Some(now.saturating_sub(parse_duration_seconds(text)?))
 }
 
-/// Parses a duration such as `7d`: a count, and one letter for its unit.
+/// Parses a duration as MISP does: a count, and one letter for its unit. `jiff` would refuse `1.5d`.
 fn parse_duration_seconds(text: &str) -> Option<u64> {
     let unit_seconds: u32 = match text.chars().last()?.to_ascii_lowercase() {
         's' => 1,

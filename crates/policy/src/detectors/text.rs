@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use iban::Iban;
+use percent_encoding::percent_decode_str;
 use regex::Regex;
 
 use super::ipv6;
@@ -167,21 +168,8 @@ fn percent_decode_nested(text: &str) -> Option<String> {
 const DECODINGS_MAX: usize = 3;
 
 fn percent_decode_once(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let escape = if *first == b'%' { after.split_first_chunk::<2>() } else { None };
-        let decoded = escape.and_then(|(digits, after)| Some((parse_hex_byte(*digits)?, after)));
-        let (byte, left) = decoded.unwrap_or((*first, after));
-        bytes.push(byte);
-        rest = left;
-    }
-    (bytes.len() < text.len()).then(|| String::from_utf8_lossy(&bytes).into_owned())
-}
-
-fn parse_hex_byte(digits: [u8; 2]) -> Option<u8> {
-    let [high, low] = digits.map(|digit| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok()));
-    Some(high? << 4 | low?)
+    let decoded = percent_decode_str(text).decode_utf8_lossy();
+    (decoded != text).then(|| decoded.into_owned())
 }
 
 static PHONE: LazyLock<Regex> = LazyLock::new(|| compile_pattern(r"\+[1-9][0-9](?:[ ()./-]{0,2}[0-9]){5,13}"));

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use cresset_suffixes::PublicSuffixes;
+use percent_encoding::percent_decode_str;
 use psl::Psl;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
@@ -248,16 +249,12 @@ fn decode_first_character(text: &str) -> Option<(char, usize)> {
 }
 
 fn decode_leading_percent_escape(text: &str) -> Option<(char, usize)> {
-    let byte = |[percent, high, low]: &[u8; 3]| {
-        if *percent != b'%' {
-            return None;
-        }
-        let digit = |byte: &u8| char::from(*byte).to_digit(16);
-        u8::try_from((digit(high)? << 4) | digit(low)?).ok()
-    };
-    let bytes: Vec<u8> = text.as_bytes().as_chunks::<3>().0.iter().take(4).map_while(byte).collect();
+    let bytes: Vec<u8> = percent_decode_str(text).take(char::MAX_LEN_UTF8).collect();
     let character = bytes.utf8_chunks().next()?.valid().chars().next()?;
-    Some((character, 3 * character.len_utf8()))
+
+    // A percent sign that begins no escape decodes to itself.
+    let is_escape = character != '%' || text.starts_with("%25");
+    is_escape.then_some((character, 3 * character.len_utf8()))
 }
 
 fn is_word_character(character: char) -> bool {

@@ -1,6 +1,6 @@
 //! Durations as people write them: `90s`, `5m`, `24h`, `7d`.
 
-use jiff::SignedDuration;
+use jiff::{Span, SpanRelativeTo};
 use serde::{Deserialize, Deserializer};
 
 /// Parses a duration into seconds.
@@ -8,13 +8,15 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
     if text == "0" {
         return Ok(0);
     }
-    if let Some(days) = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
-        return Ok(u64::from(days) * 86_400);
-    }
 
-    let duration: Option<SignedDuration> = text.parse().ok();
-    let seconds = duration.and_then(|duration| u64::try_from(duration.as_secs()).ok());
+    let seconds = parse_signed_seconds(text).and_then(|seconds| u64::try_from(seconds).ok());
     seconds.ok_or_else(|| format!("`{text}` is not a valid duration; use a form like 90s, 5m or 24h"))
+}
+
+/// The seconds of `1h 30m`, `2 weeks` or `P7D`. They are negative for `7 days ago`.
+pub(crate) fn parse_signed_seconds(text: &str) -> Option<i64> {
+    let span: Span = text.parse().ok()?;
+    Some(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_secs())
 }
 
 /// [`parse_seconds`] for a configuration value.
@@ -28,9 +30,9 @@ mod tests {
 
     #[test]
     fn durations_are_read_as_they_are_written() {
-        let read = ["0", "0s", "90s", "5m", "24h", "1h 30m", "7d"].map(|text| parse_seconds(text).unwrap());
-        assert_eq!(read, [0, 0, 90, 300, 86_400, 5_400, 604_800]);
-        for text in ["", "5", "-5m", "soon"] {
+        let read = ["0", "0s", "90s", "5m", "24h", "1h 30m", "7d", "1w"].map(|text| parse_seconds(text).unwrap());
+        assert_eq!(read, [0, 0, 90, 300, 86_400, 5_400, 604_800, 604_800]);
+        for text in ["", "5", "-5m", "1mo", "soon"] {
             let error = parse_seconds(text).unwrap_err();
             assert!(error.starts_with(&format!("`{text}` is not a valid duration")), "{error}");
         }
