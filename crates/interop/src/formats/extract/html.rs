@@ -1,6 +1,10 @@
 //! Extracts text from HTML, so that `<b>TLP:</b>&nbsp;RED` is one label. `mail-parser`'s converter would join table cells.
 
-use mail_parser::decoders::html::add_html_token;
+use std::sync::LazyLock;
+
+use html5gum::emitters::callback::{CallbackEmitter, CallbackEvent};
+use html5gum::{Span, State, Tokenizer};
+use regex::Regex;
 
 use super::Result;
 use super::grid::{CellSpan, TableTextWriter};
@@ -8,9 +12,14 @@ use super::grid::{CellSpan, TableTextWriter};
 /// Elements that do not break a line, apart from links.
 const INLINE: &str =
     "abbr b big code em font i img ins kbd mark nobr o:p s samp small span strong sub sup text:span tt u wbr";
-const ENTITY_BYTES_MAX: usize = 34;
+/// The attributes that are read. A tag can have any number of others, so those are not kept.
+const ATTRIBUTES: [&str; 5] = ["alt", "title", "href", "colspan", "rowspan"];
 /// The target of a link is cut off here, beyond the length of any value.
 const TARGET_BYTES_MAX: usize = 9 << 10;
+
+/// A parameter of a URL that its author did not escape. HTML's rules would turn `&region=` into `®ion=`.
+static URL_PARAMETER: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("&([A-Za-z0-9_.-]+=)").expect("the pattern is valid"));
 
 /// Takes the text and the target of a link, and returns the text to write in its place.
 type LinkRewriter<'r> = &'r mut dyn FnMut(&str, &str) -> String;
@@ -36,27 +45,83 @@ pub(crate) fn extract_text_rewriting_links(markup: &str, rewrite_link: LinkRewri
     let mut reader = HtmlReader {
         grid: TableTextWriter::default(),
         hidden: String::new(),
+        tag: Tag::default(),
         is_preformatted: false,
+        is_code: false,
         link_target: None,
         link_start: 0,
         rewrite_link,
     };
-    let mut rest = markup;
 
-    while let Some((text, after_bracket)) = rest.split_once('<') {
-        append_decoded_text(reader.grid.current_text_mut(), text, reader.is_preformatted);
-        rest = reader.consume_tag_or_comment(after_bracket)?;
+    let markup = URL_PARAMETER.replace_all(markup, "&amp;$1");
+    let emitter = CallbackEmitter::new(|event: CallbackEvent<'_>, _: Span<()>| reader.read_event(event).transpose());
+    let mut tokenizer = Tokenizer::new_with_emitter(&*markup, emitter);
+    while let Some(Ok(state)) = tokenizer.next() {
+        tokenizer.set_state(state?);
     }
+    drop(tokenizer);
 
-    append_decoded_text(reader.grid.current_text_mut(), rest, reader.is_preformatted);
     reader.rewrite_link_text();
     Ok(HtmlText { text: reader.grid.finish()?, hidden: reader.hidden })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TagKind {
+    Start,
+    End,
+}
+
+#[derive(Default)]
+struct Tag {
+    name: String,
+    attributes: Vec<(&'static str, String)>,
+    /// Whether the next value belongs to the last of `attributes`.
+    awaits_value: bool,
+}
+
+impl Tag {
+    fn new(name: &[u8]) -> Self {
+        Self { name: String::from_utf8_lossy(name).into_owned(), ..Self::default() }
+    }
+
+    /// Of two attributes with one name, the first counts, as in a browser.
+    fn begin_attribute(&mut self, name: &[u8]) {
+        let wanted = ATTRIBUTES.into_iter().find(|known| known.as_bytes() == name && self.attribute(known).is_none());
+        self.awaits_value = wanted.is_some();
+        self.attributes.extend(wanted.map(|name| (name, String::new())));
+    }
+
+    fn set_value(&mut self, value: &[u8]) {
+        if self.awaits_value
+            && let Some((_, kept)) = self.attributes.last_mut()
+        {
+            *kept = String::from_utf8_lossy(value).into_owned();
+        }
+    }
+
+    fn attribute(&self, name: &str) -> Option<&str> {
+        self.attributes.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+    }
+
+    fn link_target(&self) -> Option<String> {
+        let target = self.attribute("href")?.trim();
+        target.get(..target.floor_char_boundary(TARGET_BYTES_MAX)).map(str::to_owned)
+    }
+
+    fn cell_span(&self) -> CellSpan {
+        let number = |name| self.attribute(name).and_then(|value| value.parse().ok()).unwrap_or(1);
+        CellSpan { columns: number("colspan"), rows: number("rowspan"), continues: false }
+    }
 }
 
 struct HtmlReader<'r> {
     grid: TableTextWriter,
     hidden: String,
+    /// The start tag that is being read.
+    tag: Tag,
     is_preformatted: bool,
+    /// Whether a script or a style sheet is open.
+    is_code: bool,
     link_target: Option<String>,
     /// Where the open link begins in the current text.
     link_start: usize,
@@ -64,52 +129,63 @@ struct HtmlReader<'r> {
 }
 
 impl HtmlReader<'_> {
-    /// Reads the comment or tag that follows a `<`, and returns the text after it.
-    fn consume_tag_or_comment<'t>(&mut self, after_bracket: &'t str) -> Result<&'t str> {
-        if let Some(comment) = after_bracket.strip_prefix("!--") {
-            let (comment, rest) = comment.split_once("-->").unwrap_or((comment, ""));
-            self.hidden.extend([comment, "\n"]);
-            return Ok(rest);
+    /// Returns the state in which the tokenizer must go on, if the event changes it.
+    fn read_event(&mut self, event: CallbackEvent<'_>) -> Result<Option<State>> {
+        match event {
+            CallbackEvent::String { value } => self.add_text(&String::from_utf8_lossy(value)),
+            CallbackEvent::Comment { value } => self.hidden.extend([&*String::from_utf8_lossy(value), "\n"]),
+            CallbackEvent::OpenStartTag { name } => self.tag = Tag::new(name),
+            CallbackEvent::AttributeName { name } => self.tag.begin_attribute(name),
+            CallbackEvent::AttributeValue { value } => self.tag.set_value(value),
+            CallbackEvent::CloseStartTag { self_closing } => {
+                let tag = std::mem::take(&mut self.tag);
+                self.apply_tag(&tag, TagKind::Start)?;
+                self.is_code = !self_closing && ["script", "style"].contains(&tag.name.as_str());
+                return Ok(self.is_code.then_some(State::RawText));
+            }
+            CallbackEvent::EndTag { name } => {
+                self.apply_tag(&Tag::new(name), TagKind::End)?;
+                self.is_code = false;
+            }
+            _ => {}
         }
-
-        if after_bracket.starts_with(|c: char| c.is_ascii_alphabetic() || "/!?".contains(c)) {
-            let (tag, mut rest) = after_bracket.split_once('>').unwrap_or((after_bracket, ""));
-            self.apply_tag(tag, &mut rest)?;
-            return Ok(rest);
-        }
-
-        // A bracket that opens no tag is text, as in `a < b`.
-        self.grid.current_text_mut().push('<');
-        Ok(after_bracket)
+        Ok(None)
     }
 
-    /// Applies a start or end tag to the layout of the text.
-    ///
-    /// `tag` is what stands between the angle brackets. `rest` follows it, and is advanced past a script or style sheet.
-    fn apply_tag(&mut self, tag: &str, rest: &mut &str) -> Result<()> {
+    fn add_text(&mut self, text: &str) {
+        if !self.is_code {
+            return append_collapsed_text(self.grid.current_text_mut(), text, self.is_preformatted);
+        }
+
+        // A style sheet can display a TLP label. Its other lines are skipped, since they cause false matches.
+        for line in text.lines().filter(|line| line.contains("TLP")) {
+            self.hidden.extend([line, "\n"]);
+        }
+    }
+
+    /// Applies a tag to the layout of the text.
+    fn apply_tag(&mut self, tag: &Tag, kind: TagKind) -> Result<()> {
         // Tooltips and the descriptions of pictures can hold a label too.
-        for description in ["alt", "title"].into_iter().filter_map(|name| find_attribute(tag, name)) {
-            append_decoded_text(&mut self.hidden, description, false);
+        for description in ["alt", "title"].into_iter().filter_map(|name| tag.attribute(name)) {
+            append_collapsed_text(&mut self.hidden, description, false);
             self.hidden.push('\n');
         }
 
-        let name = lowercase_tag_name(tag);
-        if INLINE.split(' ').any(|inline| inline == name) {
+        if INLINE.split(' ').any(|inline| inline == tag.name) {
             return Ok(());
         }
 
         self.rewrite_link_text();
-        let is_end = tag.starts_with('/');
-        match name.as_str() {
-            "a" => self.link_target = find_link_target(tag),
-            "style" | "script" if !is_end => self.skip_code_keeping_tlp_lines(rest),
-            "table" if is_end => self.grid.end_table()?,
-            "table" => self.grid.begin_table()?,
-            "tr" => self.grid.end_row()?,
-            "td" | "th" if !is_end => self.grid.begin_cell(parse_cell_span(tag))?,
-            "br" => self.grid.current_text_mut().push('\n'),
-            "pre" => {
-                self.is_preformatted = !is_end;
+        match (tag.name.as_str(), kind) {
+            ("a", _) => self.link_target = tag.link_target(),
+            ("style" | "script", TagKind::Start) => {}
+            ("table", TagKind::Start) => self.grid.begin_table()?,
+            ("table", TagKind::End) => self.grid.end_table()?,
+            ("tr", _) => self.grid.end_row()?,
+            ("td" | "th", TagKind::Start) => self.grid.begin_cell(tag.cell_span())?,
+            ("br", _) => self.grid.current_text_mut().push('\n'),
+            ("pre", _) => {
+                self.is_preformatted = kind == TagKind::Start;
                 self.grid.end_line();
             }
             _ => self.grid.end_line(),
@@ -126,50 +202,10 @@ impl HtmlReader<'_> {
             text.replace_range(self.link_start.., &rewritten);
         }
     }
-
-    fn skip_code_keeping_tlp_lines(&mut self, rest: &mut &str) {
-        let (code, after) = rest.split_at(rest.find("</").unwrap_or(rest.len()));
-        // A style sheet can display a TLP label. Its other lines are skipped, since they cause false matches.
-        for line in code.lines().filter(|line| line.contains("TLP")) {
-            self.hidden.extend([line, "\n"]);
-        }
-        *rest = after;
-    }
 }
 
-fn lowercase_tag_name(tag: &str) -> String {
-    let name = tag.trim_start_matches('/').split(|c: char| c == '/' || c.is_whitespace()).next();
-    name.unwrap_or_default().to_ascii_lowercase()
-}
-
-/// The first `href` of a tag. The attributes are read in order, so that `data-href` or a title cannot pose as it.
-fn find_link_target(tag: &str) -> Option<String> {
-    let mut rest = tag;
-    loop {
-        let (names, after) = rest.split_once('=')?;
-        let after = after.trim_start();
-        let (value, next) = match after.split_at_checked(1) {
-            Some((quote @ ("\"" | "'"), inside)) => inside.split_once(quote).unwrap_or((inside, "")),
-            _ => after.split_once(char::is_whitespace).unwrap_or((after, "")),
-        };
-
-        let name = names.trim_end().rsplit(|c: char| c.is_whitespace() || c == '/').next()?;
-        if name.eq_ignore_ascii_case("href") {
-            let value = value.trim();
-            return value.get(..value.floor_char_boundary(TARGET_BYTES_MAX)).map(resolve_entities);
-        }
-        rest = next;
-    }
-}
-
-fn parse_cell_span(tag: &str) -> CellSpan {
-    let number = |name| find_attribute(tag, name).and_then(|value| value.parse().ok()).unwrap_or(1);
-    CellSpan { columns: number("colspan"), rows: number("rowspan"), continues: false }
-}
-
-/// Appends text with its entities resolved and its white space collapsed.
-fn append_decoded_text(out: &mut String, text: &str, is_preformatted: bool) {
-    for character in resolve_entities(text).chars() {
+fn append_collapsed_text(out: &mut String, text: &str, is_preformatted: bool) {
+    for character in text.chars() {
         match character {
             '\u{a0}' => out.push(' '),
             _ if is_preformatted || !character.is_ascii_whitespace() => out.push(character),
@@ -179,25 +215,20 @@ fn append_decoded_text(out: &mut String, text: &str, is_preformatted: bool) {
     }
 }
 
-fn resolve_entities(text: &str) -> String {
-    let mut resolved = String::new();
-    let mut pieces = text.split('&');
-    resolved.extend(pieces.next());
-    for piece in pieces {
-        let end = piece.find(';').filter(|at| *at < ENTITY_BYTES_MAX).map_or(0, |at| at + 1);
-        let (entity, rest) = piece.split_at(end);
-        add_html_token(&mut resolved, format!("&{entity}").as_bytes(), false);
-        resolved.push_str(rest);
-    }
-    resolved
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-fn find_attribute<'t>(tag: &'t str, name: &str) -> Option<&'t str> {
-    let lowercase = tag.to_ascii_lowercase();
-    let after_name = |(at, _)| tag.get(at + name.len()..)?.trim_start().strip_prefix('=');
-    let value = lowercase.match_indices(name).find_map(after_name)?.trim_start();
-    match value.chars().next()? {
-        quote @ ('"' | '\'') => value.split(quote).nth(1),
-        _ => value.split_whitespace().next(),
+    #[test]
+    fn text_is_what_a_browser_shows_and_urls_stay_whole() {
+        for (markup, shown) in [
+            ("<p title='a > b'>TLP&colon;RED", "TLP:RED"),
+            ("TLP&#58RED", "TLP:RED"),
+            ("<script>if (a<b) write('</p>a.example')</script>b.example", "b.example"),
+            ("<script src='a.js'/>b.example", "b.example"),
+            ("<pre>http://a.example/?a=1&region=2&amp;copy=3</pre>", "http://a.example/?a=1&region=2&copy=3"),
+        ] {
+            assert_eq!(extract_text(markup).unwrap().text.trim(), shown, "{markup}");
+        }
     }
 }
