@@ -201,7 +201,6 @@ impl<'s> Bundle<'s> {
         }
     }
 
-    /// The manifest.
     pub fn manifest(&self) -> &BundleManifest {
         &self.manifest
     }

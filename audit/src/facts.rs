@@ -21,7 +21,6 @@ use crate::matching::MatchSummary;
 /// The data that a replay retains for later queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RetainedData {
-    /// Nothing.
     #[default]
     Nothing,
     /// Rosters and policies.

@@ -15,7 +15,6 @@ pub const STEPS_MAX: usize = 512;
 pub struct ObjectJourney {
     /// UUID of the object.
     pub object: String,
-    /// Its version.
     pub version: u64,
     /// The log that publishes it.
     pub log: String,

@@ -28,7 +28,6 @@ pub struct PolicyInForce {
 /// One policy bundle (a versioned set of rules) of a policy in force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BundleInForce {
-    /// Its digest.
     pub digest: String,
     /// Layer, name and version, if the policy bundle is available.
     pub name: Option<String>,

@@ -10,7 +10,6 @@ use crate::source::BundleSource;
 
 /// The bundles to replay, and the requirements that they must meet.
 pub struct ReplayRequest<'s> {
-    /// The bundles.
     pub sources: Vec<&'s dyn BundleSource>,
     /// The consortium id, which the auditor obtained from a trusted source.
     pub consortium: Option<ConsortiumId>,

@@ -153,7 +153,6 @@ fn convert_io_error(path: &str, error: &std::io::Error) -> SourceError {
     SourceError::Io { path: path.to_owned(), kind: error.kind() }
 }
 
-/// A bundle in memory.
 #[derive(Clone, Debug, Default)]
 pub struct InMemoryBundle(pub BTreeMap<String, Vec<u8>>);
 

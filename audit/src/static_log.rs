@@ -20,7 +20,6 @@ const FILE_BYTES_MAX: usize = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct StaticLog {
-    /// Origin of the log.
     pub origin: String,
     /// The number of leaves that the checkpoint covers.
     pub size: u64,

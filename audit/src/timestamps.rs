@@ -33,7 +33,6 @@ pub struct TimestampAudit {
 /// The time stamps of one log.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct StampedLog {
-    /// The log's origin string.
     pub origin: String,
     /// The number of its leaves in the bundle.
     pub size: u64,

@@ -17,7 +17,6 @@
 //! assert!(!revocations.refuses(&serial, RosterVersion(8)));
 //! ```
 
-#![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod cli;

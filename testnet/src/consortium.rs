@@ -203,7 +203,6 @@ pub(crate) fn fetch_incoming_transfer_status(hub: Hub<'_>, partner: &str) -> Res
     find_transfer_status(hub, "incoming", partner)
 }
 
-/// The status of an outgoing transfer.
 pub(crate) fn fetch_outgoing_transfer_status(hub: Hub<'_>, name: &str) -> Result<Value> {
     find_transfer_status(hub, "outgoing", name)
 }

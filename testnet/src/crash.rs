@@ -43,7 +43,6 @@ impl KillPoint {
 /// The outcome of the publishes around a kill.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AcknowledgedPublishes {
-    /// Acknowledged objects.
     pub(crate) objects: Vec<PublishedObject>,
     /// Publishes that got no acknowledgement.
     pub(crate) unanswered: usize,

@@ -70,7 +70,6 @@ pub(crate) const LAYERS: [&str; 6] = ["clear", "green", "group", "amber", "stric
 /// Title of [`secret`].
 pub(crate) const SECRET_TITLE: &str = "Kept inside the organisation";
 
-/// The value of a layer.
 pub(crate) fn layer_value(layer: &str) -> String {
     format!("{layer}.layers.example.org")
 }

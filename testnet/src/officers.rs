@@ -18,7 +18,6 @@ pub(crate) struct Officers<'a> {
 }
 
 impl Officers<'_> {
-    /// One officer suspends a hub.
     pub(crate) fn suspend(&self, officer: usize, hub: &HubSite, file: &Path) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.args(["suspend", &hub.country, "--reason", "exercise"]);

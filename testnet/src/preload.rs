@@ -18,7 +18,6 @@ const SKIPPED_AT: u64 = 8;
 const CLOCK_FILE_BYTES: u64 = 16;
 const DAY_SECONDS: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
 
-/// Builds a library from its source, in a directory.
 pub(crate) fn build_library(directory: &Path, name: &str, source: &str) -> Result<PathBuf> {
     let file = directory.join(format!("{name}.c"));
     let library = directory.join(format!("{name}.so"));

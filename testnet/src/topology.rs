@@ -274,7 +274,6 @@ impl HubSite {
         [self.port, self.metrics_port, self.national_port].into_iter().chain(self.console_port)
     }
 
-    /// The directory with its token.
     pub(crate) fn token_directory(&self) -> &Path {
         self.first_machine.as_ref().unwrap_or(&self.directory)
     }
@@ -357,7 +356,6 @@ pub(crate) fn keystore_toml(directory: &Path, softtoken: &Option<PathBuf>, label
     }
 }
 
-/// The PIN file of a directory.
 pub(crate) fn pin_file(directory: &Path) -> PathBuf {
     directory.join("pin")
 }

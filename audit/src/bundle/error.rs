@@ -54,7 +54,6 @@ pub enum BundleReadError {
     InArchive {
         /// The archive's file name.
         name: String,
-        /// Its fault.
         fault: Box<BundleReadError>,
     },
     /// The archives of a directory leave a gap.

@@ -32,7 +32,6 @@ struct KeyFigures {
     withdrawals: u64,
 }
 
-/// The CSS class for a verdict's severity.
 pub(super) const fn severity_css_class(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Witnessed | Verdict::Recovered => "good",

@@ -19,13 +19,11 @@ pub struct LogReport {
     pub origin: String,
     /// Hub id, if a roster lists the log.
     pub hub: Option<String>,
-    /// Its country.
     pub country: Option<String>,
     /// Whether this is the exporting hub's own log.
     pub own: bool,
     /// Whether the log is in scope, so that all its findings affect the overall verdict.
     pub in_scope: bool,
-    /// Verdict on this log.
     pub verdict: &'static str,
     /// The number of leaves.
     pub size: u64,

@@ -123,7 +123,6 @@ pub struct BundleReport {
 pub struct RosterReport {
     /// Newest version.
     pub version: u64,
-    /// Its digest.
     pub digest: String,
     /// The number of active hubs in the newest version.
     pub active_hubs: u64,
@@ -256,7 +255,6 @@ impl Report {
         }
     }
 
-    /// The verdict.
     pub fn verdict(&self) -> Verdict {
         self.worst
     }

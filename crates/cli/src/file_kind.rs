@@ -17,7 +17,6 @@ use cresset_protocol::membership::welcome::WelcomeBundle;
 
 /// A kind of file that users pass to the programs, on purpose or by mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "`name` describes each kind")]
 pub enum FileKind {
     Certificate,
     RevocationList,

@@ -129,7 +129,6 @@ impl HubKey {
     }
 }
 
-/// All keys of a hub.
 pub const HUB_KEYS: &[HubKey] = &[
     LOG,
     AUTHENTICATION,

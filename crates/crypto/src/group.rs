@@ -128,7 +128,6 @@ pub enum GroupError {
     /// The random generator failed.
     #[error(transparent)]
     Randomness(#[from] RandomnessError),
-    /// The roster has no stanza for this recipient.
     #[error("the roster's sharing group document has no encrypted key for this recipient")]
     NoStanza,
     /// Encryption failed inside the library.

@@ -26,7 +26,6 @@ impl PublicationDigest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
 pub struct BlindWithdrawal {
-    /// The publication.
     #[n(0)]
     pub publication: PublicationDigest,
     /// The withdrawal class that the owner chose.

@@ -34,7 +34,6 @@ pub struct EncodedTransferRecord {
 
 /// The sender's copy of a log, from which proofs are built.
 pub struct LogState<'a> {
-    /// The log.
     pub log: LogId,
     /// A checkpoint that covers every leaf of this log included in the file.
     pub note: String,

@@ -20,10 +20,8 @@ const BYTE_STRING: u8 = 0x40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
 pub struct FileNumberRange {
-    /// The first file number.
     #[n(0)]
     pub first: u64,
-    /// The last file number.
     #[n(1)]
     pub last: u64,
 }

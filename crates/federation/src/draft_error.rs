@@ -26,7 +26,6 @@ pub enum DraftError {
     /// The rosters exceed the size limit of a file.
     #[error("the roster versions total {0} bytes, but the limit for a file is {OBJECT_BYTES_MAX}")]
     Rosters(u64),
-    /// The logged records are not the file's.
     #[error("the logged records do not match this file")]
     Records,
     /// A log that the file refers to was not supplied.

@@ -50,7 +50,6 @@ pub enum FileError {
         "log `{origin}` of the partner has two histories: its first {size} leaves differ from those of an earlier file"
     )]
     TwoHistories {
-        /// The log.
         log: LogId,
         /// Its name.
         origin: String,
@@ -94,7 +93,6 @@ impl FileErrorKind {
 }
 
 impl FileError {
-    /// The kind of this error.
     pub const fn kind(&self) -> FileErrorKind {
         match self {
             Self::Unreadable(_) => FileErrorKind::Unreadable,
@@ -183,7 +181,6 @@ pub enum DamagedFileError {
     /// Keys that were replaced have signed further leaves.
     #[error("log {0} was continued with retired keys")]
     RetiredKeys(LogId),
-    /// An object is not the one that the sender logged.
     #[error("object {} is not what the sender logged", .0.hyphenated())]
     Object(ObjectUuid),
     /// An object's origin is not proven.

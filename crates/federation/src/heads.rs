@@ -15,13 +15,10 @@ use crate::inclusion::PartnerCheckpoint;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PartnerLogHead {
-    /// The log.
     #[n(0)]
     pub log: LogId,
-    /// Its size.
     #[n(1)]
     pub size: TreeSize,
-    /// Its root.
     #[n(2)]
     pub root: NodeHash,
     /// When it was signed.
@@ -48,7 +45,6 @@ impl PartnerLogHeads {
         codec::decode(bytes, ROSTER_BYTES_MAX).map(Self)
     }
 
-    /// All heads.
     pub fn all(&self) -> &[PartnerLogHead] {
         &self.0
     }

@@ -16,13 +16,11 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LoggedLeaf {
-    /// The log.
     #[n(0)]
     pub log: LogId,
     /// The leaf's index in the log.
     #[n(1)]
     pub index: LeafIndex,
-    /// The leaf.
     #[n(2)]
     pub leaf: Leaf,
     /// The data that reveals the leaf's record.

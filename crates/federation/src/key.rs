@@ -27,14 +27,12 @@ impl fmt::Display for Fingerprint {
 /// A receiver with its public key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiverKey {
-    /// The hub.
     pub receiver: ReceivingHub,
     /// Its hybrid key.
     pub key: EncryptionPublicKey,
 }
 
 impl ReceiverKey {
-    /// The fingerprint.
     pub fn fingerprint(&self) -> Fingerprint {
         let ReceivingHub { consortium, hub } = &self.receiver;
         Fingerprint(domain::TRANSFER.digest(&[&[0], &consortium.0, &hub.0, self.key.as_bytes()]))
@@ -84,9 +82,7 @@ fn parse_field<'t, T>(
 /// A receiver with its private key. The caller makes and stores the pair.
 #[derive(Debug)]
 pub struct ReceiverKeyPair {
-    /// This hub.
     pub receiver: ReceivingHub,
-    /// Its key pair.
     pub pair: EncryptionKeyPair,
 }
 
@@ -103,7 +99,6 @@ pub enum KeyFileError {
     /// Over the limit.
     #[error("not a key file of `cresset transfer key`: it has more than {KEY_FILE_BYTES_MAX} bytes")]
     TooLarge,
-    /// A line is missing or malformed.
     #[error("not a key file of `cresset transfer key`: the line `{0}` is missing or malformed")]
     Line(&'static str),
 }

@@ -5,7 +5,6 @@
 //!
 //! There is no store and no clock here. The crate is internal to Cresset's programs: its API may change in any release.
 
-#![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod blind;

@@ -33,17 +33,13 @@ pub struct OriginProof {
 pub struct VerifiedOrigin {
     /// The hub's consortium.
     pub consortium: ConsortiumId,
-    /// The hub.
     pub hub: HubId,
-    /// Its country.
     pub country: Country,
-    /// Its jurisdiction.
     pub jurisdiction: Country,
     /// Its DNS name.
     pub domain: String,
     /// The log and hash of the origin's leaf, as listed in the `parents` of the importer's PUBLISH record.
     pub leaf: ParentRef,
-    /// Index of that leaf.
     pub index: LeafIndex,
     /// Time of that leaf.
     pub time: UnixSeconds,

@@ -66,7 +66,6 @@ pub struct Partner {
     /// Our name for the partner, with the same syntax as a role name.
     #[n(0)]
     pub name: String,
-    /// Its consortium id.
     #[n(1)]
     pub consortium: ConsortiumId,
     /// Our hub that exchanges files with it.
@@ -131,7 +130,6 @@ impl Partner {
 /// Why an object may not be transferred, even in a valid file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TransferDenial {
-    /// The agreement has ended.
     #[error("the agreement with the partner has ended")]
     Ended,
     /// The object's TLP label is stricter than the ceiling.
@@ -139,7 +137,6 @@ pub enum TransferDenial {
     AboveCeiling {
         /// Its label.
         tlp: Tlp,
-        /// The ceiling.
         ceiling: Tlp,
     },
     /// The marking names hubs or sharing groups, whose ids have no meaning in the other consortium.
@@ -229,12 +226,10 @@ impl Partners {
         Ok(codec::encode_map_entries(&entries))
     }
 
-    /// The partner of this name.
     pub fn find_by_name(&self, name: &str) -> Option<&Partner> {
         self.0.iter().find(|partner| partner.name == name)
     }
 
-    /// The partner with this consortium id.
     pub fn find_by_consortium(&self, consortium: &ConsortiumId) -> Option<&Partner> {
         self.0.iter().find(|partner| partner.consortium == *consortium)
     }
@@ -286,12 +281,7 @@ pub enum PartnersError {
     Twice(ConsortiumId),
     /// The partner's TLP ceiling is higher than its kind of link allows.
     #[error("the ceiling of partner `{name}` is above {}, the highest for its {link}", .link.max_allowed_tlp())]
-    Ceiling {
-        /// The partner.
-        name: String,
-        /// Its link.
-        link: PartnerLinkKind,
-    },
+    Ceiling { name: String, link: PartnerLinkKind },
     /// The entry names our own consortium.
     #[error("partner `{0}` has the id of this consortium")]
     Ourselves(String),
@@ -301,7 +291,6 @@ pub enum PartnersError {
     /// The entry is for another of our hubs.
     #[error("the roster names another hub, {hub}, for partner `{name}`")]
     OtherHub {
-        /// The partner.
         name: String,
         /// The hub that the entry names.
         hub: HubId,
@@ -309,7 +298,6 @@ pub enum PartnersError {
     /// Our hub for this partner is unknown, suspended or removed.
     #[error("hub {hub}, which the roster names for partner `{name}`, is not active")]
     HubNotActive {
-        /// The partner.
         name: String,
         /// The hub that the entry names.
         hub: HubId,
@@ -319,9 +307,7 @@ pub enum PartnersError {
         "`{domain}` cannot serve the {link} to partner `{name}`: a bridge requires the role `bridge`, and an air gap forbids it"
     )]
     Role {
-        /// The partner.
         name: String,
-        /// Its link.
         link: PartnerLinkKind,
         /// Our hub.
         domain: String,

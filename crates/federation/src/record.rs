@@ -29,7 +29,6 @@ const TREE_LEAVES: u64 = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct ReceivingHub {
-    /// Its consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// Its id there.
@@ -41,10 +40,8 @@ pub struct ReceivingHub {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct TransferShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Transfer.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// The hub that the file is for.
@@ -96,7 +93,6 @@ pub enum TransferItem {
     /// A view of an object.
     #[n(0)]
     Object(#[n(0)] ObjectItem),
-    /// A withdrawal.
     #[n(1)]
     Withdrawal(#[n(0)] Withdrawal),
 }
@@ -105,10 +101,8 @@ pub enum TransferItem {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ObjectItem {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
-    /// Its version.
     #[n(1)]
     pub version: ObjectVersion,
     /// Root of its attribute tree.
@@ -144,7 +138,6 @@ impl ObjectItem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Withdrawal {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
     /// The highest version that is withdrawn.

@@ -51,7 +51,6 @@ pub struct ImportContext<'a> {
 pub struct SendingHub {
     /// Its id in the partner's consortium.
     pub hub: HubId,
-    /// Its country.
     pub country: Country,
     /// Its DNS name.
     pub domain: String,

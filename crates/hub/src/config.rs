@@ -31,7 +31,6 @@ pub struct HubConfig {
     pub storage: StorageConfig,
     /// Renewal of the certificate.
     pub certificate: CertificateConfig,
-    /// Publishing.
     pub publish: PublishConfig,
     /// The review queue.
     pub review: ReviewConfig,
@@ -212,13 +211,11 @@ pub enum BackendKind {
 pub struct DatabaseConfig {
     /// Every server of the cluster.
     pub hosts: Vec<String>,
-    /// Name of the database.
     pub name: String,
     /// Schema of the tables.
     pub schema: String,
     /// The role to log in as.
     pub user: String,
-    /// File with its password.
     pub password_file: Option<PathBuf>,
     /// The authorities of the servers' certificates, in PEM.
     pub ca_file: Option<PathBuf>,

@@ -17,11 +17,9 @@ pub enum ErrorKind {
     Busy,
     /// Data does not verify.
     Integrity,
-    /// The disk is full.
     DiskFull,
     /// This process cannot write. A gateway process passes the request on to the writer.
     ReadOnly,
-    /// An internal error.
     Internal,
 }
 
@@ -86,7 +84,6 @@ impl ServiceError {
         Self::new(ErrorKind::Integrity, message)
     }
 
-    /// An internal error.
     pub fn internal(message: impl Display) -> Self {
         Self::new(ErrorKind::Internal, message)
     }

@@ -23,7 +23,6 @@ const QUOTED_CHARS_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
 pub struct DerivationInput {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
     /// The version that was read; the current one if absent.
@@ -48,7 +47,6 @@ pub enum InputListError {
         /// The start of the invalid entry.
         entry: String,
     },
-    /// The list is empty.
     #[error("the list of inputs is empty; write `{NONE}` for an object without inputs")]
     Empty,
     /// The list is too long.

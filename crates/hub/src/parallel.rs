@@ -46,7 +46,6 @@ pub(crate) fn run_with_urgency_flag<T>(is_urgent: bool, work: impl FnOnce() -> T
 pub(crate) struct LazyThreadPool(LazyLock<Option<ThreadPool>>);
 
 impl LazyThreadPool {
-    /// Runs work on one of the pool's threads, and waits for it.
     pub(crate) fn run_and_wait<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         match self.0.as_ref() {
             Some(pool) => pool.install(work),

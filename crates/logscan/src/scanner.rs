@@ -16,7 +16,6 @@ const BLOCK_BYTES: usize = 256 << 10;
 /// How much of a log has been read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStatistics {
-    /// Lines.
     pub lines: u64,
     /// Lines with bytes that are not UTF-8. Their other text is searched.
     pub invalid_lines: u64,

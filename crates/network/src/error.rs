@@ -8,13 +8,11 @@ use crate::transport::TlsError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NetworkError {
-    /// The TLS identity is unusable.
     #[error("the TLS identity is unusable")]
     Tls(#[from] TlsError),
     /// The address is in use or is not local.
     #[error("cannot listen on `{address}`: {reason}")]
     Listen {
-        /// The address.
         address: SocketAddr,
         /// The system's error.
         reason: String,

@@ -205,7 +205,6 @@ pub enum FrameError {
     /// The stream ended where a message was expected.
     #[error("expected a message, got an empty frame")]
     Empty,
-    /// The frame kind is unknown.
     #[error("unknown frame kind {kind}")]
     Kind {
         /// The received kind byte.

@@ -407,10 +407,8 @@ pub enum RequestError {
     /// A protocol limit is exceeded.
     #[error("the request or its response exceeds a limit")]
     TooLarge,
-    /// The request timed out.
     #[error("the hub did not answer in time")]
     TimedOut,
-    /// The response does not match the request.
     #[error("the hub's response does not match the request")]
     UnexpectedAnswer,
     /// The peer refused the request.
@@ -419,7 +417,6 @@ pub enum RequestError {
     /// The response cannot be written to disk.
     #[error("cannot store the hub's response")]
     NotKept(#[source] io::Error),
-    /// The stream failed.
     #[error("the exchange with the hub failed")]
     Stream(#[source] FrameError),
 }

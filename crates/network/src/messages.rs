@@ -34,13 +34,10 @@ pub enum LogRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PathRequest {
-    /// The log.
     #[n(0)]
     pub log: LogId,
-    /// The leaf.
     #[n(1)]
     pub index: LeafIndex,
-    /// Size of the tree.
     #[n(2)]
     pub size: TreeSize,
     /// Root hash of the tree.
@@ -60,7 +57,6 @@ pub enum LogResponse {
     /// Response to [`LogRequest::Notes`], omitting notes that the peer does not have.
     #[n(2)]
     Notes(#[n(0)] Vec<Head>),
-    /// The request is refused.
     #[n(3)]
     Refused(#[n(0)] RequestRejection),
     /// Response to [`LogRequest::Path`].
@@ -72,7 +68,6 @@ pub enum LogResponse {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Head {
-    /// The log.
     #[n(0)]
     pub log: LogId,
     /// The signed checkpoint, in canonical C2SP signed-note format.
@@ -106,7 +101,6 @@ pub enum RosterResponse {
     /// Response to [`RosterRequest::Push`] and [`RosterRequest::Suspensions`]: the resulting roster state.
     #[n(1)]
     Standing(#[n(0)] PeerRosterState),
-    /// The request is refused.
     #[n(2)]
     Refused(#[n(0)] RequestRejection),
     /// Response to [`RosterRequest::Policy`]: the bundle's canonical bytes.
@@ -121,7 +115,6 @@ pub struct PeerRosterState {
     /// Version of the hub's current roster.
     #[n(0)]
     pub version: RosterVersion,
-    /// Digest of that roster.
     #[n(1)]
     pub digest: RosterDigest,
     /// Digest of the current suspensions and roster conflicts; `None` if there are none.
@@ -133,7 +126,6 @@ pub struct PeerRosterState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EntriesRequest {
-    /// The log.
     #[n(0)]
     pub log: LogId,
     /// First index wanted.
@@ -160,7 +152,6 @@ pub struct EnvelopesRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EnvelopeRange {
-    /// Digest of the envelope's header.
     #[n(0)]
     pub header: HeaderDigest,
     /// First byte.
@@ -193,10 +184,8 @@ pub struct DeliveryHead {
     /// The origin's log.
     #[n(0)]
     pub log: LogId,
-    /// The leaf's index.
     #[n(1)]
     pub index: LeafIndex,
-    /// The leaf.
     #[n(2)]
     pub leaf: Leaf,
     /// Envelope header in wire form.

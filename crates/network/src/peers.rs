@@ -10,7 +10,6 @@ use parking_lot::RwLock;
 /// A connected hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// The hub.
     pub hub: HubId,
     /// The libp2p peer id.
     pub peer: PeerId,

@@ -54,7 +54,6 @@ pub trait Serve: Send + Sync + 'static {
     }
 }
 
-/// Bytes of an envelope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnvelopeBytes {
     /// Size of the whole envelope.

@@ -37,7 +37,6 @@ const PAUSE_FACTOR: u32 = 3;
 #[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ViewRequest {
-    /// The log.
     #[n(0)]
     pub log: LogId,
     /// The PUBLISH leaf.

@@ -2,8 +2,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-#![warn(missing_docs)]
-
 pub mod key_exchange;
 pub mod secp384r1_mlkem1024;
 mod verifier;

@@ -39,7 +39,6 @@ pub struct PolicyBundle {
     /// Increases with each change.
     #[n(1)]
     pub version: u64,
-    /// Layer.
     #[n(2)]
     pub layer: Layer,
     /// The Cedar schema that the policies were written for. Only the baseline's is enforced; in other layers it is informational.

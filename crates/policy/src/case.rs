@@ -24,14 +24,12 @@ mod error;
 
 mod fields;
 
-/// A policy test case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyTestCase {
     /// The author's description of the case.
     pub what: String,
     /// The input to decide.
     pub input: DecisionInput,
-    /// The expected decision.
     pub expected: ExpectedDecision,
 }
 
@@ -83,7 +81,6 @@ fn read_principal(action: PolicyAction, table: CaseTableReader<'_>) -> Result<Pr
 }
 
 impl ExpectedDecision {
-    /// Whether a decision is what was expected.
     pub fn is_met_by(&self, decision: &Decision) -> bool {
         let by_rule = self.rule.as_ref().is_none_or(|id| decision.rules.iter().any(|rule| rule.id == *id));
         let obliges = self.obligations.as_ref().is_none_or(|obligations| *obligations == decision.obligations);

@@ -88,7 +88,6 @@ impl Engine {
         self.schema_digest
     }
 
-    /// A rule by its id.
     pub fn rule(&self, id: &str) -> Option<&Arc<Rule>> {
         self.rules.get(id)
     }

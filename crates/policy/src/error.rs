@@ -17,7 +17,6 @@ pub enum EngineError {
     /// The policy text fails to parse or validate.
     #[error("bundle `{bundle}`: {reason}")]
     Text {
-        /// The bundle.
         bundle: String,
         /// The error message, with the position.
         reason: String,
@@ -25,9 +24,7 @@ pub enum EngineError {
     /// An annotation is missing or wrong.
     #[error("bundle `{bundle}`, policy `{policy}`: {fault}")]
     Annotation {
-        /// The bundle.
         bundle: String,
-        /// The policy.
         policy: String,
         /// What is wrong.
         fault: RuleAnnotationError,
@@ -37,27 +34,14 @@ pub enum EngineError {
         "bundle `{bundle}`, policy `{policy}`: a layer above the baseline may only forbid (naming its actions), or oblige; the \
          consortium may also permit `relay` and `label`"
     )]
-    Widens {
-        /// The bundle.
-        bundle: String,
-        /// The policy.
-        policy: String,
-    },
+    Widens { bundle: String, policy: String },
     /// A policy above the baseline forbids `withdraw`.
     #[error("bundle `{bundle}`, policy `{policy}`: an owner can always withdraw; no bundle may forbid `withdraw`")]
-    Withdrawal {
-        /// The bundle.
-        bundle: String,
-        /// The policy.
-        policy: String,
-    },
+    Withdrawal { bundle: String, policy: String },
     /// A policy compares an attribute with a value that it can never have.
     Word {
-        /// The bundle.
         bundle: String,
-        /// The policy.
         policy: String,
-        /// The attribute.
         attribute: String,
         /// The invalid value.
         word: String,
@@ -118,7 +102,6 @@ pub enum RuleAnnotationError {
     /// `@obligation` is missing from a `permit` of `oblige`, or appears on another rule.
     #[error("`@obligation` is required on every `permit` of the action `oblige`, and not allowed elsewhere")]
     ObligationMisplaced,
-    /// An obligation that only a national bundle may have.
     #[error("only a national bundle may use a generalising obligation, because it releases data about victims")]
     ObligationNational,
     /// An invalid default label.

@@ -33,7 +33,6 @@ pub struct DecisionExplanation {
 /// A rule, and why it applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleExplanation {
-    /// The rule.
     pub rule: Arc<Rule>,
     /// Inputs that decided whether it applies, by the names that policies use (`resource.tlp`); null is an absent one.
     pub inputs: BTreeMap<String, Value>,

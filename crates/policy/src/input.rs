@@ -50,7 +50,6 @@ cresset_protocol::states! {
 }
 
 impl PolicyAction {
-    /// All actions.
     pub const ALL: [Self; 8] =
         [Self::Release, Self::Relay, Self::Admit, Self::Serve, Self::Withdraw, Self::Export, Self::Train, Self::Read];
 
@@ -69,7 +68,6 @@ impl PolicyAction {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct DecisionInput {
-    /// The action.
     #[n(0)]
     pub question: PolicyAction,
     /// The marking class of the content.
@@ -78,7 +76,6 @@ pub struct DecisionInput {
     /// The hub, carrier or client concerned.
     #[n(2)]
     pub principal: Principal,
-    /// The context of the decision.
     #[n(3)]
     pub situation: DecisionContext,
 }

@@ -38,7 +38,6 @@ pub struct Recipient {
     pub hub: HubId,
     /// Member State.
     pub country: Country,
-    /// Jurisdiction.
     pub jurisdiction: Country,
     /// DNS name, for display only.
     pub domain: String,
@@ -168,7 +167,6 @@ pub struct HeldUnit {
 /// The units released to and withheld from one hub. Hubs with identical decisions share the lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HubPlan {
-    /// The hub.
     pub hub: HubId,
     /// Its Member State.
     pub country: Country,
@@ -185,7 +183,6 @@ pub struct HubPlan {
 /// A unit's description for display, without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedUnit {
-    /// Kind.
     pub kind: UnitKind,
     /// The format-specific type name.
     pub type_name: SmolStr,
@@ -196,9 +193,7 @@ pub struct PlannedUnit {
 /// The plan of one publish call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReleasePlan {
-    /// The object.
     pub object: ObjectUuid,
-    /// Its version.
     pub version: ObjectVersion,
     /// Its units in document order.
     pub units: Vec<PlannedUnit>,

@@ -29,10 +29,8 @@ pub struct ReleaseAudit {
     /// Bundles in force, baseline first.
     #[n(2)]
     pub bundles: Vec<PolicyDigest>,
-    /// The object.
     #[n(3)]
     pub object: ObjectUuid,
-    /// Its version.
     #[n(4)]
     pub version: ObjectVersion,
     /// The circumstances, the same for every decision.
@@ -100,7 +98,6 @@ impl RecordedDecision {
         Self { outcome: Outcome::Forbid, rules: vec![OUTSIDE_HISTORY_GRANT.to_owned()], obligations: BTreeSet::new() }
     }
 
-    /// The obligations that change content.
     fn content_changing_obligations(&self) -> BTreeSet<Obligation> {
         self.obligations.iter().copied().filter(|duty| duty.changes_content()).collect()
     }

@@ -15,9 +15,7 @@ use crate::plan::{DeliveryMode, HubPlan, PlannedUnit, ReleasePlan};
 pub struct PlanJson {
     /// UUID of the object.
     pub object: String,
-    /// Its version.
     pub version: u64,
-    /// Its units.
     pub units: Vec<UnitJson>,
     /// The distinct subsets of the object that are sent.
     pub views: Vec<ViewJson>,
@@ -30,7 +28,6 @@ pub struct PlanJson {
 pub struct UnitJson {
     /// Position in the object, from 0.
     pub unit: usize,
-    /// Kind.
     pub kind: &'static str,
     /// The format-specific type name.
     #[serde(rename = "type")]
@@ -60,7 +57,6 @@ pub struct ViewJson {
     pub obligations: BTreeMap<u32, Vec<Obligation>>,
 }
 
-/// One hub.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HubJson {
     /// Hub id.
@@ -80,7 +76,6 @@ pub struct HubJson {
 /// Units held by one rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HeldJson {
-    /// The rule.
     pub rule: Rule,
     /// Ids of other rules that also withhold some of these units.
     pub also: Vec<String>,
@@ -123,7 +118,6 @@ pub fn to_text(plan: &ReleasePlan) -> String {
     out
 }
 
-/// The name of a kind of unit.
 pub fn kind_name(kind: UnitKind) -> &'static str {
     match kind {
         UnitKind::Container => "container",

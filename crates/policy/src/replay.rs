@@ -92,9 +92,7 @@ pub enum ReplayResult {
         class: u32,
         /// The recipient; none for the relay decision of the class.
         hub: Option<HubId>,
-        /// What was logged.
         logged: String,
-        /// The result of the replay.
         found: String,
     },
     /// The record contradicts itself.

@@ -113,7 +113,6 @@ pub enum SourceError {
         /// The directory.
         path: PathBuf,
     },
-    /// Too many files.
     #[error("`{}` has more than {SOURCE_FILES_MAX} files", path.display())]
     TooMany {
         /// The directory.

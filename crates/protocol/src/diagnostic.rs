@@ -26,7 +26,6 @@ impl Problem {
         Self { message: message.to_string(), hint: None }
     }
 
-    /// A problem with a hint.
     pub fn hinted(message: impl Display, hint: impl Display) -> Self {
         Self { message: message.to_string(), hint: Some(hint.to_string()) }
     }

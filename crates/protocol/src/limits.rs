@@ -55,7 +55,6 @@ pub const HEADER_BYTES_MAX: usize = 512;
 pub const OBJECT_BYTES_MAX: u64 = 256 << 20;
 /// Attributes of one object.
 pub const ATTRIBUTES_MAX: usize = 1 << 22;
-/// Attributes of one unit.
 pub const UNIT_ATTRIBUTES_MAX: usize = 1 << 16;
 /// Total size of the uncompressed paths of one unit.
 pub const UNIT_PATHS_BYTES_MAX: u64 = 16 << 20;
@@ -90,7 +89,6 @@ pub const GROUPS_MAX: usize = 1_024;
 pub const GROUP_MEMBERS_MAX: usize = HUBS_MAX;
 /// Keys of one kind in one hub entry.
 pub const KEYS_PER_HUB_MAX: usize = 32;
-/// Endpoints of one hub.
 pub const ENDPOINTS_PER_HUB_MAX: usize = 16;
 /// Encoded roster body.
 pub const ROSTER_BYTES_MAX: usize = 8 << 20;

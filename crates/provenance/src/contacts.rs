@@ -16,7 +16,6 @@ use crate::store::Store;
 /// A hub's stored contact card.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredContacts {
-    /// The hub.
     pub hub: HubId,
     /// When the card was sent.
     pub issued: UnixSeconds,

@@ -13,7 +13,6 @@ pub use self::postgres::PostgresError;
 const REFUSED: &str = "database error";
 const DISK_HINT: &str = "check the disk; the node resumes once it can write again, and nothing acknowledged is lost";
 
-/// An error of the store.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 #[error("{}", self.problem())]
@@ -84,10 +83,7 @@ pub enum StoreError {
     },
     /// No log of this id.
     #[error("unknown log `{log}`")]
-    UnknownLog {
-        /// The id.
-        log: LogId,
-    },
+    UnknownLog { log: LogId },
     /// The new leaves do not directly follow the stored ones.
     #[error("cannot append leaves at index {offered}: the log has {size} leaves")]
     NotContiguous {
@@ -96,7 +92,6 @@ pub enum StoreError {
         /// Leaves stored.
         size: TreeSize,
     },
-    /// A log that has ended with a CLOSE leaf.
     #[error("the log has ended with a CLOSE leaf and cannot be extended")]
     Closed,
     /// The received leaves do not match the root hash of their head.

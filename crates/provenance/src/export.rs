@@ -35,7 +35,6 @@ use crate::store::Store;
 /// What to include in an audit bundle.
 #[derive(Clone, Debug)]
 pub struct BundleScope {
-    /// The consortium.
     pub consortium: ConsortiumId,
     /// The hub's own log.
     pub own: LogId,

@@ -32,7 +32,6 @@ use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 pub struct LogRecord {
     #[n(0)]
     pub(crate) number: u32,
-    /// The log id.
     #[n(1)]
     pub id: LogId,
     /// The origin line of the log's checkpoints.
@@ -94,7 +93,6 @@ impl Logs {
         load_records(&self.db)
     }
 
-    /// One log.
     pub fn log(&self, id: &LogId) -> Result<LogRecord> {
         self.db.get_row(Cf::Log, id)?.ok_or(StoreError::UnknownLog { log: *id })
     }

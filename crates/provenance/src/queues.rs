@@ -102,7 +102,6 @@ impl Queues {
         Ok(out)
     }
 
-    /// Queues a delivery.
     pub fn put_delivery(&self, delivery: &Delivery) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();

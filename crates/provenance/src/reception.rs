@@ -21,9 +21,7 @@ use crate::store::Store;
 /// The result of processing one leaf of another hub.
 #[derive(Debug)]
 pub struct ProcessedLeaf {
-    /// The log.
     pub log: LogId,
-    /// The leaf.
     pub index: LeafIndex,
     /// Its envelope, unless it is stored already.
     pub envelope: Option<ForeignEnvelope>,
@@ -46,7 +44,6 @@ pub struct ProcessedLeaf {
 /// An envelope that was checked against its header.
 #[derive(Debug)]
 pub struct ForeignEnvelope {
-    /// Digest of its header.
     pub digest: HeaderDigest,
     /// The encrypted envelope.
     pub bytes: SpooledBytes,
@@ -57,9 +54,7 @@ pub struct ForeignEnvelope {
 /// A group key for decrypting another hub's envelopes, received in a key grant.
 #[derive(Debug)]
 pub struct NewAudienceKey {
-    /// The audience.
     pub audience: AudienceId,
-    /// The key.
     pub secret: Zeroizing<[u8; 32]>,
     /// When and under which serial it was granted.
     pub info: AudienceKeyInfo,

@@ -15,10 +15,8 @@ pub(crate) const IDENTITY_KEY: &[u8] = b"identity";
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct StoreIdentity {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
-    /// The hub.
     #[n(1)]
     pub hub: HubId,
     /// The hub's current log.
@@ -30,10 +28,8 @@ pub struct StoreIdentity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct ObjectRef {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
-    /// Its version.
     #[n(1)]
     pub version: ObjectVersion,
     /// Log of the PUBLISH leaf.

@@ -20,7 +20,6 @@ pub const SIGHTINGS_PER_REPORTER_MAX: usize = 1_000;
 /// A sighting and the event that it is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SightingName {
-    /// The event.
     pub event: ObjectUuid,
     /// The sighting itself.
     pub uuid: ObjectUuid,
@@ -136,7 +135,6 @@ impl Sightings {
         rows.map(|row| row.map(|(_, sighting)| sighting.into_vec())).collect()
     }
 
-    /// One sighting.
     pub fn sighting(&self, name: &SightingName) -> Result<Option<Vec<u8>>> {
         let Some(row_key) = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))? else {
             return Ok(None);

@@ -31,7 +31,6 @@ pub enum MigrationPhase {
     Verifying,
 }
 
-/// The progress of a migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MigrationProgress {
     /// The pass.

@@ -3,8 +3,6 @@
 //! The list is a large generated function. In a crate of its own, it is not optimised for tests, and not compiled again when a
 //! format changes.
 
-#![warn(missing_docs)]
-
 /// Use this instead of `psl::List`, which is generic code that would be compiled again, whole, for every caller.
 pub struct PublicSuffixes;
 

@@ -3,8 +3,6 @@
 //! Tokio's functions are generic over the closure or future, so each call site compiles the whole task machinery again. These
 //! erase that type first, and pass on the caller's [context](with_context).
 
-#![warn(missing_docs)]
-
 mod blocking;
 mod boxed;
 mod context;

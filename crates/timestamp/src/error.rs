@@ -20,7 +20,6 @@ pub enum TimestampError {
     /// Altered, or signed with an algorithm that is not accepted.
     #[error("its signature does not verify (RSA or ECDSA with SHA-256, SHA-384 or SHA-512) under a certificate in it")]
     Signature,
-    /// The message imprint does not match the checkpoint.
     #[error("its message imprint does not match this checkpoint")]
     OtherData,
     /// No certificate chain leads from the signer to a trusted authority.

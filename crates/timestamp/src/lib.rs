@@ -2,7 +2,6 @@
 //!
 //! No I/O. This crate is internal to the node and to `cresset-audit`.
 
-#![warn(missing_docs)]
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod asn1;

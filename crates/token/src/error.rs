@@ -14,7 +14,6 @@ pub enum KeyStoreError {
         /// The name offered.
         name: String,
     },
-    /// No key of that name.
     #[error("no key named `{name}`")]
     NotFound {
         /// The name asked for.
@@ -42,14 +41,10 @@ pub enum KeyStoreError {
     },
     /// The private key can be extracted from the token.
     #[error("the token holds `{name}` as extractable or not sensitive")]
-    Unprotected {
-        /// The key.
-        name: String,
-    },
+    Unprotected { name: String },
     /// The store returned a signature that does not verify, or key material of the wrong form. It was not released.
     #[error("the key store returned an invalid {what} for `{name}`")]
     Faulty {
-        /// The key.
         name: String,
         /// What was wrong.
         what: &'static str,
@@ -84,7 +79,6 @@ pub enum KeyStoreError {
     /// The token was never given a user PIN.
     #[error("the token has no user PIN yet")]
     PinNotInitialised,
-    /// The PIN could not be read.
     #[error("the PIN could not be read")]
     Pin(#[from] PinError),
     /// The PKCS#11 module could not be loaded.
@@ -95,7 +89,6 @@ pub enum KeyStoreError {
         /// What failed.
         reason: &'static str,
     },
-    /// No token matches.
     #[error("no token matches {selector}")]
     NoToken {
         /// What was looked for, and which tokens there are.
@@ -113,16 +106,11 @@ pub enum KeyStoreError {
         /// The slot.
         selector: String,
     },
-    /// An unknown profile name.
     #[error("no device profile named `{name}`")]
-    UnknownProfile {
-        /// The name.
-        name: String,
-    },
+    UnknownProfile { name: String },
     /// A malformed profile file.
     #[error("invalid device profile `{path}`: {reason}")]
     BadProfile {
-        /// Its path.
         path: PathBuf,
         /// What is wrong.
         reason: String,
@@ -151,7 +139,6 @@ pub enum KeyStoreError {
     /// A key file or directory could not be read or written.
     #[error("cannot access `{path}`")]
     File {
-        /// The path.
         path: PathBuf,
         /// The cause.
         source: std::io::Error,
@@ -159,18 +146,13 @@ pub enum KeyStoreError {
     /// A key file or directory that others may read or write.
     #[error("`{path}` is accessible to others (mode {mode:o})")]
     Permissions {
-        /// The path.
         path: PathBuf,
         /// Its mode bits.
         mode: u32,
     },
     /// A key file that does not hold what its name says.
     #[error("`{path}` does not contain a valid key of the expected type")]
-    BadKeyFile {
-        /// The path.
-        path: PathBuf,
-    },
-    /// The cryptographic library failed.
+    BadKeyFile { path: PathBuf },
     #[error("the cryptographic library failed at {what}")]
     Library {
         /// The operation.

@@ -41,11 +41,8 @@ pub trait KeyStore: Send + Sync {
     /// Public half of an ML-DSA-87 key.
     fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError>;
 
-    /// Signs with a P-384 key.
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError>;
-    /// Signs with an ML-DSA-65 key.
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError>;
-    /// Signs with an ML-DSA-87 key.
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError>;
 
     /// Encrypts a secret under the named wrapping key (AES-256-GCM, random nonce, `context` as AAD).
@@ -75,7 +72,6 @@ impl KeyName {
         Ok(Self(name))
     }
 
-    /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
     }

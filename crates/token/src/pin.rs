@@ -71,7 +71,6 @@ pub struct FdSource {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileSource {
-    /// Path of the file.
     pub path: PathBuf,
 }
 
@@ -79,7 +78,6 @@ pub struct FileSource {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CredentialSource {
-    /// Name of the credential.
     pub name: String,
 }
 
@@ -89,7 +87,6 @@ pub struct CredentialSource {
 pub struct PromptSource {}
 
 impl PinSource {
-    /// A file as source.
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self::File(FileSource { path: path.into() })
     }
@@ -120,13 +117,11 @@ pub enum PinError {
     /// Empty, or longer than any token accepts.
     #[error("a PIN must be 1 to {PIN_BYTES_MAX} bytes long")]
     Length,
-    /// Not UTF-8.
     #[error("the PIN is not UTF-8 text")]
     NotText,
     /// The file cannot be read.
     #[error("cannot read `{path}`")]
     Read {
-        /// The path.
         path: PathBuf,
         /// The cause.
         source: std::io::Error,
@@ -134,17 +129,13 @@ pub enum PinError {
     /// Others may read the file.
     #[error("`{path}` is accessible to others (mode {mode:o})")]
     Permissions {
-        /// The path.
         path: PathBuf,
         /// Its mode bits.
         mode: u32,
     },
     /// The service manager passed no credentials, or the name is not a valid file name.
     #[error("no systemd credential named `{name}`")]
-    NoCredential {
-        /// The name.
-        name: String,
-    },
+    NoCredential { name: String },
     /// No terminal, or the prompt was interrupted.
     #[error("no PIN was typed")]
     Prompt {

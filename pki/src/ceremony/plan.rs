@@ -116,7 +116,6 @@ impl CeremonyPlan {
         &self.text
     }
 
-    /// The initial transcript digest.
     pub(super) fn initial_digest(&self) -> TranscriptDigest {
         domain::TRANSCRIPT.digest(&[&TranscriptDigest::default(), self.text.as_bytes()])
     }

@@ -34,7 +34,6 @@ pub(super) enum CeremonyAction {
     /// The root has made its key, certified the issuing CA and written version 0 of the roster.
     #[n(2)]
     Draft {
-        /// The root's certificate.
         #[n(0)]
         root: CertificateDer,
         /// The issuing CA's certificate.

@@ -1,7 +1,5 @@
 //! Shared helpers for the tests that check the specification and the workspace's rules against the code.
 
-#![warn(missing_docs)]
-
 use std::path::Path;
 
 use cresset_crypto::Verifier;

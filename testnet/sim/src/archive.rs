@@ -118,7 +118,6 @@ impl Archive {
         self.branches.get(usize::from(branch.0)).map_or_else(Frontier::new, |branch| branch.compute_frontier_at(size))
     }
 
-    /// The head that was released for a size.
     pub(super) fn find_released_head(&self, branch: BranchNo, size: u64) -> Option<Arc<ReleasedHead>> {
         self.branches.get(usize::from(branch.0))?.heads.get(&size).cloned()
     }

@@ -93,7 +93,6 @@ pub(super) struct FlushedBatch {
 }
 
 impl FlushedBatch {
-    /// Index of the first leaf.
     pub(super) fn first_leaf_index(&self) -> LeafIndex {
         LeafIndex(self.before.size().0)
     }

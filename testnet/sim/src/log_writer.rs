@@ -105,7 +105,6 @@ impl LogWriter {
         self.boot
     }
 
-    /// Whether signing is allowed.
     pub(super) fn is_signing_allowed(&self) -> bool {
         self.writer.gate_is_open()
     }

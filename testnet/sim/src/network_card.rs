@@ -77,7 +77,6 @@ impl NetworkCard {
         Arc::new(Gossip::new(self.no, self.gossip_count, id, bytes))
     }
 
-    /// Marks a gossip message as seen, and returns whether it was new.
     pub(super) fn mark_seen(&mut self, from: HubNo, message: &Gossip) -> bool {
         let which = (message.maker, message.number);
         if let Some(session) = self.sessions.get_mut(&from) {

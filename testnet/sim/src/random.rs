@@ -52,7 +52,6 @@ impl SeededRandom {
         &items[self.next_below(items.len() as u64) as usize]
     }
 
-    /// 32 bytes.
     pub fn next_32_bytes(&mut self) -> [u8; 32] {
         let mut out = [0; 32];
         for chunk in out.chunks_mut(8) {

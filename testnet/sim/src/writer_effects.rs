@@ -57,7 +57,6 @@ pub(super) enum SimWriterAction {
     Report(HubObservation),
 }
 
-/// A signed flush.
 pub(super) struct SignedFlush {
     pub(super) head: Arc<ReleasedHead>,
     pub(super) before: Frontier,

@@ -111,7 +111,6 @@ pub(super) fn derive_event_uuid(number: usize) -> String {
     derive_uuid_and_name(number, usize::MAX).0
 }
 
-/// A UUID and a name for one element of an event.
 fn derive_uuid_and_name(event: usize, element: usize) -> (String, String) {
     let digest = Sha256::new_with_prefix(event.to_be_bytes()).chain_update(element.to_be_bytes()).finalize();
     let hex = HEXLOWER.encode(&digest);

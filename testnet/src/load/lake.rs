@@ -96,7 +96,6 @@ fn publish_events(runtime: &Runtime, network: &Network<'_>, hub: usize, numbers:
     Ok(())
 }
 
-/// Withdraws the event with this number.
 fn withdraw_event(network: &Network<'_>, hub: usize, number: usize) -> Result<()> {
     let event: Value = serde_json::from_str(&events::build_event(number, 0, None))?;
     let uuid = event["Event"]["uuid"].as_str().context("no UUID")?;

@@ -59,7 +59,6 @@ pub(super) fn measure_broker_throughput(directory: &Path, messages: &[String]) -
     Ok(Some(messages.len() as f64 / began.elapsed().as_secs_f64()))
 }
 
-/// Waits for one report from each subscriber.
 fn wait_for_subscribers(reports: &Receiver<()>) -> Result<(), RecvTimeoutError> {
     (0..SUBSCRIBERS).try_for_each(|_| reports.recv_timeout(DEADLINE))
 }

@@ -22,7 +22,6 @@ pub(super) fn run_transcript_file_operation(root: &Path, words: &[&str]) -> Resu
     Ok(())
 }
 
-/// Creates the directory of a new file, and returns the file's path.
 fn create_parent_directories_for(root: &Path, file: &str) -> Result<PathBuf> {
     let path = root.join(file);
     fs::create_dir_all(path.parent().unwrap_or(root))?;

@@ -12,7 +12,6 @@ use crate::topology::Topology;
 /// How long a roster may take to reach the hub, and the hub to start anew with it.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// The result of recovering from a fork.
 pub(super) struct ForkRecoveryResult {
     pub(super) origin: String,
     /// Time since the request.

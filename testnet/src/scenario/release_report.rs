@@ -37,7 +37,6 @@ fn format_held_rows(hub: &HubRelease) -> Vec<Vec<String>> {
     rules.into_iter().map(row).collect()
 }
 
-/// Units counted by TLP.
 fn format_tlp_counts(units: &[Unit]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for unit in units {

@@ -28,7 +28,6 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 /// The responses that the clients received.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ClientObservations {
-    /// Acknowledged objects.
     pub(crate) promises: Vec<AcknowledgedObject>,
     /// Signed heads as the hub showed them.
     pub(crate) heads: Vec<SeenHead>,

@@ -3,8 +3,6 @@
 //! A test that cannot run adds a line to the file `CRESSET_SKIPS`, which `make test` lists. `CRESSET_REQUIRE` names
 //! what must be present (`data,root,softtoken`), and turns such a skip into a failure.
 
-#![warn(missing_docs)]
-
 pub mod growth;
 pub mod misp;
 pub mod ports;

@@ -60,7 +60,6 @@ pub enum SocketError {
     /// Another hub is listening on the socket.
     #[error("another hub is already running at `{}`", .0.display())]
     Taken(PathBuf),
-    /// The path exists and is not a socket.
     #[error("`{}` exists and is not a socket", .0.display())]
     NoSocket(PathBuf),
     /// The directory is world-writable.
@@ -68,7 +67,6 @@ pub enum SocketError {
     Directory {
         /// The directory.
         path: PathBuf,
-        /// Its mode.
         mode: u32,
     },
     /// An I/O error.

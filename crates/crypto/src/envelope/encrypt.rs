@@ -39,7 +39,6 @@ pub struct EnvelopeDraft<'a> {
 /// A hub in the roster. Every hub gets an encrypted key slot (stanza), but those outside the audience find only zeros in it.
 #[derive(Clone, Copy, Debug)]
 pub struct Recipient<'a> {
-    /// The hub.
     pub hub: HubId,
     /// The hub's public encryption key for the key period in use.
     pub key: &'a EncryptionPublicKey,
@@ -50,9 +49,7 @@ pub struct Recipient<'a> {
 /// The roster version and key period that determine the recipients' public keys.
 #[derive(Clone, Copy, Debug)]
 pub struct RosterKeyContext {
-    /// Roster version.
     pub version: RosterVersion,
-    /// Roster digest.
     pub digest: RosterDigest,
     /// Period of the hubs' encryption keys.
     pub period: KeyPeriod,

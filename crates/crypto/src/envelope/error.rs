@@ -35,7 +35,6 @@ pub enum EncryptError {
     /// The payload's length differs from the declared one, or its bytes changed between the two passes.
     #[error("payload changed while it was encrypted")]
     Payload,
-    /// Too large.
     #[error("content is too large for an envelope")]
     Content(#[from] ContentError),
     /// The resulting header is invalid.
@@ -75,7 +74,6 @@ pub enum OpenError {
     /// The cipher suite is unknown, or the header's digest differs from the one in the log leaf.
     #[error("invalid envelope header")]
     Header(#[from] HeaderError),
-    /// The body does not match the header.
     #[error("envelope body does not match its header")]
     Layout(#[from] LayoutError),
     /// The called function does not handle this kind of envelope.
@@ -116,7 +114,6 @@ pub enum OpenError {
     /// A segment does not decrypt.
     #[error("cannot decrypt a segment")]
     Decrypt,
-    /// The plaintext is malformed.
     #[error("malformed envelope plaintext")]
     Content(#[from] ContentError),
     /// The record inside is not what the leaf commits to.
@@ -125,7 +122,6 @@ pub enum OpenError {
     /// Key derivation failed.
     #[error("cannot derive keys")]
     Keys(#[from] KeyDerivationError),
-    /// The body cannot be read.
     #[error("cannot read the envelope body")]
     Read(#[source] StreamError),
 }

@@ -45,7 +45,6 @@ pub enum StanzaChoice<'a> {
     Roster {
         /// Its active hubs in ascending id.
         hubs: &'a [HubId],
-        /// This hub.
         me: &'a HubId,
     },
     /// An envelope to named keys: try each stanza.

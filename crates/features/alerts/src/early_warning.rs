@@ -53,7 +53,6 @@ impl AlertService {
             .await
     }
 
-    /// Sends the early warning for an alert.
     pub async fn send_early_warning(
         self: &Arc<Self>,
         author: &AlertAuthor,

@@ -73,7 +73,6 @@ pub struct AlertEntry {
     pub exercise: bool,
     /// Whether it is an early warning for the CSIRTs network and EU-CyCLONe.
     pub early_warning: bool,
-    /// Whether the all-clear was given.
     pub cleared: bool,
     /// When this version was stored here.
     pub stored: u64,
@@ -105,7 +104,6 @@ pub struct AlertDetail {
 /// The delivery and acknowledgement status of one recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertRecipientStatus {
-    /// The recipient.
     pub hub: HubName,
     /// When the recipient stored the alert.
     pub received: Option<u64>,
@@ -162,7 +160,6 @@ pub struct AlertSendResult {
 pub struct MessageEntry {
     /// The message's UUID.
     pub id: String,
-    /// The kind of message.
     pub kind: MessageKind,
     /// The hub that sent it.
     pub from: HubName,
@@ -182,7 +179,6 @@ pub struct MessageEntry {
 /// An early warning that is ready to be sent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EarlyWarningDraft {
-    /// The warning.
     pub warning: Alert,
     /// Seconds since the sender became aware of the incident.
     pub elapsed_s: u64,

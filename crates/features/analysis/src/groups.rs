@@ -15,7 +15,6 @@ const NAMES_MAX: usize = 3;
 
 /// The values of one report that are hits, or those that are set apart.
 pub struct ReportGroup<'t> {
-    /// The report.
     pub object: &'t ObjectRow,
     /// Whether its values call for action. Otherwise they are stale, benign or only context.
     pub is_hit: bool,
@@ -23,11 +22,9 @@ pub struct ReportGroup<'t> {
     pub values: Vec<GroupedValue<'t>>,
 }
 
-/// A value in a group.
 pub struct GroupedValue<'t> {
     /// Its position in the table.
     pub position: usize,
-    /// Its row.
     pub row: &'t LookupRow,
     /// What the group's report says about it.
     pub comment: Option<&'t str>,

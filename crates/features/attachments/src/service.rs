@@ -55,7 +55,6 @@ impl AttachmentService {
         Self { context, fetches, uploads, upkeep: Arc::new(upkeep) }
     }
 
-    /// Returns the upload service.
     pub fn uploads(&self) -> &Arc<UploadService> {
         &self.uploads
     }

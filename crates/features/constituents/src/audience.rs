@@ -27,7 +27,6 @@ pub const MATCHED_MEDIA_TYPES: [&str; 4] = [CSAF_MEDIA_TYPE, INTELMQ_MEDIA_TYPE,
 
 /// The enabled accounts that an object concerns, sorted by severity and then by organisation.
 pub struct ConcernedAccounts {
-    /// The object.
     pub object: ObjectHead,
     rows: Vec<(Arc<Account>, Reasons, ReasonVisibility)>,
     exploited: Arc<VulnerabilityCatalogue>,
@@ -38,7 +37,6 @@ pub struct ConcernedAccounts {
 pub struct ConcernedAccount {
     /// The id of the account.
     pub account: String,
-    /// The account's name.
     pub name: String,
     /// The name of its organisation.
     pub organisation: String,

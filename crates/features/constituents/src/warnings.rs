@@ -37,7 +37,6 @@ pub struct WarningConcern {
 /// An enabled constituent account that a warning concerns, as staff see it.
 #[derive(Clone, Debug)]
 pub struct WarnedAccount {
-    /// The account.
     pub account: Arc<Account>,
     /// Whether the warning names its sector.
     pub is_in_sector: bool,

@@ -26,7 +26,6 @@ const COUNT_PAGE: usize = 1_024;
 /// Delay before restarting an update that a policy change interrupted.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
-/// The status of one lake.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LakeStatus {
     /// Name, backlog, last success and error. The backlog counts object changes, or leaves for a log export.

@@ -125,7 +125,6 @@ impl TileWriter<'_> {
         self.target.put(&path, load_content()?)
     }
 
-    /// Deletes the partial tiles that have been replaced.
     fn delete_replaced_partial_tiles(&self) -> Result<(), LakeError> {
         for folder in &self.replaced_partials {
             for path in self.target.list(folder)? {

@@ -20,10 +20,8 @@ const VALUE_BYTES_MAX: usize = 8 << 10;
 /// An invalid entry in a query. The error contains its position (from 1), never the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ValueError {
-    /// A network.
     #[error("entry {0} is a network, but only exact values can be matched")]
     Network(usize),
-    /// A wildcard.
     #[error("entry {0} has a wildcard, but only exact values can be matched")]
     Wildcard(usize),
     /// Too long for any indicator.

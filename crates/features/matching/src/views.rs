@@ -81,7 +81,6 @@ pub struct QueryView {
     pub at: u64,
     /// Who asked.
     pub by: String,
-    /// The reason for the query.
     pub reason: String,
     /// The number of elements including padding, which is charged to the quota at each hub.
     pub size: usize,
@@ -104,14 +103,12 @@ pub struct ValueView {
     pub kind: String,
     /// The combined result of all hubs.
     pub verdict: Verdict,
-    /// The hubs that have the value.
     pub hubs: Vec<HubName>,
 }
 
 /// One hub's result for a query.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HolderView {
-    /// The hub.
     pub hub: HubName,
     /// The hub's result.
     pub state: HolderState,
@@ -130,7 +127,6 @@ pub struct HolderView {
 pub struct RevealedValue {
     /// The value in canonical form.
     pub value: String,
-    /// The hub.
     pub to: HubName,
     /// The object that contains the value.
     pub object: String,
@@ -177,13 +173,11 @@ pub struct OwnOffer {
 /// Another hub that takes part.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PeerOffer {
-    /// The hub.
     pub hub: HubName,
     /// The hub's newest offer, unless it has expired.
     pub offer: Option<OfferMetadata>,
 }
 
-/// An offer's metadata.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct OfferMetadata {
     /// When it was made.
@@ -205,7 +199,6 @@ pub struct QuerySummary {
     pub at: u64,
     /// Who asked.
     pub by: String,
-    /// The reason for the query.
     pub reason: String,
     /// The number of values.
     pub values: usize,
@@ -250,7 +243,6 @@ pub struct IncomingReveal {
 /// This hub's objects that contain a revealed value.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct LocalMatches {
-    /// The value.
     pub value: String,
     /// The matching objects that the reader may see.
     pub objects: Vec<OwnObject>,
@@ -261,7 +253,6 @@ pub struct LocalMatches {
 /// An object of this hub.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct OwnObject {
-    /// The object's UUID.
     pub uuid: String,
     /// The title, or empty if the reader sees none.
     pub title: String,

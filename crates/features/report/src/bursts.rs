@@ -67,7 +67,6 @@ pub struct Bursts {
 #[derive(Default)]
 struct WeeklySeries {
     objects: [u64; WEEKS],
-    /// The week of the first arrival.
     first_arrival_week: usize,
 }
 

@@ -30,7 +30,6 @@ pub struct ReportObjectPage {
     pub objects: Vec<ListedObject>,
 }
 
-/// An object in a list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ListedObject {
     /// The hyphenated UUID.

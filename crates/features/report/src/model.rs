@@ -157,7 +157,6 @@ pub struct CitedObject {
 /// An open alert.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReportedAlert {
-    /// The alert.
     pub object: CitedObject,
     /// The severity assigned by the sender.
     pub severity: Severity,
@@ -172,7 +171,6 @@ pub struct ReportedAlert {
 /// A report or advisory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Development {
-    /// The object.
     pub object: CitedObject,
     /// When it was reported.
     pub day: String,

@@ -50,7 +50,6 @@ pub struct ConstituentCount {
     pub concerned: usize,
     /// Those that have registered any.
     pub with_assets: usize,
-    /// Those in one of the sectors.
     pub in_sectors: usize,
     /// Always `false`, because all objects are compared. Released clients expect the field.
     pub is_partial: bool,

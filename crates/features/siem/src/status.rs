@@ -21,7 +21,6 @@ pub struct StreamList {
     pub streams: Vec<StreamStatus>,
 }
 
-/// The status of one stream.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StreamStatus {
     /// The stream's name in the configuration.

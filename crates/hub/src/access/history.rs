@@ -26,7 +26,6 @@ pub enum Unavailability {
 /// The identifiers in all stored versions of an object, including hidden units. For comparison only; never send them to a client.
 #[derive(Debug, Default)]
 pub struct UnitHistory {
-    /// UUIDs of units.
     pub units: BTreeSet<ObjectUuid>,
     /// Tags in lower case, each with the UUID of the object or unit that had it.
     pub tags: BTreeSet<(ObjectUuid, String)>,

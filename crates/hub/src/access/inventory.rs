@@ -51,7 +51,6 @@ impl ChangePage {
 
 /// The current version of an object.
 pub struct LiveVersion {
-    /// The version.
     pub handle: ObjectHandle,
     /// Its format.
     pub media_type: String,

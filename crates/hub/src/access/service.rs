@@ -42,7 +42,6 @@ pub struct AccessService {
 /// How widely other hubs have witnessed an object's log entry. It lists no countries: the one missing would reveal the origin.
 #[derive(Clone, Copy, Debug)]
 pub struct AnchoringSummary {
-    /// The level.
     pub level: AnchoringLevel,
     /// Number of other Member States whose logs confirm the leaf.
     pub confirmed_by: usize,

@@ -116,7 +116,6 @@ pub enum Activity {
         /// What was done.
         #[n(0)]
         action: AccessAction,
-        /// The object.
         #[n(1)]
         object: ObjectUuid,
     },
@@ -126,7 +125,6 @@ pub enum Activity {
         /// What was done.
         #[n(0)]
         action: WriteAction,
-        /// The object.
         #[n(1)]
         object: ObjectUuid,
     },
@@ -161,10 +159,8 @@ pub enum Activity {
 /// A version that was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct ObjectRead {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
-    /// Its version.
     #[n(1)]
     pub version: ObjectVersion,
     /// The hub that published it.

@@ -38,12 +38,10 @@ pub enum RecordIndex {
     Orders,
     /// The auditors' access log.
     AccessLog,
-    /// Gaps.
     Gaps,
 }
 
 impl RecordIndex {
-    /// The indexes that list a record.
     pub(super) fn list_for(record: &ActivityRecord) -> Vec<Self> {
         let subject = Self::Subject(record.actor.subject);
         match record.activity {

@@ -19,7 +19,6 @@ use crate::membership::MembershipSnapshot;
 /// The sites that one hub has declared, and their status at this hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HubSites {
-    /// The hub's country.
     pub country: String,
     /// The hub's domain.
     pub hub: String,

@@ -60,7 +60,6 @@ impl BenignEntry {
 pub struct BenignEntryOptions {
     /// The operator.
     pub by: String,
-    /// The reason.
     pub reason: String,
     /// Seconds until the entries expire.
     pub lifetime_s: Option<u64>,

@@ -82,7 +82,6 @@ impl<'a> TermCollector<'a> {
         }
     }
 
-    /// Adds the names of a tag.
     fn add_tag_names(&mut self, unit: &Unit) {
         for name in texts(self.schema, unit, FieldRoles::LABEL) {
             self.entry.add_common(self.hasher.hash_name(TAG, &name));

@@ -28,9 +28,7 @@ pub struct Follower {
 /// A version that was withdrawn or erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RemovedVersion {
-    /// The object.
     pub uuid: ObjectUuid,
-    /// The version.
     pub version: ObjectVersion,
     /// The hub that published it.
     pub origin: HubId,

@@ -25,7 +25,6 @@ pub enum ManifestStatus {
 
 /// A stored manifest, read without policy checks. For internal use only; never send it to a client.
 pub struct StoredManifest {
-    /// The manifest.
     pub manifest: Manifest,
     /// The hub that published it.
     pub origin: HubId,
@@ -56,7 +55,6 @@ impl ManifestCatalog {
         }))
     }
 
-    /// Returns the status of a manifest.
     pub fn manifest_status(&self, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
         manifest_status(&self.0.store, id)
     }

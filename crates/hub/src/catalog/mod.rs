@@ -94,7 +94,6 @@ pub(crate) fn has_purpose(record: &ObjectRecord, purpose: &str) -> bool {
 
 /// The stored objects. Its methods fail with the store's errors.
 pub struct Catalog {
-    /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
     /// The formats that this hub knows.
@@ -127,7 +126,6 @@ pub struct Catalog {
 pub struct CatalogCounters {
     /// Objects decrypted and parsed.
     pub objects_opened: u64,
-    /// Summaries read.
     pub summaries_read: u64,
     /// Rows of indexes and of the change feed.
     pub rows_read: u64,

@@ -175,7 +175,6 @@ impl SupersededScope {
         self.unshared = self.unshared.or(earlier.unshared.min(Some(self.here)));
     }
 
-    /// The hubs at which a version is superseded.
     fn hubs_where_superseded(&self, version: ObjectVersion) -> BTreeSet<HubId> {
         self.hubs.iter().filter(|(_, last)| **last >= version).map(|(hub, _)| *hub).collect()
     }
@@ -219,7 +218,6 @@ pub(crate) struct SupersededViews {
 }
 
 impl SupersededViews {
-    /// Whether a hub was given one of the views.
     pub(crate) fn was_given_to(&self, hub: &HubId) -> bool {
         self.views.iter().any(|view| view.hubs.contains(hub))
     }

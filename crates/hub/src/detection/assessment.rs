@@ -43,7 +43,6 @@ pub enum ExclusionReason {
     Stale(u64),
     /// Its score is below the minimum.
     LowScore {
-        /// Its score.
         score: u8,
         /// The minimum.
         min_score: u8,

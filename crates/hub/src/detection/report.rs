@@ -56,7 +56,6 @@ impl StatedTimes {
     /// and would then be stored differently for the next version.
     pub const UNSTATED: u64 = u64::MAX;
 
-    /// The times of an indicator.
     pub fn from_indicator(indicator: &Indicator) -> Self {
         let needs_modified = indicator.last_seen.is_none() && indicator.modified != Self::UNSTATED;
         Self {

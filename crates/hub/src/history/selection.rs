@@ -37,7 +37,6 @@ pub(super) struct Selection {
     pub(super) awaiting_approval: BTreeSet<HubId>,
 }
 
-/// The releases of one version.
 #[derive(Default)]
 struct VersionReleases {
     /// The decision table of each, including those of history.

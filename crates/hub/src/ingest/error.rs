@@ -9,13 +9,10 @@ use thiserror::Error;
 /// Why an envelope cannot be handled.
 #[derive(Debug, Error)]
 pub enum ReceiveError {
-    /// No known roster lists the log.
     #[error("no known roster lists log `{0}`")]
     UnknownLog(LogId),
-    /// The body does not match its header.
     #[error("the envelope does not match its header")]
     Body,
-    /// The leaf has no envelope.
     #[error("the leaf has no envelope header")]
     NoHeader,
     /// The envelope's recipient stanzas refer to an unknown roster.
@@ -24,7 +21,6 @@ pub enum ReceiveError {
     /// A stored audience key is damaged.
     #[error("a stored audience key does not match its identifier")]
     AudienceKey,
-    /// An envelope in a leaf of a kind that cannot carry it.
     #[error("a {0} leaf cannot carry an envelope that is encrypted with a shared audience key")]
     LeafKind(LeafKind),
     /// The roster lists a key for this hub that is not in its files.

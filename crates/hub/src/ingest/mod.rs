@@ -72,17 +72,14 @@ const OPENED_AT_ONCE_BYTES_MAX: u64 = 16 << 20;
 
 /// Opens, admits and stores the objects of other hubs.
 pub struct IngestService {
-    /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
-    /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
     pub policy: Arc<PolicyService>,
     pub(crate) catalog: Arc<Catalog>,
-    /// The review queue.
     pub review: Arc<ReviewQueue>,
     /// The suppression list, with the values erased at this hub.
     pub(crate) suppressions: Arc<SuppressionService>,
@@ -104,13 +101,9 @@ pub struct IngestService {
 
 /// A leaf of another hub with the envelope that it binds.
 pub struct ReceivedEnvelope {
-    /// The log.
     pub log: LogId,
-    /// The leaf's index.
     pub index: LeafIndex,
-    /// The leaf.
     pub leaf: Leaf,
-    /// The envelope's header.
     pub header: EnvelopeHeader,
     /// The envelope's bytes.
     pub body: ReceivedBody,

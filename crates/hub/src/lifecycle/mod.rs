@@ -15,12 +15,10 @@ use crate::sync::Replicator;
 
 /// Rotates keys, recovers the local log, and leaves the consortium.
 pub struct LifecycleService {
-    /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
-    /// The local log.
     pub log: Arc<LocalLog>,
     /// The keys of this hub.
     pub keys: Arc<dyn KeyStore>,

@@ -167,7 +167,6 @@ pub enum NewTokenError {
     /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
     /// A database error.

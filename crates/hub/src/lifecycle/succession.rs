@@ -26,7 +26,6 @@ use crate::sync::gate;
 pub struct NextGeneration {
     /// Bytes of the request file.
     pub request: Vec<u8>,
-    /// The new log.
     pub manifest: Canonical<LogManifest>,
     /// Where the current log ends.
     pub before: PreviousGeneration,
@@ -176,7 +175,6 @@ pub enum SuccessionError {
     /// The generation numbers are used up.
     #[error("this log has reached the highest generation number")]
     Generations,
-    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
     /// A data directory error.

@@ -54,7 +54,6 @@ struct ActiveAudienceKey {
 
 /// The encryption key for a set of recipient hubs, and the log entry that distributes it, to be logged before its first use.
 pub struct GrantedAudienceKey {
-    /// The key.
     pub key: std::sync::Arc<AudienceKey>,
     /// KEYGRANT leaf; absent if it is in the log already.
     pub(crate) grant: Option<NewLeaf>,

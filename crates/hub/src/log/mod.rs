@@ -47,9 +47,7 @@ use crate::state::disk_reserve::DiskReserve;
 
 /// The local log, and the identity and membership that its leaves are written under.
 pub struct LocalLog {
-    /// This hub.
     pub me: HubId,
-    /// Its consortium.
     pub consortium: ConsortiumId,
     /// The log that it writes.
     pub id: LogId,

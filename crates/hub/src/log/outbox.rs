@@ -74,7 +74,6 @@ struct ObjectDeliveries {
 }
 
 impl ObjectDeliveries {
-    /// Adds those of the entries that deliver an object.
     fn add_entries(&mut self, local: &LocalLog, entries: Vec<(QueueNumber, Delivery)>) -> Result<(), StoreError> {
         for (number, delivery) in entries {
             if let Some(object) = find_delivered_object(local, &delivery)? {

@@ -26,7 +26,6 @@ impl<'a> CoveringCheckpoints<'a> {
         Self { local, heads: BTreeMap::new() }
     }
 
-    /// The checkpoint of each log.
     pub fn heads(&self) -> &BTreeMap<LogId, StoredHead> {
         &self.heads
     }

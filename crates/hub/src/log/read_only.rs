@@ -42,12 +42,10 @@ impl<'a> ReadOnlyLogs<'a> {
         self.0.logs.tree(log)
     }
 
-    /// The entries in a range.
     pub fn entries(self, log: &LogId, range: Range<u64>) -> Result<Vec<Entry>, StoreError> {
         self.0.logs.entries(log, range)
     }
 
-    /// The index of the leaf with a hash.
     pub fn index_of(self, log: &LogId, leaf: &NodeHash) -> Result<Option<LeafIndex>, StoreError> {
         self.0.logs.index_of(log, leaf)
     }

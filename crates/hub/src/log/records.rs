@@ -15,9 +15,7 @@ use cresset_provenance::queues::Delivery;
 /// The log and time that leaves are built for.
 #[derive(Clone, Copy)]
 pub struct LeafMaker<'a> {
-    /// Consortium.
     pub consortium: &'a ConsortiumId,
-    /// Log.
     pub log: &'a LogId,
     /// Time stamp of the leaves.
     pub time: UnixSeconds,

@@ -33,10 +33,7 @@ pub enum LogStatus {
         size: TreeSize,
     },
     /// The anti-rollback fence records a checkpoint that neither this disk nor any responding peer has.
-    Unaccounted {
-        /// Its size.
-        size: TreeSize,
-    },
+    Unaccounted { size: TreeSize },
     /// The next log generation was requested, which fixes where this one ends.
     Ending,
     /// The peers are connected to another node with this hub's keys.
@@ -98,7 +95,6 @@ impl LogState {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Sets the status.
     pub fn set_status(&self, status: LogStatus) {
         *self.status.lock() = status;
     }

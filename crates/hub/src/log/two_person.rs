@@ -60,14 +60,12 @@ impl SecondPersonRule {
     }
 }
 
-/// One operator's approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorApproval {
     /// The Unix user at the other end of the control socket.
     pub uid: u32,
     /// What is approved. Two approvals count together only if this is equal.
     pub about: String,
-    /// The operator's reason.
     pub reason: String,
     /// The time of the approval.
     pub at: UnixSeconds,
@@ -82,10 +80,7 @@ pub enum TwoPersonOutcome {
         until: UnixSeconds,
     },
     /// Two operators approved.
-    Both {
-        /// The first approval.
-        first: OperatorApproval,
-    },
+    Both { first: OperatorApproval },
 }
 
 /// Holds the first approval until it expires.

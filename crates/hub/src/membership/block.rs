@@ -19,7 +19,6 @@ pub enum HubBlockReason {
     Suspended(SuspensionBody),
     /// One of two conflicting rosters no longer lists it as active.
     Disputed,
-    /// Blocked by this hub's operators.
     Blocked(OperatorDecision),
 }
 

@@ -16,7 +16,6 @@ use super::revocation::{
 
 /// The result of importing a list.
 pub struct ImportedRevocationList {
-    /// The list.
     pub list: RevocationList,
     /// How many of its entries apply.
     pub entries_in_force: usize,

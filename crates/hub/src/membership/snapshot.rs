@@ -23,7 +23,6 @@ use crate::state::orders::{HubQuarantine, OperatorDecision, OperatorRestrictions
 
 /// An immutable view of the membership under one roster version.
 pub struct MembershipSnapshot {
-    /// The roster.
     pub roster: Arc<VerifiedRoster>,
     /// Logs, for the sync engine.
     pub directory: Arc<LogDirectory>,
@@ -79,7 +78,6 @@ impl StoredMembership {
 }
 
 impl MembershipSnapshot {
-    /// The consortium.
     pub fn consortium(&self) -> ConsortiumId {
         self.roster.consortium()
     }

@@ -214,7 +214,6 @@ fn read_changes_from(
     Ok(changes)
 }
 
-/// A stored policy bundle.
 pub fn load_stored_bundle(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
     let bytes = store.policies.policy(digest)?;
     Ok(bytes.and_then(|bytes| PolicyBundle::from_bytes(&bytes).ok()).filter(|bundle| bundle.digest() == *digest))

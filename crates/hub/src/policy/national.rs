@@ -191,10 +191,8 @@ pub enum AdoptionError {
         /// The newest one so far.
         newest: u64,
     },
-    /// These policies are already in force.
     #[error("these policies are already in force")]
     Same,
-    /// The policy bundle is too large.
     #[error("the policy bundle has {0} bytes; the limit is {BUNDLE_BYTES_MAX}")]
     TooLarge(usize),
     /// It lifts a second-person rule, and the configuration does not let Unix users approve that.

@@ -97,49 +97,24 @@ pub enum PublishError {
     /// The required policy is not in force.
     #[error(transparent)]
     Policy(#[from] PolicyError),
-    /// The roster does not list this hub.
     #[error("the roster does not list this hub")]
     NotListed,
     /// The object belongs to another owner.
     ForeignObject {
-        /// Its UUID.
         uuid: String,
         /// Who owns it.
         owner: String,
     },
     /// An object that this hub has imported.
-    Imported {
-        /// Its UUID.
-        uuid: String,
-    },
+    Imported { uuid: String },
     /// This version was already published with different content.
-    OtherContent {
-        /// Its UUID.
-        uuid: String,
-        /// The version.
-        version: ObjectVersion,
-    },
+    OtherContent { uuid: String, version: ObjectVersion },
     /// This version was already published with a later destroy-by time, or with none.
-    EarlierDestroyBy {
-        /// Its UUID.
-        uuid: String,
-        /// The version.
-        version: ObjectVersion,
-    },
+    EarlierDestroyBy { uuid: String, version: ObjectVersion },
     /// This version number was already used for a supersession notice to some recipients.
-    Superseded {
-        /// Its UUID.
-        uuid: String,
-        /// The version.
-        version: ObjectVersion,
-    },
+    Superseded { uuid: String, version: ObjectVersion },
     /// A version that its owner withdrew.
-    Withdrawn {
-        /// Its UUID.
-        uuid: String,
-        /// The version.
-        version: ObjectVersion,
-    },
+    Withdrawn { uuid: String, version: ObjectVersion },
     /// The object contains erased or withdrawn content.
     Suppressed {
         /// The reason for the suppression.
@@ -159,9 +134,7 @@ pub enum PublishError {
     /// The version is older than the newest stored one.
     #[error("object `{uuid}` has version {newest} already, {offered} is older")]
     OldVersion {
-        /// Its UUID.
         uuid: String,
-        /// The newest version here.
         newest: ObjectVersion,
         /// The submitted version.
         offered: ObjectVersion,

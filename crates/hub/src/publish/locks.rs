@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::{Condvar, Mutex};
 
-/// The locked objects.
 #[derive(Debug, Default)]
 pub struct ObjectLocks {
     objects: Mutex<BTreeSet<ObjectUuid>>,

@@ -135,17 +135,14 @@ pub struct HoldCoordinator {
 
 /// Plans, holds and releases the objects of this hub.
 pub struct Publisher {
-    /// This hub.
     me: HubId,
     store: Arc<Store>,
     /// Roster and groups.
     membership: Arc<Membership>,
-    /// The local log.
     log: Arc<LocalLog>,
     /// The policy in force.
     policy: Arc<PolicyService>,
     catalog: Arc<Catalog>,
-    /// The review queue.
     review: Arc<ReviewQueue>,
     /// What must not be published again.
     suppressions: Arc<SuppressionService>,
@@ -251,7 +248,6 @@ impl Publisher {
         &self.superseding
     }
 
-    /// This hub.
     pub fn me(&self) -> HubId {
         self.me
     }
@@ -261,7 +257,6 @@ impl Publisher {
         &self.membership
     }
 
-    /// The local log.
     pub fn log(&self) -> &Arc<LocalLog> {
         &self.log
     }
@@ -271,7 +266,6 @@ impl Publisher {
         &self.policy
     }
 
-    /// The review queue.
     pub fn review(&self) -> &Arc<ReviewQueue> {
         &self.review
     }
@@ -302,7 +296,6 @@ impl Publisher {
 pub struct PlannedPublish {
     /// The roster that it was planned under.
     pub roster: RosterDigest,
-    /// The object.
     pub parsed: ParsedObject,
     /// The units that each hub receives.
     pub plan: ReleasePlan,
@@ -374,7 +367,6 @@ pub enum ExecutionOutcome {
 
 /// One object as it was published.
 pub struct SubmittedPublish {
-    /// What was planned.
     pub planned: PlannedPublish,
     /// The per-recipient views, in the plan's order, with the position of their leaves in the append.
     pub views: Vec<PublishedViewLeaf>,

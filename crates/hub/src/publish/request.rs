@@ -83,7 +83,6 @@ pub struct PublishQuery {
 }
 
 impl PublishQuery {
-    /// Whether it names recipients or a lane.
     pub fn names_recipients_or_lane(&self) -> bool {
         self.group.is_some() || self.to.is_some() || self.only || self.lane != Lane::Normal
     }

@@ -22,7 +22,6 @@ pub struct PublishResponse {
     pub hold: Option<HoldResponse>,
 }
 
-/// A plan as a file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EncodedPlanFile {
     /// Hexadecimal digest.
@@ -56,9 +55,7 @@ pub struct UnclearUnits {
 pub struct PublishedObject {
     /// Hyphenated UUID.
     pub uuid: String,
-    /// Version.
     pub version: u64,
-    /// Units in the object.
     pub units: usize,
     /// What each other hub gets.
     pub hubs: Vec<HubRelease>,
@@ -117,7 +114,6 @@ impl PublishedObject {
 /// How an edition of a feed differs from the one that the hub serves, in the values that other hubs can block.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct FeedChange {
-    /// The feed's name.
     pub name: String,
     /// Values that the last edition lacks.
     pub added: usize,
@@ -158,7 +154,6 @@ impl std::fmt::Display for FeedCounts {
 pub struct AffectedObject {
     /// Hyphenated UUID.
     pub uuid: String,
-    /// The new version.
     pub version: u64,
     /// How it differs from the stored one.
     pub effect: RepublishEffect,
@@ -242,9 +237,7 @@ pub struct NotReleasedReason {
 /// An earlier version that other hubs are left with.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EarlierVersion {
-    /// Its version.
     pub version: u64,
-    /// Its TLP.
     pub tlp: String,
     /// Countries of the hubs.
     pub hubs: Vec<String>,
@@ -274,7 +267,6 @@ pub struct HubRelease {
     pub country: String,
     /// DNS name.
     pub domain: String,
-    /// Units released, by their label.
     pub released: Arc<[UnitLabel]>,
     /// Units held back.
     pub held: Arc<[HeldUnit]>,
@@ -296,7 +288,6 @@ pub struct UnitLabel {
 /// A unit that a hub does not get, and why.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldUnit {
-    /// The unit.
     pub unit: UnitLabel,
     /// Id of the rule that held it.
     pub rule: SmolStr,
@@ -309,7 +300,6 @@ pub struct HeldUnit {
 pub struct PublishedView {
     /// Countries of the hubs that can open it.
     pub recipients: Vec<String>,
-    /// Units in it.
     pub units: usize,
     /// Padded bytes of the envelope.
     pub bytes: u64,
@@ -369,7 +359,6 @@ pub struct HoldResponse {
     pub due: u64,
     /// Unix user who published it.
     pub by: Option<u32>,
-    /// Its objects.
     pub objects: Vec<HeldObject>,
     /// Countries of the hubs that will get something.
     pub recipients: Vec<String>,
@@ -383,7 +372,6 @@ pub struct HoldResponse {
 pub struct HeldObject {
     /// Hyphenated UUID.
     pub uuid: String,
-    /// Version.
     pub version: u64,
     /// Whether this version is released already, and so cannot be cancelled.
     pub out: bool,

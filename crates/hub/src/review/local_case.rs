@@ -17,13 +17,10 @@ pub(super) const DISTRIBUTION: &str = "misp-distribution";
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LocalReviewCase {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
-    /// Its version.
     #[n(1)]
     pub version: ObjectVersion,
-    /// Its title.
     #[n(2)]
     pub title: String,
     /// The organisation that created the object and can answer. Empty if the document does not say.

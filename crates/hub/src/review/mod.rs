@@ -37,10 +37,8 @@ const CASE_BYTES_MAX: usize = 16 << 20;
 
 /// The queue of objects that wait for a person.
 pub struct ReviewQueue {
-    /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
-    /// The local log.
     pub log: Arc<LocalLog>,
     /// Deadline and size limit.
     pub config: ReviewConfig,
@@ -48,7 +46,6 @@ pub struct ReviewQueue {
     pub drafts: Arc<dyn GatewayDrafts>,
 }
 
-/// A review case.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum ReviewQueueCase {
     /// Another hub's object.
@@ -63,7 +60,6 @@ pub enum ReviewQueueCase {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ReceivedCase {
-    /// The object.
     #[n(0)]
     pub object: ObjectRef,
     /// Why it is held.
@@ -160,7 +156,6 @@ pub fn count_backlog(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
     Ok(backlog)
 }
 
-/// The deadline of a review case.
 pub fn case_deadline(queue: &ReviewQueue, case: &ReviewQueueCase) -> UnixSeconds {
     UnixSeconds(case.opened_at().0.saturating_add(queue.config.due))
 }

@@ -276,7 +276,6 @@ fn list_questions(plan: &ReleasePlan, distribution: Option<u8>) -> Vec<RuleQuest
 pub struct ReviewCandidate<'a> {
     /// The format of its document.
     pub format: &'a dyn Format,
-    /// The object.
     pub object: &'a CtiObject,
     /// Who gets which of its units.
     pub plan: &'a ReleasePlan,

@@ -83,7 +83,6 @@ impl FalsePositiveStore {
         Ok(cached.clone())
     }
 
-    /// Adds the reports that are new.
     pub(super) fn add(&self, reports: Vec<FalsePositive>) -> Result<(), StoreError> {
         let mut by_organisation = BTreeMap::<ObjectUuid, Vec<FalsePositive>>::new();
         for report in reports {

@@ -47,12 +47,10 @@ struct DisputedObjectCache {
 
 /// Stores and reads sightings, and forwards them to the hubs that hold the sighted attributes.
 pub struct SightingService {
-    /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
-    /// The local log.
     pub log: Arc<LocalLog>,
     pub(crate) catalog: Arc<Catalog>,
     /// Publishes objects of this hub.
@@ -104,7 +102,6 @@ pub fn load_for_event(store: &Store, event: &ObjectUuid) -> Result<Vec<ReportedS
     store.sightings.sightings(event)?.iter().map(|row| ReportedSighting::from_row(row)).collect()
 }
 
-/// One sighting.
 pub fn find(store: &Store, name: &SightingName) -> Result<Option<ReportedSighting>, StoreError> {
     store.sightings.sighting(name)?.map(|row| ReportedSighting::from_row(&row)).transpose()
 }

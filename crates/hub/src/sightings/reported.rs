@@ -17,7 +17,6 @@ const ROW_BYTES_MAX: usize = 1 << 20;
 /// A sighting and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportedSighting {
-    /// The sighting.
     pub sighting: Sighting,
     /// When it was stored at this hub.
     pub stored: UnixSeconds,
@@ -54,7 +53,6 @@ pub enum SightingReporter {
         /// Its pseudonym.
         #[n(0)]
         account: AccountId,
-        /// Its organisation.
         #[n(1)]
         organisation: ObjectUuid,
         /// The organisation's name for the sensor or source. It has no marking, so it never leaves this hub.
@@ -64,7 +62,6 @@ pub enum SightingReporter {
     /// Another hub, or this one before it lost its disk.
     #[n(1)]
     Hub {
-        /// The hub.
         #[n(0)]
         hub: HubId,
         /// The marking that the hub gave the sighting.

@@ -17,7 +17,6 @@ pub const FORGED_VALUES: [&str; 4] = ["added.example", "invented.example", "kept
 
 /// EE, after its breach.
 pub struct BreachedHub {
-    /// Its services.
     pub services: HubServices,
     /// When the breach began.
     pub since: UnixSeconds,

@@ -23,7 +23,6 @@ pub enum StartError {
     /// The journal cannot be read or written.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
     /// The membership cannot be loaded.

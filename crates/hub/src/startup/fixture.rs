@@ -187,7 +187,6 @@ impl TestConsortium {
 
 /// The running services of AT. No other hub runs.
 pub struct TestHub {
-    /// The services.
     pub services: HubServices,
     consortium: TestConsortium,
 }

@@ -35,7 +35,6 @@ use crate::withdrawal::Withdrawals;
 pub struct HubDependencies {
     /// The storage back end.
     pub backend: StorageBackend,
-    /// The keys of the hub.
     pub keys: Arc<dyn KeyStore>,
     /// The wall clock.
     pub clock: Clock,
@@ -59,13 +58,11 @@ pub struct HubServices {
     pub store: Arc<Store>,
     /// The directory of the accounts. The journal sees only what is written through this value.
     pub accounts_folder: StateDirectory,
-    /// The local log.
     pub log: Arc<LocalLog>,
     /// The policy in force.
     pub policy: Arc<PolicyService>,
     /// The stored objects.
     pub catalog: Arc<Catalog>,
-    /// The review queue.
     pub review: Arc<ReviewQueue>,
     /// Publishing.
     pub publisher: Arc<Publisher>,
@@ -75,7 +72,6 @@ pub struct HubServices {
     pub imports: Arc<ImportService>,
     /// Requests of data subjects.
     pub subjects: Arc<DataSubjectService>,
-    /// Sightings.
     pub sightings: Arc<SightingService>,
     /// This country's declared sites.
     pub sites: Arc<SiteDeclarationService>,

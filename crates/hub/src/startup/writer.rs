@@ -140,7 +140,6 @@ fn close_previous_generation(lifecycle: &LifecycleService, before: &PreviousGene
     Ok(())
 }
 
-/// Appends the first leaves of a new log.
 fn append_first_leaves(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
     let maker = lifecycle.log.leaf_maker(false);
     let shares = build_initial_log_entry_contents(lifecycle, manifest);

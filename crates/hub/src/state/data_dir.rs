@@ -66,7 +66,6 @@ pub struct DataDir {
     pub wants_escrow: bool,
 }
 
-/// A hub's certificates.
 #[derive(Clone, Debug)]
 pub struct HubCertificates {
     /// Leaf and issuing CA: what goes over the wire.
@@ -232,7 +231,6 @@ impl DataDir {
         self.roster.write(LEAVING, &codec::encode(decision))
     }
 
-    /// This hub's certificates.
     pub fn load_certificates(&self) -> Result<HubCertificates, DataDirError> {
         let path = self.roster.path("certificates.cbor");
         let bytes = self.roster.read("certificates.cbor", CERTIFICATES_BYTES_MAX)?;

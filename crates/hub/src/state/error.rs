@@ -52,7 +52,6 @@ pub enum DataDirError {
     /// The roster chain does not verify.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
     /// A wrapped key is not an encryption key.

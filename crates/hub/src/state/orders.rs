@@ -27,7 +27,6 @@ pub struct OperatorDecision {
     /// The time of the action.
     #[n(1)]
     pub at: UnixSeconds,
-    /// The operator's reason.
     #[n(2)]
     pub reason: String,
 }
@@ -36,7 +35,6 @@ pub struct OperatorDecision {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OperatorHubBlock {
-    /// The hub.
     #[n(0)]
     pub hub: HubId,
     /// Who blocked the hub, when and why.
@@ -49,7 +47,6 @@ pub struct OperatorHubBlock {
 #[cbor(map)]
 #[non_exhaustive]
 pub struct HubQuarantine {
-    /// The hub.
     #[n(0)]
     pub hub: HubId,
     /// The time that the operator gave.
@@ -106,7 +103,6 @@ fn is_within_sizes(sizes: &[(LogId, TreeSize)], log: &LogId, index: LeafIndex) -
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OperatorRestrictions {
-    /// Blocked hubs.
     #[n(0)]
     pub blocked: Vec<OperatorHubBlock>,
     /// The emergency stop, if releases are stopped.

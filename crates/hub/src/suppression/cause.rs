@@ -15,15 +15,12 @@ pub struct SuppressionMatch {
 /// The kind of suppressed content in an object. No message quotes a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SuppressionCause {
-    /// A value of a data subject.
     #[error("it has a value that was erased or corrected here for a data subject")]
     Erased,
-    /// Content of a withdrawn version.
     #[error("version {version} of object `{}` was withdrawn, and this has its content again", object.hyphenated())]
     Withdrawn {
         /// The withdrawn object.
         object: ObjectUuid,
-        /// Its version.
         version: ObjectVersion,
     },
     /// Like `Withdrawn`, for an API client that must not learn the withdrawn object's UUID. The service log names it.

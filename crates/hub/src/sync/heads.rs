@@ -13,7 +13,6 @@ use thiserror::Error;
 
 use super::Replicator;
 
-/// Finds all heads of a peer that differ from this hub's.
 pub(super) async fn find_differing_peer_heads(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
     let table = cresset_tasks::block_in_place(|| sync.store.logs.heads())?;
     let mut news = Vec::new();

@@ -343,7 +343,6 @@ pub enum HeartbeatError {
     /// The random number generator failed.
     #[error(transparent)]
     Randomness(#[from] cresset_crypto::RandomnessError),
-    /// The previous HEADS leaf is still queued.
     #[error("the previous HEADS leaf is still queued")]
     FormerWaits,
     /// The writer did not accept the leaf.

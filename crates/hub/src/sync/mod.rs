@@ -42,12 +42,10 @@ use crate::withdrawal::Withdrawals;
 
 /// What the replication tasks and the server for peers share.
 pub struct Replicator {
-    /// This hub.
     pub me: HubId,
     pub(crate) store: Arc<Store>,
     /// Roster and groups.
     pub membership: Arc<Membership>,
-    /// The local log.
     pub log: Arc<LocalLog>,
     /// The connection to peers.
     pub network: NetworkHandle,

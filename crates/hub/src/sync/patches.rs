@@ -287,7 +287,6 @@ fn is_retry_due(failure: &PatchFailure, now: UnixSeconds) -> bool {
     failure.next_try <= now || failure.next_try.0 - now.0 > LONG_PAUSE_S_MAX
 }
 
-/// Seconds since the first failure.
 fn seconds_since_first_failure(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
     waiting.failure.as_ref().map_or(0, |failure| now.0.saturating_sub(failure.since.0))
 }

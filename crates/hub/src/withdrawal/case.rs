@@ -25,7 +25,6 @@ pub struct WithdrawalCase {
     /// The log of the withdrawn leaf.
     #[n(1)]
     pub log: LogId,
-    /// Its index.
     #[n(2)]
     pub index: LeafIndex,
     /// The copy; `None` if this hub has at most the envelope.
@@ -97,7 +96,6 @@ pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool
 }
 
 impl Withdrawals {
-    /// All withdrawal cases.
     pub fn list_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
         rows::load_all(&self.store, CASE)
     }

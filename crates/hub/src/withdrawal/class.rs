@@ -15,7 +15,6 @@ pub const fn class_name(class: Class) -> &'static str {
     }
 }
 
-/// The class with this name.
 pub fn parse_class(name: &str) -> Result<Class, String> {
     let class = Class::ALL.into_iter().find(|class| class_name(*class) == name);
     class.ok_or_else(|| format!("unknown class of withdrawal; use one of {}", CLASSES.join(", ")))

@@ -15,7 +15,6 @@ const HOLD: &str = "private/legal-hold/";
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LegalHold {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
     /// The law or order. The owner and the auditor read it.
@@ -27,12 +26,10 @@ pub struct LegalHold {
 }
 
 impl Withdrawals {
-    /// The hold on an object.
     pub fn find_legal_hold(&self, uuid: &ObjectUuid) -> Result<Option<LegalHold>, StoreError> {
         rows::get(&self.store, &format!("{HOLD}{uuid}"))
     }
 
-    /// All holds.
     pub fn list_legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
         rows::load_all(&self.store, HOLD)
     }

@@ -60,7 +60,6 @@ const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// A request to withdraw an object.
 #[derive(Clone, Debug)]
 pub struct LocalWithdrawalRequest {
-    /// The object.
     pub uuid: ObjectUuid,
     /// What the holders are asked to do.
     pub class: Class,

@@ -27,13 +27,11 @@ const DESTRUCTION_DEADLINE_S: u64 = 73 * 3_600;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WithdrawalRecord {
-    /// The object.
     #[n(0)]
     pub uuid: ObjectUuid,
     /// The class of the latest request.
     #[n(1)]
     pub class: WithdrawCode,
-    /// Its reason.
     #[n(2)]
     pub reason: String,
     /// The requester; empty if that record was lost.
@@ -118,7 +116,6 @@ impl WithdrawalRecord {
         views.map(|(view, _)| (view.leaf.log, view.leaf.index)).collect()
     }
 
-    /// The compliance status of a hub.
     pub fn compliance_status(&self, hub: &HubId, now: UnixSeconds) -> ComplianceStatus {
         let Some(report) = self.reports.get(hub) else { return ComplianceStatus::Unreachable };
         let Some(receipt) = report.receipt.clone() else { return ComplianceStatus::Unsupported };

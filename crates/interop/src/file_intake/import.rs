@@ -57,7 +57,6 @@ impl ListOptions {
 
 /// The document produced by importing a file.
 pub struct ImportedDocument<'f> {
-    /// The format of the document.
     pub format: &'f (dyn Format + Send + Sync),
     /// What the file was read as: the name of that format, or `list`.
     pub name: &'static str,

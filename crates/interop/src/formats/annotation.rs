@@ -6,7 +6,6 @@ use cresset_protocol::object::view::VerifiedView;
 use crate::formats::misp::server::{annotation_events, is_annotation_event};
 use crate::values::fields::text;
 
-/// Whether a UUID is that of an annotation.
 pub fn is_annotation(uuid: &ObjectUuid) -> bool {
     is_annotation_event(uuid)
 }

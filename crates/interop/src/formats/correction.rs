@@ -22,10 +22,8 @@ pub enum Correction {
     },
 }
 
-/// A corrected document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorrectedDocument {
-    /// The document.
     pub native: Vec<u8>,
     /// Instructions for making the same change at the source, so that later versions include it.
     pub at_the_source: String,

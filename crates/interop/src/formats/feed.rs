@@ -97,7 +97,6 @@ pub struct FeedColumn {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum ColumnEffect {
-    /// It has the indicators.
     Indicators,
     /// It has the values of an abuse report, which may be victims'.
     ReportedHosts,
@@ -167,7 +166,6 @@ pub fn has_expired(unit: &Unit, now: u64) -> bool {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FeedHeader {
-    /// The feed's name.
     pub name: String,
     /// Whether the file is text without a line break at its end, as a cut-off download is.
     pub ends_mid_line: bool,
@@ -257,7 +255,6 @@ pub struct Edition {
     pub uuid: ObjectUuid,
     /// The MISP event, without a version.
     pub document: Vec<u8>,
-    /// The UUIDs of its values.
     pub values: HashSet<ObjectUuid>,
     /// The number of values that were excluded.
     pub excluded: usize,

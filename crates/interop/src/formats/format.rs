@@ -275,7 +275,6 @@ const AT_THE_SOURCE: &str = "correct it at the source and export it again";
 /// A parsed object, with warnings for its publisher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParsedObject {
-    /// The object.
     pub object: CtiObject,
     /// The warnings, in document order.
     pub warnings: Vec<Warning>,

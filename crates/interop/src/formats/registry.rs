@@ -24,7 +24,6 @@ impl Formats {
         Self(formats.into())
     }
 
-    /// The media types of all formats.
     pub fn media_types(&self) -> impl Iterator<Item = &'static str> {
         self.0.iter().map(|format| format.media_type())
     }

@@ -80,7 +80,6 @@ pub struct Sighting {
     pub attribute: ObjectUuid,
     /// When it was seen.
     pub seen: UnixSeconds,
-    /// The kind of sighting.
     pub kind: SightingKind,
 }
 
@@ -119,7 +118,6 @@ impl SightingKind {
 /// A sighting under the marking of its attribute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkedSighting {
-    /// The sighting.
     pub sighting: Sighting,
     /// Whether the sender is forwarding another hub's sighting.
     pub is_passed_on: bool,

@@ -46,7 +46,6 @@ impl StatedDates {
         units.iter().map(|unit| Self::of_unit_in(schema, &unit)).fold(Self::default(), Self::merge)
     }
 
-    /// The dates in one unit.
     pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> Self {
         let dates = unit.attributes.iter().filter_map(|field| Self::from_field(schema, unit, field));
         let dates = dates.fold(Self::default(), Self::merge);

@@ -23,7 +23,6 @@ pub enum ParseError {
     /// The input is not a document of this format.
     #[error("invalid {format} document: {reason}")]
     NotThisFormat {
-        /// The format.
         format: &'static str,
         /// What is missing or different.
         reason: &'static str,
@@ -63,10 +62,8 @@ pub enum RebuildError {
     /// A value is neither a JSON scalar nor an empty array or object.
     #[error("value of an attribute is not a JSON scalar")]
     Value(#[source] JsonError),
-    /// A value is a non-empty array or object.
     #[error("value of an attribute is a non-empty array or object")]
     Container,
-    /// Paths that contradict each other.
     #[error("paths of two attributes contradict each other")]
     Conflict,
     /// A unit with parts of several elements.
@@ -78,10 +75,8 @@ pub enum RebuildError {
     /// A number that most readers of JSON cannot hold.
     #[error("a number is out of range")]
     Number,
-    /// A batch of sightings has other content, or is too large.
     #[error("a batch of sightings is too large or has other content")]
     NoSighting,
-    /// An invalid message of private matching.
     #[error("invalid private matching message: {0}")]
     Match(&'static str),
 }
@@ -92,7 +87,6 @@ pub enum RebuildError {
 pub struct JsonError {
     /// Byte offset in the document.
     pub offset: usize,
-    /// The kind of error.
     pub fault: JsonErrorKind,
 }
 
@@ -103,7 +97,6 @@ pub enum JsonErrorKind {
     /// The document exceeds the object size limit.
     #[error("document exceeds {OBJECT_BYTES_MAX} bytes")]
     TooLarge,
-    /// A byte order mark.
     #[error("byte order mark")]
     ByteOrderMark,
     /// Not UTF-8.
@@ -115,10 +108,8 @@ pub enum JsonErrorKind {
     /// An unexpected byte.
     #[error("unexpected character")]
     Unexpected,
-    /// Content after the document.
     #[error("content after the document")]
     Trailing,
-    /// A malformed number.
     #[error("malformed number")]
     Number,
     /// A raw control character in a string.

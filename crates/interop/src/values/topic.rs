@@ -24,7 +24,6 @@ const ACTOR_PREDICATES: [&str; 3] = ["actor", "threatactor", "intrusionset"];
 /// Something that objects are about. Topics are equal if their [keys](Topic::key) are, however their names are spelled.
 #[derive(Clone, Debug)]
 pub struct Topic {
-    /// The kind of topic.
     pub kind: TopicKind,
     /// The name as the object spells it. For a technique, the ATT&CK id followed by its name, if given.
     pub name: String,

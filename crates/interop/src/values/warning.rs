@@ -57,7 +57,6 @@ pub enum Warning {
     NarrowedByDistribution {
         /// The affected element.
         place: String,
-        /// Its label.
         label: Tlp,
         /// The effective TLP.
         floor: Tlp,
@@ -97,15 +96,12 @@ pub enum Warning {
         /// The object.
         place: String,
     },
-    /// A malformed label field.
     #[error("`{field}` of {place} is malformed: held for review as TLP:RED")]
     MalformedLabels {
-        /// The field.
         field: &'static str,
         /// The element with the field.
         place: String,
     },
-    /// A malformed element.
     #[error("this {place} is malformed: held for review as TLP:RED")]
     NoElement {
         /// The kind of element expected.
@@ -179,7 +175,6 @@ pub enum Warning {
     Repeats {
         /// Its position.
         unit: u32,
-        /// Its type.
         type_name: String,
         /// The position of the unit that has the value.
         source_unit: u32,
@@ -234,7 +229,6 @@ pub enum Warning {
         "rule `{rule}` needs the external variable or module `{name}`: rule sets have it only with `define={name}` or `externals=true`"
     )]
     ExternalVariable {
-        /// The rule.
         rule: String,
         /// A name that is neither a module nor an earlier rule of the file.
         name: String,
@@ -289,7 +283,6 @@ pub enum Warning {
         /// Whether the publisher has accepted that.
         is_accepted: bool,
     },
-    /// No usable version.
     #[error("event has no usable `timestamp`: its version is set to 0")]
     NoVersion,
     /// An attachment, whose content is not inspected.

@@ -46,7 +46,6 @@ impl NormalisedWords {
         Self(spaced)
     }
 
-    /// Whether the words contain a phrase.
     pub fn contain(&self, phrase: &Phrase) -> bool {
         self.0.contains(&phrase.0)
     }

@@ -255,7 +255,6 @@ pub enum HandshakeError {
         /// The announced length.
         length: usize,
     },
-    /// The hello failed.
     #[error("hub authentication (hello) failed")]
     Hello(#[from] HelloError),
     /// Our key store failed to sign.
@@ -267,7 +266,6 @@ pub enum HandshakeError {
         /// Address, or start of the IPv6 subnet.
         sender: std::net::IpAddr,
     },
-    /// The handshake timed out.
     #[error("the handshake took too long")]
     TimedOut,
 }

@@ -51,7 +51,6 @@ pub struct HelloBody {
     /// Suite of the signatures and of the session.
     #[n(0)]
     pub suite: Suite,
-    /// The consortium.
     #[n(1)]
     pub consortium: ConsortiumId,
     /// The sender.
@@ -117,9 +116,7 @@ pub struct AuthenticatedPeer {
     pub version: u16,
     /// How its roster relates to ours.
     pub roster: RosterRelation,
-    /// Version of its roster.
     pub roster_version: RosterVersion,
-    /// Digest of its roster.
     pub roster_digest: RosterDigest,
     /// The key that its proof verified under.
     pub authentication_key: MlDsa65PublicKey,
@@ -131,7 +128,6 @@ pub struct AuthenticatedPeer {
 /// How a peer's roster relates to ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RosterRelation {
-    /// The same roster.
     Same,
     /// The peer's roster is older than ours.
     PeerBehind,
@@ -390,7 +386,6 @@ pub enum HelloError {
     /// The frame is not a hello.
     #[error("malformed hello")]
     Malformed(#[from] CodecError),
-    /// The peer uses a different cryptographic suite.
     #[error("the peer uses a different cryptographic suite")]
     Suite,
     /// The peer is in another consortium.
@@ -407,10 +402,7 @@ pub enum HelloError {
     },
     /// In our roster, but not allowed to connect.
     #[error("hub `{hub}` was removed or has left")]
-    NotAdmitted {
-        /// The hub.
-        hub: HubId,
-    },
+    NotAdmitted { hub: HubId },
     /// The TLS key does not belong to the claimed hub.
     #[error("the TLS key of this session does not belong to hub `{hub}`")]
     KeyOfAnother {

@@ -30,13 +30,10 @@ pub const CARRIER_ROLE: &str = "carrier";
 /// Immutable view of one accepted roster version, indexed for the transport.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// The consortium.
     pub consortium: ConsortiumId,
     /// The cryptographic suite used between hubs.
     pub suite: Suite,
-    /// Version of the roster.
     pub version: RosterVersion,
-    /// Digest of the roster.
     pub digest: RosterDigest,
     /// Protocol versions that both this build and the roster accept.
     pub versions: VersionRange,
@@ -49,7 +46,6 @@ pub struct Membership {
 /// One hub as the transport sees it.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// The hub's id.
     pub hub: HubId,
     /// Member State.
     pub country: Country,
@@ -73,7 +69,6 @@ pub struct Member {
 #[derive(Clone, Debug)]
 struct FormerKey {
     key: MlDsa65PublicKey,
-    /// The version that replaced it.
     replaced_by: RosterVersion,
     /// Issue time of the replacing roster.
     replaced_at: UnixSeconds,
@@ -298,7 +293,6 @@ pub enum MembershipError {
     /// Named by the roster, but not a usable trust anchor.
     #[error("the root certificate cannot be parsed")]
     BadRoot,
-    /// The roster lists no suite.
     #[error("the roster lists no cryptographic suite")]
     NoSuite,
     /// This build is too old or too new.

@@ -179,7 +179,7 @@ async fn authenticate<S: handshake::Socket>(
 }
 
 #[cfg(any(test, feature = "test-util"))]
-#[allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
 pub mod fixture;
 #[cfg(test)]
 mod limbo_tests;

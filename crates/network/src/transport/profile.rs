@@ -258,7 +258,6 @@ pub enum ProfileError {
     /// The public key is not an elliptic-curve key on P-384.
     #[error("the certificate's key is not on P-384")]
     Key,
-    /// Not yet valid, or expired.
     #[error("the certificate is expired or not yet valid")]
     Validity,
     /// The subject alternative name is missing, wrong or not the only one.

@@ -31,9 +31,7 @@ pub type Clock = Arc<dyn Fn() -> UnixSeconds + Send + Sync>;
 /// A hub's TLS identity: certificate chain, leaf first and without the root, and the token key behind the leaf.
 #[derive(Clone)]
 pub struct TlsIdentity {
-    /// Certificates in DER.
     pub chain: Vec<CertificateDer<'static>>,
-    /// The key store with the TLS key.
     pub keys: Arc<dyn KeyStore>,
     /// Name of the key in the store.
     pub key: KeyName,

@@ -196,7 +196,6 @@ pub enum ClientError {
     /// Connecting to the socket failed.
     #[error("the daemon does not answer at `{}`", socket.display())]
     Unreachable {
-        /// The path of the socket.
         socket: PathBuf,
         /// The underlying error.
         source: io::Error,

@@ -105,7 +105,6 @@ impl CommandError {
         Self::Input { path: path.to_owned(), cause: cause.into(), hint: Some(hint.to_owned()) }
     }
 
-    /// The exit code.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::RecoveryOutMissing | Self::Contacts { .. } => ExitCode::Usage,
@@ -164,7 +163,6 @@ pub enum CaseFileError {
     /// A file has invalid content.
     #[error("cannot use the cases in `{}`", path.display())]
     Fault {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         #[source]
@@ -204,5 +202,4 @@ pub enum CaseSyntaxError {
 /// Maximum size of a file of test cases.
 pub const CASE_FILE_BYTES_MAX: usize = 1 << 20;
 
-/// The result of a command.
 pub type CommandResult = Result<ExitCode, CommandError>;

@@ -49,7 +49,6 @@ pub fn merge_input_lists(lists: impl IntoIterator<Item = DerivationInputs>) -> O
     })
 }
 
-/// The path of a file's sidecar file.
 pub fn sidecar_path(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(LIST_SUFFIX);

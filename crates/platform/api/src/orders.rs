@@ -76,7 +76,6 @@ pub enum EmergencyStopRequest {
 /// The current blocks and emergency stop.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EmergencyStopResponse {
-    /// Blocked hubs.
     pub blocked: Vec<BlockedHub>,
     /// The domains of the hubs in quarantine, which the end of a block does not lift.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -109,7 +108,6 @@ pub struct OperatorActionList {
     pub truncated: bool,
 }
 
-/// A recorded operator action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OperatorActionRecord {
     /// A description, such as `block EE ee.hub.example`.

@@ -19,7 +19,6 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// An account with its permit.
     pub fn new(account: Arc<Account>, permit: Option<OwnedSemaphorePermit>) -> Self {
         Self { account, _permit: permit.map(Arc::new) }
     }

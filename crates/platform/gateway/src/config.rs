@@ -69,7 +69,6 @@ impl Default for GatewayConfig {
     }
 }
 
-/// A version of TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum TlsVersion {
     /// TLS 1.2, with ECDHE and AEAD only.

@@ -157,7 +157,6 @@ impl HttpError {
         &self.base_url
     }
 
-    /// The HTTP status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
@@ -194,7 +193,6 @@ impl From<ServiceError> for HttpError {
     }
 }
 
-/// The HTTP status for a kind of error.
 pub fn to_http_status(kind: ErrorKind) -> StatusCode {
     match kind {
         ErrorKind::Invalid => StatusCode::BAD_REQUEST,

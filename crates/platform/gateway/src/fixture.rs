@@ -61,11 +61,8 @@ pub enum TestPermission {
 /// A complete response.
 #[derive(Debug)]
 pub struct TestResponse {
-    /// Its status.
     pub status: StatusCode,
-    /// Its headers.
     pub headers: HeaderMap,
-    /// Its body.
     pub body: Bytes,
 }
 
@@ -210,7 +207,6 @@ impl TestGateway {
         admin.change_assets(OPERATOR, &request).unwrap();
     }
 
-    /// Removes the accounts of an organisation.
     pub fn remove_accounts_of(&self, organisation: &str) {
         let accounts = &self.context.accounts;
         for account in accounts.snapshot().all().filter(|account| account.organisation.name == organisation) {

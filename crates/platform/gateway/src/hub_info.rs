@@ -39,7 +39,6 @@ impl HubInfo {
         }
     }
 
-    /// This hub's id.
     pub fn id(&self) -> HubId {
         self.id
     }

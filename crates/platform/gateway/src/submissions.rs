@@ -41,9 +41,7 @@ const ENTRY_BYTES_MAX: usize = 1 << 16;
 pub struct NewSubmission {
     /// Its format.
     pub media_type: &'static str,
-    /// The object.
     pub object: ObjectUuid,
-    /// Its version.
     pub version: ObjectVersion,
     /// The title shown in the operator's list.
     pub title: String,
@@ -56,13 +54,10 @@ pub struct Submission {
     /// Its format.
     #[n(0)]
     pub media_type: String,
-    /// The object.
     #[n(1)]
     pub object: ObjectUuid,
-    /// Its version.
     #[n(2)]
     pub version: ObjectVersion,
-    /// Its title.
     #[n(3)]
     pub title: String,
     /// The organisation that submitted it.

@@ -36,7 +36,6 @@ impl Browser {
         Self { router, cookie: String::new(), token: String::new() }
     }
 
-    /// Signed in with an account.
     pub fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
         let site = ConsoleSite::new(context, None, Layout::default());
         let session =

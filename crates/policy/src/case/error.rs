@@ -6,7 +6,6 @@ use thiserror::Error;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CaseError {
-    /// An unknown key.
     #[error("unknown key `{name}`: expected one of {known}")]
     Unknown {
         /// The key.
@@ -20,12 +19,10 @@ pub enum CaseError {
         /// The key.
         name: String,
     },
-    /// An invalid value.
     #[error("invalid value {value} for `{name}`: expected {expected}")]
     Value {
         /// The key.
         name: String,
-        /// The value given.
         value: String,
         /// A description of the valid values.
         expected: String,

@@ -25,14 +25,12 @@ pub struct PolicyFinding {
     pub message: String,
     /// How to fix the problem.
     pub hint: String,
-    /// The location in the source.
     pub place: SourceLocation,
 }
 
 /// A span within one source line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SourceLocation {
-    /// The file.
     pub file: String,
     /// Line, from 1.
     pub line: usize,

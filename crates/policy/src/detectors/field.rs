@@ -46,7 +46,6 @@ pub(super) fn decode_scalar_text(attribute: &Attribute) -> Option<Cow<'_, str>> 
     }
 }
 
-/// The last key of a path.
 pub(super) fn last_path_key(attribute: &Attribute) -> &str {
     let mut keys = attribute.path.iter().rev().filter_map(|step| match step {
         PathStep::Key(key) => Some(key.as_str()),

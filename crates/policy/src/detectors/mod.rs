@@ -84,7 +84,6 @@ pub struct RepeatedValueReport {
 pub struct RepeatedValue {
     /// Its position in the examined object.
     pub unit: u32,
-    /// Its type.
     pub type_name: String,
     /// The position of the unit that has the value.
     pub source: u32,

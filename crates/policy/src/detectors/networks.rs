@@ -46,7 +46,6 @@ impl NetworkTable {
         self.networks.len()
     }
 
-    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.networks.is_empty()
     }

@@ -134,13 +134,10 @@ fn is_attacker(role: &IdentifierRole) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct DetectorFindings {
-    /// Personal data.
     #[cbor(n(0), skip_if = "BTreeSet::is_empty")]
     pub personal_data: BTreeSet<PersonalData>,
-    /// Countries of victims.
     #[cbor(n(1), skip_if = "BTreeSet::is_empty")]
     pub victim_countries: BTreeSet<Country>,
-    /// Sectors of victims.
     #[cbor(n(2), skip_if = "BTreeSet::is_empty")]
     pub victim_sectors: BTreeSet<Sector>,
     /// The generalisations available for the unit's identifier, such as network or country. Empty for an attacker's identifier.
@@ -162,7 +159,6 @@ pub enum PersonalData {
     /// An e-mail address.
     #[n(0)]
     EmailAddress,
-    /// An IP address.
     #[n(1)]
     IpAddress,
     /// A telephone number.

@@ -33,7 +33,6 @@ pub struct HubPrincipal {
     /// Member State.
     #[n(1)]
     pub country: Country,
-    /// Jurisdiction.
     #[n(2)]
     pub jurisdiction: Country,
     /// Membership status in the roster.
@@ -133,7 +132,6 @@ pub enum ClientKind {
     /// Nobody in particular: the public.
     #[n(3)]
     Anyone,
-    /// An auditor.
     #[n(4)]
     Auditor,
 }
@@ -149,16 +147,13 @@ impl ClientKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct Client {
-    /// The kind of client.
     #[n(0)]
     pub kind: ClientKind,
     /// Whether the client may read TLP:RED content. Such reads are logged.
     #[n(1)]
     pub cleared: bool,
-    /// Has a need to know.
     #[n(2)]
     pub need_to_know: bool,
-    /// Its sector.
     #[n(3)]
     pub sector: Option<Sector>,
     /// The client's sharing groups. For an auditor, the groups within the audit's scope.

@@ -6,37 +6,28 @@ use minicbor::{Decode, Encode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Sector {
-    /// Energy.
     #[n(0)]
     Energy,
-    /// Transport.
     #[n(1)]
     Transport,
-    /// Banking.
     #[n(2)]
     Banking,
     /// Financial market infrastructures.
     #[n(3)]
     FinancialMarket,
-    /// Health.
     #[n(4)]
     Health,
-    /// Drinking water.
     #[n(5)]
     DrinkingWater,
-    /// Waste water.
     #[n(6)]
     WasteWater,
-    /// Digital infrastructure.
     #[n(7)]
     DigitalInfrastructure,
     /// ICT service management between businesses.
     #[n(8)]
     IctServices,
-    /// Public administration.
     #[n(9)]
     PublicAdministration,
-    /// Space.
     #[n(10)]
     Space,
     /// Postal and courier services.
@@ -45,19 +36,14 @@ pub enum Sector {
     /// Waste management.
     #[n(12)]
     Waste,
-    /// Chemicals.
     #[n(13)]
     Chemicals,
-    /// Food.
     #[n(14)]
     Food,
-    /// Manufacturing.
     #[n(15)]
     Manufacturing,
-    /// Digital providers.
     #[n(16)]
     DigitalProviders,
-    /// Research.
     #[n(17)]
     Research,
 }

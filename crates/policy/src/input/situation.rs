@@ -163,7 +163,6 @@ fn is_intelligence(kind: &ObjectKind) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(array)]
 pub struct OriginHub {
-    /// The hub.
     #[n(0)]
     pub hub: HubId,
     /// Its Member State.
@@ -208,7 +207,6 @@ pub enum ExportSurface {
     /// CSV files.
     #[n(3)]
     Csv,
-    /// Feeds.
     #[n(4)]
     Feed,
     /// A MISP that pulls or is pushed to.

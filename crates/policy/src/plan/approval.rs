@@ -79,10 +79,8 @@ impl ReleaseAudit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ApprovalError {
-    /// Nobody approved.
     #[error("policy requires a second person, and nobody has approved it")]
     Missing,
-    /// Only the publisher approved.
     #[error("policy requires a second person, and only the publisher has approved it")]
     SamePerson,
     /// The approval is for a different release plan.

@@ -40,7 +40,6 @@ pub struct PlanFile {
     /// The roster in force then.
     #[n(3)]
     pub roster_version: RosterVersion,
-    /// Its digest.
     #[n(4)]
     pub roster: RosterDigest,
     /// The document's objects, in its order.
@@ -82,7 +81,6 @@ pub struct PlannedObject {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
 pub struct UnitName {
-    /// Kind.
     #[n(0)]
     pub kind: UnitKind,
     /// The format-specific type name.

@@ -12,7 +12,6 @@ const RED: &str = "red-not-named";
 /// Units that a rule holds for review.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnitsAwaitingReview {
-    /// The rule.
     pub rule: Arc<Rule>,
     /// Indices of the units, ascending.
     pub units: Vec<u32>,

@@ -43,7 +43,6 @@ impl Case<'_> {
     }
 }
 
-/// The case of a seed.
 pub(crate) fn case(seed: u64, books: &[RuleBook]) -> Case<'_> {
     let mut dice = Dice(seed);
     let question = dice.of(&["release", "release", "release", "serve", "serve", "export"]);

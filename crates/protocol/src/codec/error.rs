@@ -56,19 +56,15 @@ pub enum CanonicalViolation {
     /// A reserved additional-information value.
     #[error("reserved additional information")]
     Reserved,
-    /// A tag.
     #[error("tag")]
     Tag,
     /// A float, `undefined` or another simple value.
     #[error("float or unsupported simple value")]
     Simple,
-    /// Text that is not UTF-8.
     #[error("text is not UTF-8")]
     Utf8,
-    /// A map key that is not an unsigned integer.
     #[error("map key is not an unsigned integer")]
     KeyType,
-    /// Map keys that do not strictly ascend.
     #[error("map keys do not strictly ascend")]
     KeyOrder,
     /// Nested deeper than the limit.

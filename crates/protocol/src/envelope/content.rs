@@ -114,13 +114,11 @@ pub enum ContentError {
     /// Beyond the limit of an object or a share.
     #[error("{0} bytes are too many for one envelope")]
     TooLarge(u64),
-    /// The length does not fit the plaintext.
     #[error("content length does not fit the plaintext")]
     Length,
     /// Not padded as the specification says.
     #[error("plaintext is not padded as specified")]
     Padding,
-    /// Not the canonical array of four byte strings.
     #[error("content is not the canonical array of four byte strings")]
     Shape,
 }

@@ -17,10 +17,8 @@ pub struct KeyGrantShare {
     /// Suite code.
     #[n(1)]
     pub suite: u16,
-    /// The id of the audience that shares the granted key.
     #[n(2)]
     pub audience: AudienceId,
-    /// Serial of the grant.
     #[n(3)]
     pub serial: GrantSerial,
     /// Roster version against which the members were chosen.

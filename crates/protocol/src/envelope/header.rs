@@ -45,10 +45,7 @@ pub struct HeaderParams {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Addressing {
     /// Encrypted under an audience key from an earlier grant.
-    Audience {
-        /// The audience.
-        audience: AudienceId,
-    },
+    Audience { audience: AudienceId },
     /// Delivers a new audience key to the audience's members. The grant's share is encrypted under that key.
     Grant {
         /// The id of the audience that shares the granted key.
@@ -68,9 +65,7 @@ pub enum Addressing {
 /// The number of an envelope's stanzas, and the roster and key period used to create them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StanzaParams {
-    /// Roster version.
     pub roster_version: RosterVersion,
-    /// Roster digest.
     pub roster_digest: RosterDigest,
     /// Period of the encryption keys used.
     pub period: KeyPeriod,
@@ -99,7 +94,6 @@ pub enum RelayScope {
     /// Hubs whose jurisdiction in the roster is in the EU or EEA.
     #[default]
     Europe = 1,
-    /// All members.
     Members = 2,
 }
 
@@ -116,7 +110,6 @@ impl RelayScope {
 }
 
 impl Addressing {
-    /// The kind.
     pub const fn kind(&self) -> EnvelopeKind {
         match self {
             Self::Audience { .. } => EnvelopeKind::Audience,
@@ -226,7 +219,6 @@ impl EnvelopeHeader {
         &self.params
     }
 
-    /// The kind.
     pub fn kind(&self) -> EnvelopeKind {
         self.params.addressing.kind()
     }
@@ -239,7 +231,6 @@ impl EnvelopeHeader {
         Suite::from_code(self.params.suite).ok_or(HeaderError::UnknownSuite(self.params.suite))
     }
 
-    /// Commitment to the envelope key.
     pub fn commitment(&self) -> &KeyCommitment {
         &self.commitment
     }

@@ -14,7 +14,6 @@ use crate::signing::{EncryptionPublicKey, WrongLength};
 pub struct Stanza(Box<[u8; STANZA_BYTES]>);
 
 impl Stanza {
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_slice()
     }

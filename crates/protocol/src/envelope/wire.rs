@@ -112,10 +112,8 @@ fn encode_map_from_parts(count: u64, parts: &[&[u8]]) -> Vec<u8> {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HeaderError {
-    /// Not canonical.
     #[error("header is not canonical")]
     Codec(#[from] CodecError),
-    /// Not a map.
     #[error("header is not a map")]
     NotAMap,
     /// A header on the wire states its consortium or log itself.

@@ -39,7 +39,6 @@ pub enum RecordKind {
     Release = 34,
     /// An object was made from others.
     Derive = 35,
-    /// A sighting was recorded.
     Sighting = 36,
     /// An analyst's note.
     Note = 37,
@@ -97,7 +96,6 @@ pub enum ErasureRule {
 /// The rules for one combination of record kind and leaf kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KindRule {
-    /// The record.
     pub kind: RecordKind,
     /// The kind of leaf that commits to the record.
     pub leaf: LeafKind,

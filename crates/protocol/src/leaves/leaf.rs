@@ -150,11 +150,8 @@ impl LeafKind {
 pub enum WithdrawReason {
     /// Error or false positive.
     Error = 1,
-    /// Personal data.
     PersonalData = 2,
-    /// Source protection.
     SourceProtection = 3,
-    /// Legal order.
     LegalOrder = 4,
 }
 
@@ -199,9 +196,7 @@ impl LeafFlags {
 /// One leaf of a log: what is hashed into the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Leaf {
-    /// The kind of leaf.
     pub kind: LeafKind,
-    /// The flags.
     pub flags: LeafFlags,
     /// When the origin wrote it, by the origin's clock.
     pub time: UnixSeconds,
@@ -321,7 +316,6 @@ pub enum LeafError {
     /// Flags that the kind does not allow.
     #[error("flags {bits:#06x} do not fit a {kind} leaf")]
     Flags {
-        /// The leaf's kind.
         kind: LeafKind,
         /// The flags as received.
         bits: u16,

@@ -25,7 +25,6 @@ impl Blinding {
         Self(bytes)
     }
 
-    /// The bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -138,10 +137,8 @@ pub const fn empty_audit(r2: Blinding) -> AuditPart {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum OpeningError {
-    /// Share part over its limit.
     #[error("the record's shareable part of {0} bytes is over the limit")]
     ShareSize(usize),
-    /// Audit part over its limit.
     #[error("audit part of {0} bytes is over the limit")]
     AuditSize(usize),
     /// The opening belongs to a different record, log or leaf.

@@ -12,13 +12,10 @@ use crate::suite::Suite;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct AlertShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::AlertAck.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
-    /// The alert.
     #[n(2)]
     pub alert: ObjectUuid,
     /// The early warning that forwards the alert, if the step concerns one.

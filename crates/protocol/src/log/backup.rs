@@ -32,10 +32,8 @@ pub struct Backup {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BackedUpLeaf {
-    /// The leaf.
     #[n(0)]
     pub index: LeafIndex,
-    /// Its opening.
     #[n(1)]
     pub opening: Opening,
     /// Its audit part, if it has one.
@@ -154,7 +152,6 @@ pub enum BackupError {
     /// Too much data for one backup.
     #[error("{leaves} private log records with {bytes} bytes are too many for one backup")]
     TooLarge {
-        /// Leaves.
         leaves: usize,
         /// Encoded bytes.
         bytes: usize,

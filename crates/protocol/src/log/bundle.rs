@@ -17,7 +17,6 @@ use crate::log::tile::{TILE_WIDTH, TileId, number_path};
 
 /// Path of the bundle's manifest, the one file that it does not list.
 pub const MANIFEST_PATH: &str = "manifest.cbor";
-/// Version of the layout.
 pub const LAYOUT_VERSION: u16 = 1;
 
 /// Path of a signed roster version.
@@ -179,7 +178,6 @@ pub struct BundleManifest {
     /// [`LAYOUT_VERSION`].
     #[n(0)]
     pub layout: u16,
-    /// The consortium.
     #[n(1)]
     pub consortium: ConsortiumId,
     /// When it was exported.
@@ -202,14 +200,11 @@ struct DigestedManifest {
     digest: [u8; 32],
 }
 
-/// One log of a bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BundledLog {
-    /// The log.
     #[n(0)]
     pub log: LogId,
-    /// Its origin.
     #[n(1)]
     pub origin: Origin,
     /// Leaves in the bundle: the size of its newest checkpoint.
@@ -220,7 +215,6 @@ pub struct BundledLog {
     pub own: bool,
 }
 
-/// One file of a bundle.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct BundledFile {

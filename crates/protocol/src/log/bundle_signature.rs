@@ -32,7 +32,6 @@ impl Period {
         self.since.is_none() && self.until.is_none()
     }
 
-    /// Whether a time is in the period.
     pub fn contains(&self, time: UnixSeconds) -> bool {
         self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time <= until)
     }

@@ -186,7 +186,6 @@ impl Checkpoint {
 pub struct CheckpointBytesToSign(Vec<u8>);
 
 impl CheckpointBytesToSign {
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -201,7 +200,6 @@ impl AsRef<[u8]> for CheckpointBytesToSign {
 /// A checkpoint with the two signatures of its log. Unverified until [`SignedCheckpoint::verify`] succeeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedCheckpoint {
-    /// What is signed.
     pub checkpoint: Checkpoint,
     /// The signing time by the signer's clock, covered by both signatures.
     pub timestamp: UnixSeconds,
@@ -318,13 +316,10 @@ fn split_timestamp_and_signature(payload: &[u8]) -> Result<(UnixSeconds, &[u8]),
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NoteError {
-    /// Not a signed note.
     #[error("not a signed note")]
     Syntax(#[from] NoteSyntaxError),
-    /// Not the three lines of a checkpoint.
     #[error("note text is not a checkpoint of three lines")]
     Checkpoint,
-    /// The first line is not a valid origin.
     #[error("the checkpoint's first line is not a valid log name")]
     Origin(#[from] OriginError),
     /// The checkpoint of another log.
@@ -333,16 +328,12 @@ pub enum NoteError {
     /// The line of one of the two keys is missing.
     #[error("signature line of a log key is missing")]
     MissingLine,
-    /// Two lines of one key.
     #[error("checkpoint has two signatures by the same log key")]
     DoubledLine,
-    /// A signature of the wrong length.
     #[error("signature has the wrong length")]
     SignatureLength,
-    /// The two lines carry different times.
     #[error("the two signature lines carry different time stamps")]
     Timestamps,
-    /// A signature does not verify.
     #[error("a checkpoint signature does not verify")]
     Signature,
 }

@@ -17,7 +17,6 @@ use crate::log::record::{Opening, OpeningError};
 /// A leaf with its envelope header and public opening, where its kind has them: `[leaf, header | null, opening | null]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The leaf.
     pub leaf: Leaf,
     /// Envelope header in wire form. Present if and only if flag bit 0 is set.
     pub header: Option<Vec<u8>>,
@@ -86,7 +85,6 @@ struct CheckedEntryInner {
 }
 
 impl CheckedEntry {
-    /// The leaf.
     pub fn leaf(&self) -> &Leaf {
         &self.0.entry.leaf
     }
@@ -101,7 +99,6 @@ impl CheckedEntry {
         self.0.share.as_ref()
     }
 
-    /// The leaf's hash.
     pub fn leaf_hash(&self) -> NodeHash {
         self.0.leaf_hash
     }
@@ -151,7 +148,6 @@ pub enum EntryError {
     /// A header that the leaf does not announce.
     #[error("unexpected envelope header")]
     HeaderSurplus,
-    /// Header over its limit.
     #[error("envelope header of {0} bytes is over the limit")]
     HeaderSize(usize),
     /// Not a header.

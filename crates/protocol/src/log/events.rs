@@ -71,7 +71,6 @@ pub enum HubEvent {
         /// The other hub.
         #[n(0)]
         hub: HubId,
-        /// What was ordered.
         #[n(1)]
         order: PeerOrder,
     },
@@ -82,7 +81,6 @@ pub enum HubEvent {
 #[cbor(index_only)]
 #[non_exhaustive]
 pub enum PeerOrder {
-    /// It was blocked.
     #[n(0)]
     Block,
     /// The block was lifted.
@@ -91,7 +89,6 @@ pub enum PeerOrder {
     /// What it had sent was set aside.
     #[n(2)]
     Quarantine,
-    /// The quarantine was lifted.
     #[n(3)]
     LiftQuarantine,
 }
@@ -129,7 +126,6 @@ pub enum ActionKind {
 #[cbor(array)]
 #[non_exhaustive]
 pub struct ActionCount {
-    /// The kind.
     #[n(0)]
     pub kind: ActionKind,
     /// How often.
@@ -158,7 +154,6 @@ pub struct DatedEvent {
 }
 
 impl DatedEvent {
-    /// Dates an event.
     pub const fn new(at: UnixSeconds, event: HubEvent) -> Self {
         Self { at, event }
     }

@@ -18,10 +18,8 @@ use crate::suite::Suite;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EvidenceShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Evidence.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// The log that forked.
@@ -60,7 +58,6 @@ pub struct ForkPoint {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(array)]
 pub struct LeafPath {
-    /// Hash of the leaf.
     #[n(0)]
     pub leaf: NodeHash,
     /// The proof, as RFC 9162 section 2.1.3 has it.
@@ -190,7 +187,6 @@ pub enum EvidenceError {
     /// The consistency proof does not lead to the newer root.
     #[error("consistency proof does not lead to the newer checkpoint")]
     Merkle(#[from] MerkleError),
-    /// The checkpoints are consistent with each other.
     #[error("the two checkpoints do not contradict each other")]
     Consistent,
     /// No one key period of the roster covers both notes.

@@ -12,10 +12,8 @@ use crate::suite::Suite;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct FetchShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Fetch.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// The attachment's manifest.

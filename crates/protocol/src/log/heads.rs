@@ -15,13 +15,10 @@ use crate::log::merkle::{Frontier, leaf_hash};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(array)]
 pub struct LogHead {
-    /// Which log.
     #[n(0)]
     pub log: LogId,
-    /// Its size.
     #[n(1)]
     pub size: TreeSize,
-    /// Its root.
     #[n(2)]
     pub root: NodeHash,
 }
@@ -90,7 +87,6 @@ impl HeadsTable {
         chosen
     }
 
-    /// The head of one log.
     pub fn get(&self, log: &LogId) -> Option<LogHead> {
         self.heads.get(log).map(|row| row.head)
     }

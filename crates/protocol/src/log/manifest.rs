@@ -40,7 +40,6 @@ pub struct PreviousGeneration {
     /// The generation before.
     #[n(0)]
     pub log: LogId,
-    /// Its origin.
     #[n(1)]
     pub origin: Origin,
     /// The last valid size of the previous log.
@@ -67,13 +66,11 @@ pub enum EndReason {
     /// The log forked.
     #[n(2)]
     Forked,
-    /// A key was compromised.
     #[n(3)]
     KeyCompromise,
 }
 
 impl LogManifest {
-    /// Decodes a manifest.
     pub fn decode(bytes: &[u8]) -> Result<Canonical<Self>, CodecError> {
         Canonical::decode(bytes, LOG_MANIFEST_BYTES_MAX)
     }

@@ -22,7 +22,6 @@ impl KeyHint {
     }
 }
 
-/// One signature line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignatureLine<'a> {
     /// Key name.
@@ -90,7 +89,6 @@ pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NoteSyntaxError {
-    /// Over the limit.
     #[error("note of {0} bytes is over the limit")]
     TooLarge(usize),
     /// A control character other than line feed.
@@ -99,10 +97,8 @@ pub enum NoteSyntaxError {
     /// No blank line before signatures.
     #[error("no signatures")]
     NoSignatures,
-    /// Not a signature line.
     #[error("malformed signature line")]
     SignatureLine,
-    /// Not canonical base64.
     #[error("signature is not canonical base64")]
     Base64,
     /// More lines than allowed.

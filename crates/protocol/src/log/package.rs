@@ -35,7 +35,6 @@ pub struct Package {
 /// The result of verifying a package, to be stored in one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedPackage {
-    /// The entries.
     pub entries: Vec<CheckedEntry>,
     /// The frontier after the last entry.
     pub frontier: Frontier,
@@ -161,15 +160,12 @@ pub enum PackageError {
     /// More entries than the checkpoint has.
     #[error("package ends at {end}, beyond the checkpoint's {size} leaves")]
     BeyondCheckpoint {
-        /// End of the package.
         end: u64,
         /// Size of the checkpoint.
         size: u64,
     },
-    /// The leaves are inconsistent with the checkpoint.
     #[error("leaves are inconsistent with the checkpoint")]
     Merkle(#[from] MerkleError),
-    /// An entry does not match its leaf.
     #[error("entry {index} does not match its leaf")]
     Entry {
         /// The entry's index.

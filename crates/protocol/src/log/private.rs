@@ -21,22 +21,17 @@ use crate::suite::Suite;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ReleaseShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Release.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
-    /// The object.
     #[n(2)]
     pub uuid: ObjectUuid,
-    /// Its version.
     #[n(3)]
     pub version: ObjectVersion,
     /// Roster version against which it was decided.
     #[n(4)]
     pub roster_version: RosterVersion,
-    /// The digest of that roster.
     #[n(5)]
     pub roster_digest: RosterDigest,
     /// Policy bundles in force, in order of evaluation.
@@ -66,16 +61,13 @@ pub struct PublishAudit {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WithdrawShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Withdraw.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// Index of the target, in this log or in one that it continues.
     #[n(2)]
     pub target: LeafIndex,
-    /// Leaf hash of the target.
     #[n(3)]
     pub target_leaf: NodeHash,
     /// The log of the target, if it is not this one.

@@ -19,9 +19,7 @@ pub const PROOF_FILE_BYTES_MAX: usize = NOTE_BYTES_MAX + 45 * PROOF_HASHES_MAX +
 /// A leaf with its inclusion proof and the note of the checkpoint that it leads to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProofFile {
-    /// The leaf.
     pub leaf: Leaf,
-    /// Its index.
     pub index: LeafIndex,
     /// Inclusion proof, the leaf's sibling first.
     pub path: Vec<NodeHash>,
@@ -30,7 +28,6 @@ pub struct ProofFile {
 }
 
 impl ProofFile {
-    /// The file's text.
     pub fn to_text(&self) -> String {
         let base64 = |bytes: &[u8]| data_encoding::BASE64.encode(bytes);
         let path: String = self.path.iter().map(|hash| base64(&hash.0) + "\n").collect();
@@ -81,16 +78,12 @@ fn parse_hash_line(line: &str) -> Option<NodeHash> {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ProofFileError {
-    /// Over the limit.
     #[error("proof file of {0} bytes is over the limit")]
     TooLarge(usize),
-    /// A line that is missing or malformed.
     #[error("the line `{0}` is missing or malformed")]
     Line(&'static str),
-    /// Not a leaf.
     #[error("the extra data is not a leaf")]
     Leaf(#[from] LeafError),
-    /// Not a checkpoint.
     #[error("no checkpoint follows the proof")]
     Note(#[from] NoteError),
     /// The inclusion proof is invalid.

@@ -23,10 +23,8 @@ use crate::suite::Suite;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct GenesisShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Genesis.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// 0 or 1, the index of the leaf.
@@ -41,16 +39,13 @@ pub struct GenesisShare {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct KeyEpochShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::KeyEpoch.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// Roster version that names the key.
     #[n(2)]
     pub roster_version: RosterVersion,
-    /// Its digest.
     #[n(3)]
     pub roster_digest: RosterDigest,
     /// The new log keys, if they change. They sign from the next checkpoint on.
@@ -65,10 +60,8 @@ pub struct KeyEpochShare {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PolicyShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Policy.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// The bundles in force from now on, in order of evaluation.
@@ -83,16 +76,12 @@ pub struct PolicyShare {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RosterShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Roster.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
-    /// The version.
     #[n(2)]
     pub version: RosterVersion,
-    /// Its digest.
     #[n(3)]
     pub digest: RosterDigest,
     /// The digest of a rescue roster that this hub consents to, if the officers' quorum is lost.
@@ -104,10 +93,8 @@ pub struct RosterShare {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HeadsShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Heads.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// Changed heads in ascending log id; each was verified with both signatures and for consistency.
@@ -116,7 +103,6 @@ pub struct HeadsShare {
     /// Roster version in force here.
     #[n(3)]
     pub roster_version: RosterVersion,
-    /// Its digest.
     #[n(4)]
     pub roster_digest: RosterDigest,
 }
@@ -125,10 +111,8 @@ pub struct HeadsShare {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct CloseShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Close.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// Why the log ends.
@@ -158,16 +142,13 @@ pub enum DestructionStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ContinuesShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Continues.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// The generation before.
     #[n(2)]
     pub log: LogId,
-    /// Its origin.
     #[n(3)]
     pub origin: Origin,
     /// The last valid size of the previous log.
@@ -182,7 +163,6 @@ pub struct ContinuesShare {
     /// The roster version that lists this log: its quorum is what makes the succession valid.
     #[n(7)]
     pub roster_version: RosterVersion,
-    /// Its digest.
     #[n(8)]
     pub roster_digest: RosterDigest,
 }
@@ -191,10 +171,8 @@ pub struct ContinuesShare {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EraseShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Erase.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// Index of the target, in this log or in one that it continues.
@@ -251,23 +229,14 @@ pub enum EraseCause {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PublicShare {
-    /// GENESIS.
     Genesis(GenesisShare),
-    /// KEY_EPOCH.
     KeyEpoch(KeyEpochShare),
-    /// POLICY.
     Policy(PolicyShare),
-    /// ROSTER.
     Roster(RosterShare),
-    /// HEADS.
     Heads(HeadsShare),
-    /// EVIDENCE.
     Evidence(Box<EvidenceShare>),
-    /// CLOSE.
     Close(CloseShare),
-    /// CONTINUES.
     Continues(ContinuesShare),
-    /// ERASE.
     Erase(EraseShare),
 }
 
@@ -303,7 +272,6 @@ impl PublicShare {
         }
     }
 
-    /// The leaf kind for this share.
     pub const fn leaf_kind(&self) -> LeafKind {
         match self {
             Self::Genesis(_) => LeafKind::Genesis,
@@ -374,7 +342,6 @@ pub enum ShareError {
     /// A kind whose share is not public.
     #[error("a {0} leaf has no public record")]
     NotPublic(LeafKind),
-    /// The leaf's binding does not match the share.
     #[error("the binding field of the {0} leaf does not match its record")]
     Binding(LeafKind),
     /// Neither the first nor the second leaf of a log.

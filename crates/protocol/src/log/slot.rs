@@ -25,10 +25,8 @@ use crate::suite::Suite;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct LeafRef {
-    /// The log.
     #[n(0)]
     pub log: LogId,
-    /// Index in it.
     #[n(1)]
     pub index: LeafIndex,
     /// The leaf hash, which keeps the reference unambiguous if the log forks.
@@ -118,10 +116,8 @@ impl SlotStatement {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SlotShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Slot.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// First second of the slot.
@@ -259,10 +255,8 @@ pub struct ProvenStatement {
     /// Place in the tree.
     #[n(0)]
     pub index: LeafIndex,
-    /// Salt.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub salt: [u8; 32],
-    /// The statement.
     #[n(2)]
     pub statement: SlotStatement,
     /// Inclusion proof in the slot's tree.
@@ -277,13 +271,11 @@ pub struct SlotReceipt {
     /// The log with the slot leaf.
     #[n(0)]
     pub log: LogId,
-    /// Index of the slot leaf.
     #[n(1)]
     pub index: LeafIndex,
     /// Opening of the slot leaf. It reveals only the start time, root and padded count.
     #[n(2)]
     pub opening: Opening,
-    /// The statements.
     #[n(3)]
     pub statements: Vec<ProvenStatement>,
 }

@@ -32,7 +32,6 @@ pub enum ApprovalVerdict {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ApprovalBody {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// Digest of the request.
@@ -219,7 +218,6 @@ pub(super) fn verify_quorum_approval(
 }
 
 impl ApprovedRequest {
-    /// The request.
     pub fn request(&self) -> &CheckedEnrolment {
         &self.request
     }
@@ -252,10 +250,8 @@ pub enum ApprovalError {
     /// The decision is for a different consortium.
     #[error("approval of another consortium")]
     Consortium,
-    /// About another request.
     #[error("approval of `{0}` is about another request")]
     OtherRequest(String),
-    /// Dated in the future.
     #[error("approval is dated in the future")]
     FromTheFuture,
     /// A rejection has no reason, or the reason is malformed.

@@ -31,7 +31,6 @@ pub enum AssociateDataKind {
 }
 
 impl AssociateRole {
-    /// All roles.
     pub const ALL: [Self; 4] = [Self::Coordinator, Self::EuBody, Self::Partner, Self::Auditor];
 
     /// The name used in output and on the command line.
@@ -71,13 +70,10 @@ pub struct AssociateRequest {
     /// The consortium to join.
     #[n(0)]
     pub consortium: ConsortiumId,
-    /// Name.
     #[n(1)]
     pub name: String,
-    /// Role.
     #[n(2)]
     pub role: AssociateRole,
-    /// Jurisdiction.
     #[n(3)]
     pub jurisdiction: Country,
     /// HPKE key.
@@ -137,7 +133,6 @@ impl CheckedAssociate {
         Ok(Self { request, digest: domain::ASSOCIATE.digest(&[bytes]) })
     }
 
-    /// The request.
     pub fn request(&self) -> &AssociateRequest {
         &self.request
     }
@@ -232,10 +227,8 @@ pub enum AssociateError {
     /// The mandate is missing, there are too many evidence items, or one has an invalid name.
     #[error("evidence `{MANDATE}` is missing, or the evidence is too long or badly named")]
     Evidence,
-    /// Older than 14 days, or dated in the future.
     #[error("the request is older than 14 days or dated in the future")]
     Age,
-    /// The name is already used by an officer, or by an associate with another role or jurisdiction.
     #[error("the name `{0}` is already used by an officer, or by an associate with another role or jurisdiction")]
     Taken(String),
     /// The key is already in use.

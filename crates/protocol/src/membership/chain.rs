@@ -54,7 +54,6 @@ pub enum RosterAcceptance {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RosterFile {
-    /// The rosters.
     #[n(0)]
     pub rosters: Vec<SignedRoster>,
 }
@@ -265,7 +264,6 @@ impl RosterChain {
         if agreeing * 2 > active { Ok(()) } else { Err(ChainError::NoMajority { agreeing, active }) }
     }
 
-    /// The chain as a file.
     pub fn to_file(&self) -> RosterFile {
         RosterFile { rosters: self.iter().map(|roster| roster.signed().clone()).collect() }
     }
@@ -313,7 +311,6 @@ pub enum ChainError {
     /// More versions than a file may have.
     #[error("roster file has {0} versions where at most {ROSTER_FILE_ROSTERS_MAX} are allowed")]
     TooLong(usize),
-    /// One roster is refused.
     #[error("roster at position {position}: {source}")]
     Refused {
         /// Position in the file.

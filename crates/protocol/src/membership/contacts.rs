@@ -48,7 +48,6 @@ pub struct ContactCard {
     /// When the hub last confirmed that the card is correct.
     #[n(0)]
     pub confirmed: UnixSeconds,
-    /// The contacts.
     #[n(1)]
     pub contacts: Vec<Contact>,
 }
@@ -57,10 +56,8 @@ pub struct ContactCard {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct ContactsShare {
-    /// Kind.
     #[n(0)]
     pub kind: KindTag<{ RecordKind::Contacts.code() }>,
-    /// Suite.
     #[n(1)]
     pub suite: Suite,
     /// When the card was sent. A hub keeps the latest and no other.
@@ -81,7 +78,6 @@ pub struct ContactDirectory {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SealedContactDirectory {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// The hub that made it.
@@ -220,7 +216,6 @@ pub enum ContactError {
     /// The named field is invalid.
     #[error("a contact has a malformed {0}")]
     Malformed(&'static str),
-    /// Neither telephone nor e-mail.
     #[error("a contact has neither telephone number nor e-mail address")]
     Unreachable,
     /// Hubs out of order.

@@ -41,7 +41,6 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Not an endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("`{0}` is not HOST:PORT[@NETWORK]")]
 pub struct EndpointError(String);

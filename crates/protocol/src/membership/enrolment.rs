@@ -51,7 +51,6 @@ pub struct EnrolmentBody {
     /// The creation time. The request is valid for 14 days.
     #[n(6)]
     pub created: UnixSeconds,
-    /// TLS key.
     #[n(7)]
     pub tls_key: P384PublicKey,
     /// PKCS#10 request over the same key, DER. Only its key and its signature count.
@@ -111,7 +110,6 @@ pub struct EnrolmentRequest {
     /// Canonical bytes of an [`EnrolmentBody`].
     #[cbor(n(0), with = "minicbor::bytes")]
     pub body: Vec<u8>,
-    /// Proofs of possession.
     #[n(1)]
     pub possession: PossessionProofs,
 }
@@ -212,12 +210,10 @@ impl CheckedEnrolment {
         self.manifest.value()
     }
 
-    /// Its log id.
     pub fn log_id(&self) -> LogId {
         LogManifest::log_id(&self.manifest)
     }
 
-    /// Its digest.
     pub fn digest(&self) -> &[u8; 32] {
         &self.digest
     }
@@ -378,10 +374,8 @@ pub enum EnrolmentError {
     /// The first encryption key becomes active later.
     #[error("no encryption key is active at the time of the request")]
     NoKeyInForce,
-    /// Older than 14 days.
     #[error("request is older than 14 days")]
     Expired,
-    /// Dated in the future.
     #[error("request is dated in the future")]
     FromTheFuture,
     /// A signature over the request fails.

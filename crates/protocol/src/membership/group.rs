@@ -43,7 +43,6 @@ pub enum StanzaRecipient {
 /// The inputs for one stanza (a recipient's encrypted copy of the document key).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StanzaPlan {
-    /// The recipient.
     pub recipient: StanzaRecipient,
     /// Encryption key in force at the time of encryption.
     pub key: EncryptionPublicKey,
@@ -124,7 +123,6 @@ impl GroupDocument {
         self.demand == Some(CustodyRequirement::OnToken) && hub.pq == PqCustody::Software
     }
 
-    /// Whether a hub is in the group.
     pub fn has_member(&self, hub: &HubEntry) -> bool {
         self.members.contains(&hub.id) && !self.refuses(hub)
     }
@@ -242,10 +240,8 @@ pub enum GroupDocumentError {
     /// It is not what the roster commits to.
     #[error("group document does not match the roster's commitment, id or version")]
     Commitment,
-    /// Name or member list outside its limits.
     #[error("group name or member list is outside its limits")]
     Content,
-    /// A member that is not a hub in good standing.
     #[error("member {0} is not a hub in good standing")]
     UnknownMember(HubId),
     /// A member whose post-quantum keys live in software, where the group demands a token.

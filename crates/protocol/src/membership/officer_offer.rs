@@ -18,7 +18,6 @@ use crate::signing::{OfficerSignatures, SignatureVerifier};
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OfferBody {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// Role and keys.
@@ -106,13 +105,11 @@ pub enum OfferError {
     Consortium {
         /// The local consortium.
         expected: ConsortiumId,
-        /// The consortium in the offer.
         found: ConsortiumId,
     },
     /// Not a role id.
     #[error("invalid role `{0}`")]
     Role(String),
-    /// Older than 14 days, or dated in the future.
     #[error("the offer is older than 14 days or dated in the future")]
     Age,
     /// A signature fails.

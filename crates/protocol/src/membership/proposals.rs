@@ -46,7 +46,6 @@ pub struct PartDigest(
 );
 
 impl PartDigest {
-    /// The digest of a part.
     pub fn of(part: &PacketPart) -> Self {
         Self(sha256(&[part.kind.0.to_be_bytes().as_slice(), part.bytes.as_slice()]))
     }

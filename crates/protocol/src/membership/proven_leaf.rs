@@ -59,7 +59,6 @@ pub enum ProvenLeafError {
     /// The roster names no valid origin.
     #[error(transparent)]
     Origin(#[from] OriginError),
-    /// The checkpoint predates the log's current keys or the previous roster version.
     #[error("the checkpoint predates the log's current keys or the previous roster version")]
     Outdated,
     /// The leaf does not commit to this opening.

@@ -25,7 +25,6 @@ use crate::signing::{LogKeys, MlDsa65PublicKey, P384PublicKey, SignatureVerifier
 #[cbor(map)]
 #[non_exhaustive]
 pub struct RecoveryBody {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// The member whose keys are replaced.
@@ -37,7 +36,6 @@ pub struct RecoveryBody {
     /// The TLS key that replaces all listed ones.
     #[n(3)]
     pub tls_key: P384PublicKey,
-    /// The new authentication key.
     #[n(4)]
     pub authentication_key: MlDsa65PublicKey,
     /// The keys that continue the hub's current log. The request does not name that log, which a backup may not know.

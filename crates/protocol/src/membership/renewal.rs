@@ -29,10 +29,8 @@ const NEXT_RECOVERY_KEY: u64 = 1000;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct RenewalBody {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
-    /// The hub.
     #[n(1)]
     pub hub: HubId,
     /// The creation time. The request is valid for 14 days.
@@ -390,13 +388,11 @@ pub enum RenewalError {
     /// The roster does not list the hub, or only as removed.
     #[error("hub {0} is not a current member")]
     UnknownHub(HubId),
-    /// Older than 14 days, or dated in the future.
     #[error("the request is older than 14 days or dated in the future")]
     Age,
     /// A certificate is asked for a key that the roster does not list for the hub.
     #[error("the request's TLS key is not in the roster")]
     TlsKey,
-    /// The log is not the hub's current log.
     #[error("the new log keys are not for the hub's current log")]
     NotItsLog,
     /// The log has ended, or no further period fits.

@@ -136,7 +136,6 @@ impl ProvenLeaf {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RescueError {
-    /// Version 0 cannot be a rescue.
     #[error("the founding roster (version 0) cannot be a rescue roster")]
     NothingToRescue,
     /// The certificate does not match the digest in the roster.
@@ -151,7 +150,6 @@ pub enum RescueError {
     /// A consent is invalid. This rejects the whole proof, even if the other consents would suffice.
     #[error("invalid consent to the rescue roster in log {log}: {fault}")]
     Consent {
-        /// The log.
         log: LogId,
         /// The cause.
         fault: ProvenLeafError,

@@ -112,13 +112,11 @@ pub fn check_root_change(
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RootHandoverError {
-    /// The root changes without a handover.
     #[error("the roster changes the root certificate without a handover signed by the old root")]
     Missing,
     /// The handover is not from the root in force.
     #[error("the root handover is not from the current root: it was already used, or belongs to another consortium")]
     OtherRoot,
-    /// The roster and the handover name different new roots.
     #[error("the roster names a different new root than the handover does")]
     OtherSuccessor,
     /// The signature is invalid.

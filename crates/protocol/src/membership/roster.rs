@@ -129,7 +129,6 @@ pub enum HubStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum PqCustody {
-    /// On the token.
     #[n(0)]
     Token,
     /// In software, wrapped by a token key.
@@ -189,7 +188,6 @@ pub struct HubEntry {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct LogEntry {
-    /// Log id.
     #[n(0)]
     pub id: LogId,
     /// `<domain>/prov/<generation>`.
@@ -340,7 +338,6 @@ pub struct Associate {
     pub vet_again: UnixSeconds,
 }
 
-/// The role of an associate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum AssociateRole {
@@ -392,7 +389,6 @@ pub struct ProvenLeaf {
     /// The hub's current log.
     #[n(0)]
     pub log: LogId,
-    /// The leaf's opening.
     #[n(1)]
     pub opening: Opening,
     /// Text of a [`ProofFile`](crate::log::proof_file::ProofFile) for the leaf.

@@ -367,7 +367,6 @@ pub enum RosterBodyError {
     /// A group document of the wrong size, or version 0.
     #[error("document of group {group} has {len} bytes, not {expected}, or its version is 0")]
     GroupDocument {
-        /// The group.
         group: crate::ids::GroupId,
         /// Bytes received.
         len: usize,

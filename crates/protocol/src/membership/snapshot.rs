@@ -75,7 +75,6 @@ impl VerifiedRoster {
         Self { body, extensions, signed, digest, consortium, by_spki, by_log, by_origin }
     }
 
-    /// The body.
     pub fn body(&self) -> &RosterBody {
         &self.body
     }
@@ -100,12 +99,10 @@ impl VerifiedRoster {
         self.digest
     }
 
-    /// Version.
     pub fn version(&self) -> RosterVersion {
         self.body.version
     }
 
-    /// The consortium.
     pub fn consortium(&self) -> ConsortiumId {
         self.consortium
     }
@@ -150,12 +147,10 @@ impl VerifiedRoster {
         self.log(log).map(|(hub, _)| hub)
     }
 
-    /// A log and its hub, by log id.
     pub fn log(&self, log: &LogId) -> Option<(&HubEntry, &LogEntry)> {
         self.log_at_position(*self.by_log.get(log)?)
     }
 
-    /// A log and its hub, by origin.
     pub fn log_by_origin(&self, origin: &str) -> Option<(&HubEntry, &LogEntry)> {
         self.log_at_position(*self.by_origin.get(origin)?)
     }
@@ -199,7 +194,6 @@ impl VerifiedRoster {
         self.hub_by_domain(text).ok_or_else(unknown)
     }
 
-    /// Encryption key of a hub by period.
     pub fn encryption_key(&self, hub: &HubId, period: KeyPeriod) -> Option<&EncryptionKeyEntry> {
         self.hub(hub)?.encryption_keys.iter().find(|key| key.period == period)
     }
@@ -209,7 +203,6 @@ impl VerifiedRoster {
         self.hub(hub)?.encryption_key_at(at)
     }
 
-    /// A group's entry.
     pub fn group(&self, id: &GroupId) -> Option<&GroupEntry> {
         self.body.groups.iter().find(|group| group.id == *id)
     }

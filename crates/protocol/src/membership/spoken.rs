@@ -67,7 +67,6 @@ fn format_group(place: usize, value: u16) -> String {
 /// Why a consortium id cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum SpokenIdError {
-    /// Neither hexadecimal nor digits.
     #[error("neither 64 hexadecimal digits nor 16 groups of 6 digits")]
     NotAnId,
     /// A group's check digit is wrong.

@@ -111,12 +111,10 @@ fn check_continues_current_log(manifest: &LogManifest, hub: &HubEntry) -> Result
 }
 
 impl CheckedSuccession {
-    /// The manifest of the new log.
     pub fn manifest(&self) -> &LogManifest {
         self.manifest.value()
     }
 
-    /// Its id.
     pub fn log_id(&self) -> LogId {
         LogManifest::log_id(&self.manifest)
     }
@@ -156,7 +154,6 @@ pub enum SuccessionError {
     /// It does not continue the log that the roster lists last for this hub.
     #[error("the new log does not continue the hub's current one")]
     Generation,
-    /// Older than 14 days, or dated in the future.
     #[error("the request is older than 14 days or dated in the future")]
     Age,
     /// A signature over the request fails.

@@ -17,7 +17,6 @@ use crate::signing::MlDsa65PublicKey;
 #[cbor(array)]
 #[non_exhaustive]
 pub struct RosterSummary {
-    /// The version.
     #[n(0)]
     pub version: RosterVersion,
     /// The digest of the body.
@@ -60,7 +59,6 @@ pub struct RosterSummary {
 #[cbor(array)]
 #[non_exhaustive]
 pub struct HubKeys {
-    /// The hub.
     #[n(0)]
     pub hub: HubId,
     /// Whether the version before did not list the hub.
@@ -69,7 +67,6 @@ pub struct HubKeys {
     /// The accepted TLS keys.
     #[n(2)]
     pub tls_keys: Vec<SpkiDigest>,
-    /// The authentication key.
     #[n(3)]
     pub authentication_key: MlDsa65PublicKey,
     /// The identifier of the recovery key.
@@ -81,11 +78,9 @@ pub struct HubKeys {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeyListing {
-    /// That version.
     pub version: RosterVersion,
     /// When it was issued.
     pub issued: UnixSeconds,
-    /// The keys.
     pub keys: HubKeys,
 }
 

@@ -22,7 +22,6 @@ const SUSPENDED_SHARE: usize = 3;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SuspensionBody {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// Roster that makes the signer an officer and the hub a member.
@@ -280,7 +279,6 @@ pub enum SuspensionError {
     /// The duration is zero or exceeds 48 hours.
     #[error("suspension does not end within 48 hours after its issue")]
     Term,
-    /// Dated in the future.
     #[error("suspension is dated in the future")]
     FromTheFuture,
     /// Reason missing or not well-formed.

@@ -354,13 +354,11 @@ pub enum RosterError {
     Consortium {
         /// The local consortium.
         expected: ConsortiumId,
-        /// The consortium in the roster.
         found: ConsortiumId,
     },
     /// The roster does not follow an accepted version.
     #[error("roster does not name the accepted version as its predecessor")]
     Predecessor,
-    /// The time of issue is in the future.
     #[error("roster is dated in the future: issued at {issued}, but the time is {now}")]
     FromTheFuture {
         /// Time of issue.
@@ -377,7 +375,6 @@ pub enum RosterError {
     /// A removed hub, or one that left, has another status.
     #[error("hub {0} was removed or has left and cannot come back under this id")]
     Revived(HubId),
-    /// Logs or past log keys of a hub were changed.
     #[error("logs or past log keys of hub {0} were changed")]
     LogHistory(HubId),
     /// Too few signatures, or more than there can be officers.

@@ -28,7 +28,6 @@ pub struct WelcomeContent {
     pub rosters: RosterFile,
 }
 
-/// A DER certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub struct CertificateDer(
@@ -41,7 +40,6 @@ pub struct CertificateDer(
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WelcomeBundle {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// The recipient.

@@ -252,19 +252,13 @@ pub enum ObjectError {
     /// More different markings than the limit.
     #[error("object has more than {OBJECT_MARKINGS_MAX} different markings")]
     TooManyMarkings,
-    /// Two attributes have the same path.
     #[error("two attributes have the same path")]
     DuplicatePath,
     /// A generalised value, such as a /24, does not directly follow the original that it was derived from.
     #[error("a generalised value does not match the original value before it")]
     CoarserForm,
-    /// A path that is too deep.
     #[error("attribute path has {steps} steps where at most {PATH_STEPS_MAX} are allowed")]
-    PathTooDeep {
-        /// Its steps.
-        steps: usize,
-    },
-    /// A type name that is too long.
+    PathTooDeep { steps: usize },
     #[error("unit type name has {len} bytes where at most {UNIT_TYPE_BYTES_MAX} are allowed")]
     TypeNameTooLong {
         /// Its length.

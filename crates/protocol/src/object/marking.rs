@@ -317,20 +317,14 @@ fn intersect<T: Ord + Clone>(a: &Option<BTreeSet<T>>, b: &Option<BTreeSet<T>>) -
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum MarkingError {
-    /// A list with too many members.
     #[error("marking field `{field}` has {len} members where at most {MARKING_LIST_MAX} are allowed")]
     TooMany {
-        /// The field.
         field: &'static str,
         /// Its length.
         len: usize,
     },
-    /// A text that is too long.
     #[error("marking field `{field}` has a text longer than {MARKING_TEXT_BYTES_MAX} bytes")]
-    TooLong {
-        /// The field.
-        field: &'static str,
-    },
+    TooLong { field: &'static str },
 }
 
 #[cfg(test)]

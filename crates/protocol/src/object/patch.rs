@@ -26,7 +26,6 @@ pub const PATCH_BYTES_MAX: usize = 16 << 20;
 /// The earlier view that a patch builds on. It is of the same object and in the same log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct PatchBase {
-    /// Its version.
     #[n(0)]
     pub version: ObjectVersion,
     /// Its PUBLISH leaf.

@@ -21,10 +21,8 @@ pub struct PublishShare {
     /// Algorithms.
     #[n(1)]
     pub suite: Suite,
-    /// The object.
     #[n(2)]
     pub uuid: ObjectUuid,
-    /// Its version.
     #[n(3)]
     pub version: ObjectVersion,
     /// Root of its attribute tree: the same in every view of this version.
@@ -55,10 +53,8 @@ pub struct PublishShare {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
 pub struct ParentRef {
-    /// The log.
     #[n(0)]
     pub log: LogId,
-    /// Hash of the leaf in it.
     #[n(1)]
     pub leaf: NodeHash,
 }
@@ -66,9 +62,7 @@ pub struct ParentRef {
 /// The fields of a [`PublishShare`] that are common to all views of an object.
 #[derive(Clone, Debug)]
 pub struct PublishedObject {
-    /// The object.
     pub uuid: ObjectUuid,
-    /// Its version.
     pub version: ObjectVersion,
     /// Root of its attribute tree.
     pub object_root: ObjectRoot,
@@ -145,10 +139,7 @@ pub enum PublishShareError {
     PaddedCount(u64),
     /// A text that is too long.
     #[error("field `{field}` of the PUBLISH record is too long")]
-    TooLong {
-        /// The field.
-        field: &'static str,
-    },
+    TooLong { field: &'static str },
     /// The list of parents is present but empty, or too long.
     #[error("PUBLISH record lists {0} parents where 1 to {PARENTS_MAX} are allowed")]
     Parents(usize),

@@ -225,7 +225,6 @@ pub enum ValueKind {
     Payment,
     /// A user account.
     Account,
-    /// The name of a person.
     PersonName,
     /// The number of a passport or similar document.
     IdentityDocument,

@@ -88,9 +88,19 @@ pub(crate) enum LeafContent<'a> {
     /// Leaf 1: the document order of units, run-length encoded as (marking region, count).
     Order(&'a [(u32, u32)]),
     /// First leaf of a unit.
-    Unit { marking: &'a [u8], kind: UnitKind, type_name: &'a str, uuid: Option<ObjectUuid>, attributes: u32 },
-    /// One attribute.
-    Attribute { marking: &'a [u8], prefix: &'a [PathStep], tail: &'a [PathStep], value: &'a str },
+    Unit {
+        marking: &'a [u8],
+        kind: UnitKind,
+        type_name: &'a str,
+        uuid: Option<ObjectUuid>,
+        attributes: u32,
+    },
+    Attribute {
+        marking: &'a [u8],
+        prefix: &'a [PathStep],
+        tail: &'a [PathStep],
+        value: &'a str,
+    },
     /// A filler leaf that pads a region to a power of two. Salted, so that its hash looks like any other.
     Padding,
 }

@@ -22,7 +22,6 @@ use crate::sync::directory::{LogDirectory, NoteVerifyError};
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Announcement {
-    /// The log.
     #[n(0)]
     pub log: LogId,
     /// The signed checkpoint, as canonical C2SP note text.
@@ -49,7 +48,6 @@ pub struct InlineEnvelope {
     /// The leaf that it belongs to.
     #[n(0)]
     pub index: LeafIndex,
-    /// Its bytes.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub bytes: Vec<u8>,
 }
@@ -57,7 +55,6 @@ pub struct InlineEnvelope {
 /// An announcement that has been verified against the roster.
 #[derive(Clone, Debug)]
 pub struct VerifiedAnnouncement {
-    /// The log.
     pub log: LogId,
     /// The checkpoint, both signatures verified.
     pub checkpoint: Arc<SignedCheckpoint>,
@@ -216,7 +213,6 @@ pub enum AnnouncementError {
     /// The signed checkpoint is invalid.
     #[error(transparent)]
     Note(#[from] NoteVerifyError),
-    /// No entries, too many, or too many hashes.
     #[error("announcement has no entries, or too many entries or Merkle frontier hashes")]
     Count,
     /// The frontier does not fit the first index.

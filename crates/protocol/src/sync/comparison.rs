@@ -50,7 +50,6 @@ pub enum HeadsComparison {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(array)]
 pub struct WantedNote {
-    /// The log.
     #[n(0)]
     pub log: LogId,
     /// The size; the newest if absent.

@@ -45,7 +45,6 @@ impl LogDirectory {
         Self { consortium, logs }
     }
 
-    /// The consortium.
     pub fn consortium(&self) -> &ConsortiumId {
         &self.consortium
     }

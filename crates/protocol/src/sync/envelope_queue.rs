@@ -20,18 +20,14 @@ pub const BACKOFF_S_MAX: u64 = 300;
 /// The position of the leaf that binds an envelope. Envelopes are fetched in this sort order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeafPosition {
-    /// The log.
     pub log: LogId,
-    /// The leaf's index.
     pub index: LeafIndex,
 }
 
 /// An envelope to fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WantedEnvelope {
-    /// Its leaf.
     pub leaf: LeafPosition,
-    /// Digest of its header.
     pub digest: HeaderDigest,
     /// Its size, as the header says.
     pub bytes: u64,
@@ -42,7 +38,6 @@ pub struct WantedEnvelope {
 pub enum QueueInput {
     /// A committed leaf names this envelope.
     Wanted {
-        /// The envelope.
         envelope: WantedEnvelope,
         /// Who may have it.
         source: EnvelopeSource,

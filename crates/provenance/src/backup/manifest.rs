@@ -38,7 +38,6 @@ pub struct BackupManifest {
     /// Creation time.
     #[n(4)]
     pub created: UnixSeconds,
-    /// The files in the backup.
     #[n(5)]
     pub files: Vec<BackedUpFile>,
 }

@@ -44,10 +44,7 @@ pub enum RestoreError {
     },
     /// The directory contains an anti-rollback fence file, so it is a copy of a data directory, not a backup.
     #[error("`{}` contains a fence file, which would keep the node from noticing that it was restored\nhint: delete the fence there, and use `cresset hub backup` the next time", directory.display())]
-    Fence {
-        /// The directory.
-        directory: PathBuf,
-    },
+    Fence { directory: PathBuf },
     /// A file is missing or does not match the manifest.
     #[error(
         "`{file}` of the backup is missing or damaged\nhint: use another backup; an earlier one may share this file"
@@ -98,7 +95,6 @@ pub struct StagedRestore {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RestoreOutcome {
-    /// Manifest of the backup.
     pub manifest: BackupManifest,
     /// Directories and files of the data directory that differ from the backup and stayed as they were.
     pub kept: Vec<String>,
@@ -188,7 +184,6 @@ impl StagedRestore {
         Ok(())
     }
 
-    /// Manifest of the backup.
     pub const fn manifest(&self) -> &BackupManifest {
         &self.manifest
     }

@@ -67,7 +67,6 @@ impl ExtractId {
     }
 }
 
-/// Deletes the extracts of a version.
 pub(crate) fn delete_version_extracts(batch: &mut Batch<'_>, record: &ObjectRecord) {
     for id in (0..KINDS).filter_map(|kind| ExtractId::of(kind, record)) {
         batch.delete(Cf::Extract, id.key());

@@ -77,7 +77,6 @@ pub struct Change {
 /// A part of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// The items.
     pub items: Vec<T>,
     /// Where to continue.
     pub next: Cursor,

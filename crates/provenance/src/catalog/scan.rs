@@ -30,11 +30,9 @@ pub struct CatalogQuery<T = Term> {
     pub origins: Vec<HubId>,
     /// When the object was stored at this hub, in seconds.
     pub stored: RangeInclusive<u64>,
-    /// Range of versions.
     pub versions: RangeInclusive<u64>,
     /// Earliest time of its last modification, in seconds.
     pub modified_since: u64,
-    /// Range of uuids.
     pub uuids: RangeInclusive<ObjectUuid>,
     /// The object must have a term from each group. Only this condition has false positives (hash collisions, older versions,
     /// unindexed objects). It has no false negatives.

@@ -22,7 +22,6 @@ pub struct StoreOptions {
     pub cache_bytes: usize,
     /// Unflushed rows of all column families.
     pub memtable_bytes: usize,
-    /// Open files.
     pub open_files: i32,
     /// Writes are rejected below this much free disk space, so that memtables can always be flushed.
     pub reserve_bytes: u64,

@@ -83,7 +83,6 @@ impl Db {
         }
     }
 
-    /// The last key with a prefix.
     pub(crate) fn last_key(&self, cf: Cf, prefix: &[u8]) -> Result<Option<Box<[u8]>>> {
         Ok(self.scan_back(cf, prefix, None).next().transpose()?.map(|(key, _)| key))
     }

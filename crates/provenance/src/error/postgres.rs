@@ -9,7 +9,6 @@ use thiserror::Error;
 #[non_exhaustive]
 #[error("{}", self.problem())]
 pub enum PostgresError {
-    /// A setting is invalid.
     #[error("invalid PostgreSQL setting `{setting}`: {reason}")]
     Settings {
         /// The name of the setting.
@@ -56,10 +55,7 @@ pub enum PostgresError {
     /// A write was attempted on a read-only [`Replica`](crate::postgres::Replica).
     ReadOnly,
     /// The database holds no store.
-    Empty {
-        /// The schema.
-        schema: String,
-    },
+    Empty { schema: String },
     /// The tables were made by a newer version.
     NewerLayout {
         /// The layout version in the database.

@@ -34,7 +34,6 @@ impl UnfinishedBundle {
         file_digest(&self.encoded)
     }
 
-    /// The logs in the bundle.
     pub fn logs(&self) -> &[cresset_protocol::log::bundle::BundledLog] {
         &self.manifest.logs
     }

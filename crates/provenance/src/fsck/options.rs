@@ -6,7 +6,6 @@ use crate::logs::StoredHead;
 
 /// Parameters of a store check.
 pub struct FsckOptions<'a> {
-    /// The consortium.
     pub consortium: ConsortiumId,
     /// The log that this hub writes.
     pub own: LogId,

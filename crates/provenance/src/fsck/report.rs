@@ -33,13 +33,11 @@ pub struct StoreFinding {
     pub part: StorePart,
     /// The affected leaves.
     pub range: Option<Range<u64>>,
-    /// The kind of damage.
     pub fault: DamageKind,
     /// How the data can be recovered.
     pub remedy: RepairAction,
 }
 
-/// Parts of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StorePart {
     /// Leaves and headers.
@@ -62,7 +60,6 @@ pub enum StorePart {
     Rows(&'static str),
 }
 
-/// The kind of damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DamageKind {
     /// The data cannot be read back as it was written.

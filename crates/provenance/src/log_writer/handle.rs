@@ -220,7 +220,6 @@ impl LogWriter {
         self.send_if_running(WriterMessage::FlushSoon);
     }
 
-    /// Reports a peer's view of this log.
     pub fn peer_head(&self, hub: HubId, view: PeerHeadReport) {
         self.send_if_running(WriterMessage::PeerHead { hub, view });
     }

@@ -74,16 +74,12 @@ impl NewLeaf {
 pub enum AppendResponse {
     /// The leaves are covered by a signed, stored checkpoint. Proofs come from [`Logs::tree`](crate::logs::Logs::tree).
     Signed {
-        /// Index of the first leaf.
         first: LeafIndex,
         /// Size of the signed tree.
         size: TreeSize,
     },
     /// The leaves are durable and in the log, but not signed yet.
-    Pending {
-        /// Index of the first leaf.
-        first: LeafIndex,
-    },
+    Pending { first: LeafIndex },
     /// The leaves are in the durable queue, and have no index yet.
     Queued,
     /// The same publish was already accepted.
@@ -146,7 +142,6 @@ pub enum WriterEvent {
 /// A batch of new entries with the signed checkpoint that covers it.
 #[derive(Clone, Debug)]
 pub struct FlushSigned {
-    /// The checkpoint.
     pub checkpoint: SignedCheckpoint,
     /// The checkpoint in signed-note format.
     pub note: String,
@@ -154,7 +149,6 @@ pub struct FlushSigned {
     pub first: LeafIndex,
     /// The tree's frontier before the first entry.
     pub before: Frontier,
-    /// The entries.
     pub entries: Vec<Entry>,
     /// How long both signatures took, in microseconds.
     pub sign_us: u64,
@@ -165,7 +159,6 @@ pub struct FlushSigned {
 pub struct LogWriterConfig {
     /// The log, registered with the store.
     pub log: LogId,
-    /// The log's origin.
     pub origin: Origin,
     /// The validity periods of the log's signing keys in the current roster, limited to keys that the key store has.
     pub keys: Vec<SigningPeriod>,
@@ -193,7 +186,6 @@ pub struct SigningPeriod {
 pub struct LogKeyNames {
     /// ECDSA P-384.
     pub p384: KeyName,
-    /// ML-DSA-65.
     pub ml_dsa_65: KeyName,
 }
 

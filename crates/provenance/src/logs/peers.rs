@@ -15,7 +15,6 @@ use crate::schema::{Cf, Key, parse_trailing_number};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct HeadObservation {
-    /// The head.
     #[n(0)]
     pub head: Head,
     /// When the report was received.

@@ -15,7 +15,6 @@ const QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DatabaseStatus {
-    /// The database name.
     pub name: String,
     /// The primary server, as named in the settings.
     pub primary: String,

@@ -26,7 +26,6 @@ pub struct Settings {
 pub struct DatabaseSettings {
     /// Each server as `host`, `host:port`, `[address]:port` or `/socket/directory[:port]`. The primary is found among them.
     pub hosts: Vec<String>,
-    /// Name of the database.
     pub name: String,
     /// Schema of the tables, such as `cresset`; created if it is missing.
     pub schema: String,

@@ -33,7 +33,6 @@ pub struct NewQueueEntry {
 impl Queue {
     pub(crate) const ALL: [Self; 3] = [Self::Review, Self::Hold, Self::Contribution];
 
-    /// Deletes an entry with its document.
     pub(crate) fn delete_entry_and_document(self, batch: &mut Batch<'_>, number: QueueNumber) -> Result<()> {
         batch.delete(self.family(), Key::from_number(number.0));
         batch.delete_stored_bytes(Cf::Document, self.document_key(number))
@@ -110,7 +109,6 @@ impl Queues {
         rows.take(limit).try_fold(0, |count, row| row.map(|_| count + 1))
     }
 
-    /// One entry.
     pub fn entry(&self, queue: Queue, number: QueueNumber) -> Result<Option<Vec<u8>>> {
         self.keys.get_decrypted_row(queue.family(), Key::from_number(number.0))
     }

@@ -34,7 +34,6 @@ pub enum ServeError {
     /// The socket failed before the token was open.
     #[error("lost the connection to the hub")]
     Gone(#[from] io::Error),
-    /// The hub sent a malformed message.
     #[error("the hub sent a malformed message")]
     Garbled,
     /// The token cannot be opened. The error has been sent to the hub.

@@ -98,7 +98,6 @@ impl Hub {
         }
     }
 
-    /// Sends those of the wanted signed notes that this hub has.
     fn send_requested_signed_checkpoints(&mut self, environment: &SimEnvironment, to: HubNo, wanted: &[WantedNote]) {
         let notes = wanted.iter().filter_map(|wanted| self.find_requested_signed_head(environment, wanted)).collect();
         self.send_possibly_tampered_message(environment, to, SimMessage::Notes(notes));

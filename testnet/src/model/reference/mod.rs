@@ -74,7 +74,6 @@ impl Model {
         true
     }
 
-    /// Ends the disturbance, and returns it.
     pub(super) fn end_disturbance(&mut self) -> Option<Disturbance> {
         let disturbance = self.situation.disturbance.take()?;
         for state in self.objects.values_mut() {

@@ -45,7 +45,6 @@ hours = "24/7"
 languages = ["en"]
 "#;
 
-/// The names of all samples.
 pub(super) fn sample_names() -> impl Iterator<Item = &'static str> {
     EVENTS.into_iter().map(|(name, _)| name).chain(INDICATORS)
 }

@@ -268,7 +268,6 @@ impl ObjectPage {
         self.tab == Tab::Notes
     }
 
-    /// The page of a topic or a tag.
     fn topic_or_tag_url(&self, names: &TopicNameList, name: &str) -> String {
         names.kind.map_or_else(|| self.page.tag_url(name), |kind| self.page.topic_url(kind.name(), name))
     }

@@ -215,7 +215,6 @@ fn list_open_case_options(alerts: &AlertService, reader: &Reader<'_>) -> Result<
     Ok(options.collect())
 }
 
-/// Chooses the title of the note form.
 fn choose_note_title(form: &FormFields, is_addition: bool) -> &'static str {
     match (form.optional_text("replaces"), is_addition) {
         (Some(_), _) => "Change a note",

@@ -83,7 +83,6 @@ pub struct CredentialUse {
 /// What was done with one object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ObjectActivity {
-    /// The object.
     pub uuid: String,
     /// Country and domain of the hub that published it; empty if that is unknown.
     pub origin: String,
@@ -126,7 +125,6 @@ pub struct BulkRead {
 pub struct Change {
     /// The order, or the method and the route's pattern.
     pub what: String,
-    /// Whether it is an order.
     pub is_order: bool,
     /// When and how often.
     #[serde(flatten)]

@@ -10,7 +10,6 @@ pub struct LinkRequest {
     pub account: Option<String>,
 }
 
-/// A sign-in link.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SignInLink {
     /// The single-use URL.

@@ -33,7 +33,6 @@ pub struct ContactsResponse {
     pub waiting: usize,
 }
 
-/// Contacts of one hub.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct HubContacts {
     /// Two-letter country code.
@@ -42,7 +41,6 @@ pub struct HubContacts {
     pub domain: String,
     /// When the hub last confirmed the contacts, in POSIX seconds.
     pub confirmed: u64,
-    /// The contacts.
     pub contacts: Vec<ContactEntry>,
 }
 

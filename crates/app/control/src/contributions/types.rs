@@ -36,6 +36,5 @@ pub struct ReplacedObject {
 pub struct ContributedUnit {
     /// Position, TLP label and type of the unit.
     pub unit: UnitLabel,
-    /// Its value.
     pub value: String,
 }

@@ -105,7 +105,6 @@ pub struct BackupRequest {
 /// A backup, made or restored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BackupResponse {
-    /// The backup directory.
     pub directory: String,
     /// Name of this backup's subdirectory.
     pub name: String,

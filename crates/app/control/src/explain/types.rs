@@ -63,7 +63,6 @@ pub struct ExplainResponse {
 pub struct ExplainedObject {
     /// Hyphenated UUID.
     pub uuid: String,
-    /// Version.
     pub version: u64,
     /// Number of units in the object.
     pub units: usize,
@@ -78,7 +77,6 @@ pub struct ExplainedObject {
 /// A group of units with the same decision, and its reasons.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExplainedUnits {
-    /// The units.
     pub units: Vec<UnitLabel>,
     /// Whether the hub gets them.
     pub released: bool,
@@ -96,7 +94,6 @@ pub struct ExplainedUnits {
 /// A policy rule that contributed to a release decision.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExplainedRule {
-    /// Its id.
     pub id: String,
     /// The rule's description.
     pub words: String,

@@ -46,7 +46,6 @@ pub struct ExportRequest {
     pub titles: Option<TitleSelection>,
 }
 
-/// What was exported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExportResponse {
     /// The directory or archive.

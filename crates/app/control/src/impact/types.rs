@@ -61,7 +61,6 @@ pub struct ImpactClass {
 pub struct ImpactRelease {
     /// Hyphenated UUID.
     pub uuid: String,
-    /// Version.
     pub version: u64,
     /// Time of the release, in POSIX seconds.
     pub at: u64,

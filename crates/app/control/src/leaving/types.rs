@@ -70,7 +70,6 @@ pub struct HubObjectCount {
 /// The last leaf of a log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClosedLog {
-    /// Its index.
     pub index: u64,
     /// Countries whose hubs have confirmed it.
     pub confirmed_by: Vec<String>,

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// Whether a log leaf is signed, and which other Member States have witnessed it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Anchoring {
-    /// The level.
     pub level: AnchoringLevel,
     /// Other Member States that have confirmed the leaf.
     pub confirmed_by: Vec<String>,
@@ -43,10 +42,8 @@ pub struct LogEntriesResponse {
     pub leaves: Vec<LeafResponse>,
 }
 
-/// One leaf.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeafResponse {
-    /// Index.
     pub index: u64,
     /// The leaf kind, such as `PUBLISH` or `PRIVATE`.
     pub kind: String,
@@ -95,7 +92,6 @@ pub struct TilesRequest {
 /// The result of a tile export.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TilesResponse {
-    /// The directory.
     pub directory: String,
     /// Origin of the log.
     pub origin: String,

@@ -23,7 +23,6 @@ pub struct Conversion {
 pub struct ObjectSummary {
     /// Hyphenated UUID.
     pub uuid: String,
-    /// Version.
     pub version: u64,
     /// Origin line (name) of the publisher's log.
     pub origin: String,
@@ -33,7 +32,6 @@ pub struct ObjectSummary {
     pub units: usize,
     /// Strictest TLP among those units.
     pub tlp: String,
-    /// Media type.
     pub media_type: String,
     /// When it was stored, POSIX seconds.
     pub stored_at: u64,
@@ -54,7 +52,6 @@ pub struct ObjectQuery {
 /// The newest version of an object that this hub holds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ObjectResponse {
-    /// Summary.
     pub summary: ObjectSummary,
     /// What an analyst reads first.
     #[serde(default)]
@@ -114,7 +111,6 @@ pub struct ObjectValue {
 pub struct ObjectInput {
     /// Hyphenated UUID.
     pub uuid: String,
-    /// Version.
     pub version: u64,
 }
 

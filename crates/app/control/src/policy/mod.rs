@@ -91,7 +91,6 @@ async fn handle_rollback(
 const ORDER: &str = "policy: ";
 
 impl PolicyAdminService {
-    /// Returns the active policy.
     pub fn load_active_policy(&self) -> Result<PolicyResponse, ServiceError> {
         let engine = self.policy.current_engine();
         let bundles = engine.bundles().iter().map(|digest| load_bundle_text(self, digest)).collect::<Result<_, _>>()?;

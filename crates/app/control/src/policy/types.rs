@@ -7,11 +7,8 @@ use serde::{Deserialize, Serialize};
 /// A consortium policy bundle that was imported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ImportedPolicy {
-    /// Its name.
     pub name: String,
-    /// Its version.
     pub version: u64,
-    /// Its digest.
     pub digest: String,
     /// Whether the current roster refers to this policy bundle, which puts it in force.
     pub agreed: bool,
@@ -54,11 +51,8 @@ pub struct BundleName {
 /// The layer, name and version that a policy bundle declares.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BundleTitle {
-    /// Its layer.
     pub layer: Layer,
-    /// Name.
     pub name: String,
-    /// Version.
     pub version: u64,
 }
 

@@ -51,7 +51,6 @@ impl HeldPublishService {
         Ok(HeldPublishList { holds })
     }
 
-    /// Cancels a held publish.
     pub fn cancel_publish(&self, caller: Caller, request: CancelPublishRequest) -> Result<HoldResponse, ServiceError> {
         let uid = caller.require_uid()?;
         let reason =

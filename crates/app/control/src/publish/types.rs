@@ -15,7 +15,6 @@ pub struct ConfirmWithdrawalsRequest {
 /// The response of `POST /v1/publish/confirm`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConfirmWithdrawalsResponse {
-    /// Whether this was a dry run.
     pub dry_run: bool,
     /// Hyphenated UUIDs of the objects whose earlier versions are withdrawn.
     pub objects: Vec<String>,

@@ -60,7 +60,6 @@ pub struct KeyRenewalResponse {
     pub tls_key: bool,
     /// Whether a new authentication key is asked for.
     pub authentication_key: bool,
-    /// Periods of the new encryption keys.
     pub encryption_periods: Vec<u64>,
     /// Hexadecimal digest of the request, to compare over a second channel.
     pub digest: String,

@@ -35,7 +35,6 @@ struct ReviewCaseDetails {
 }
 
 impl ReviewService {
-    /// Lists all review cases.
     pub fn list_cases(&self) -> Result<ReviewListResponse, ServiceError> {
         let cases = review::load_cases(&self.review)?;
         Ok(ReviewListResponse {

@@ -20,7 +20,6 @@ pub struct CaseSummary {
     pub kind: String,
     /// Hyphenated UUID.
     pub uuid: String,
-    /// Version.
     pub version: u64,
     /// Title of the object.
     pub title: String,
@@ -43,7 +42,6 @@ pub struct CaseSummary {
 /// `GET /v1/review/{id}`: one case with all that a person needs to decide.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReviewCaseResponse {
-    /// Summary.
     pub summary: CaseSummary,
     /// The held units.
     pub units: Vec<CaseUnit>,
@@ -56,7 +54,6 @@ pub struct ReviewCaseResponse {
 /// A unit that is held for review.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CaseUnit {
-    /// The unit.
     pub unit: UnitLabel,
     /// Its value, where it has one.
     pub value: String,

@@ -47,7 +47,6 @@ pub struct ConsentQuery {
 pub struct ConsentResponse {
     /// The version of the proposed roster.
     pub version: u64,
-    /// Its digest.
     pub digest: String,
     /// Unix users who have agreed, in order.
     pub users: Vec<u32>,
@@ -73,7 +72,6 @@ pub struct LoggedConsent {
 pub struct SwitchResponse {
     /// The newest version of that chain.
     pub version: u64,
-    /// Its digest.
     pub digest: String,
     /// Unix users who have agreed, in order.
     pub users: Vec<u32>,

@@ -13,7 +13,6 @@ use cresset_hub::text::{
 use super::types::{BlockListExplanation, FoundObject, ValueSearchResult, ValueSearchResults};
 use crate::log::text::describe_log_witness_status;
 
-/// Renders the search results.
 pub fn render_results(answer: &ValueSearchResults) -> String {
     match answer.values.as_slice() {
         [one] => render_value_details(one),

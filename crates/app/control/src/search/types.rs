@@ -28,7 +28,6 @@ pub struct ValueSearchRequest {
     pub limit: Option<usize>,
 }
 
-/// The results of a search by value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ValueSearchResults {
     /// One result per value, in request order.
@@ -70,7 +69,6 @@ pub struct FoundObject {
     /// For an object from another consortium: its origin, as `COUNTRY in PARTNER`. The summary names the importing hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
-    /// Its title.
     pub title: String,
     /// Whether it has exercise data; absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -92,7 +90,6 @@ pub struct FoundObject {
 /// A unit that holds the value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FoundUnit {
-    /// The unit.
     pub unit: UnitLabel,
     /// The unit's own value, such as an address inside the searched network.
     pub value: String,
@@ -101,7 +98,6 @@ pub struct FoundUnit {
 /// Search results, with the number of objects that could not be searched.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SearchResponse {
-    /// What was found.
     #[serde(flatten)]
     pub found: ValueSearchResults,
     /// Stored objects that cannot be read; any of them may hold a value.

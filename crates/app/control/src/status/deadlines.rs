@@ -46,7 +46,6 @@ pub fn parse_certificate_deadline(kind: DeadlineKind, subject: &str, der: &[u8])
 pub struct HttpsCertificates {
     /// That of the HTTPS API.
     pub national: OnceLock<Option<Arc<ServerCertificate>>>,
-    /// That of the console.
     pub console: OnceLock<Option<Arc<ServerCertificate>>>,
 }
 

@@ -17,7 +17,6 @@ use crate::disk::backup;
 use crate::limits::COUNTED_MAX;
 use crate::withdrawals::WithdrawalBacklog;
 
-/// A snapshot of the hub's metrics.
 #[derive(Clone, Debug, Default)]
 pub struct HubMetricsSnapshot {
     /// Leaves in the own log.

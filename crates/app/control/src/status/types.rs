@@ -105,7 +105,6 @@ pub struct LastDial {
 /// The objects that wait for direct delivery to one hub.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct QueuedObjects {
-    /// The recipient.
     #[serde(flatten)]
     pub to: QueuedRecipient,
     /// How many objects wait.
@@ -141,7 +140,6 @@ pub struct StatusResponse {
     pub roster_version: u64,
     /// POSIX seconds at which it expires.
     pub roster_expires: u64,
-    /// Wire versions.
     #[serde(default)]
     pub wire_version: WireVersions,
     /// Objects of other hubs that this version cannot read; they wait for an upgrade.

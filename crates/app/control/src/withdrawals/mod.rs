@@ -412,7 +412,6 @@ impl WithdrawalService {
         }
     }
 
-    /// Country and domain.
     fn find_country_and_domain(&self, hub: &HubId) -> (String, String) {
         let roster = self.log.membership.snapshot().roster.clone();
         let Some(entry) = roster.hub(hub) else { return (String::new(), hub.to_string()) };

@@ -169,7 +169,6 @@ pub struct ReceivedWithdrawal {
 /// The status of a copy of a withdrawn object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyStatus {
-    /// Its state.
     pub state: CopyState,
     /// POSIX seconds at which it was, or will be, destroyed.
     pub destruction: Option<u64>,

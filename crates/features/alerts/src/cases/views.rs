@@ -9,7 +9,6 @@ use crate::views::HubName;
 /// Joint cases, the most recently changed first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaseList {
-    /// The cases.
     pub cases: Vec<CaseEntry>,
     /// Whether older cases are left out.
     pub more: bool,
@@ -40,7 +39,6 @@ pub struct CaseEntry {
 /// A joint case with everything in it that the reader may see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaseDetail {
-    /// The case.
     pub case: CaseEntry,
     /// What it is about.
     pub description: String,
@@ -91,7 +89,6 @@ pub struct TimelineEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TimelineEntryKind {
-    /// A note.
     Note,
     /// An object was added to the case.
     Object,

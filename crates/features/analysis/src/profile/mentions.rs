@@ -63,7 +63,6 @@ fn build_mention_query(topic: &Topic, phrase: &Phrase, reports: &[VisibleObject]
     TimelineQuery { query: Query { terms, ..Query::default() }, skip, ..TimelineQuery::default() }
 }
 
-/// Whether a unit has the phrase outside a copied description.
 pub(super) fn has_phrase_outside_copied_description(schema: &dyn Schema, unit: &Unit, phrase: &Phrase) -> bool {
     passages(schema, unit).iter().any(|passage| {
         NormalisedWords::of(&passage.text).contain(phrase)

@@ -13,12 +13,7 @@ pub enum Uploader {
     /// An operator, with the Unix user if it is known.
     Operator(Option<u32>),
     /// An account. Its organisation becomes the owner of the attachment.
-    Account {
-        /// The account.
-        account: AccountId,
-        /// Its organisation.
-        organisation: ObjectUuid,
-    },
+    Account { account: AccountId, organisation: ObjectUuid },
 }
 
 impl Uploader {
@@ -71,7 +66,6 @@ pub struct UploadStatus {
     pub is_finished: bool,
 }
 
-/// Options for finishing an upload.
 #[derive(Clone, Debug, Default)]
 pub struct FinishUploadOptions {
     /// The SHA-256 that the client expects, in hexadecimal. On a mismatch the upload is deleted.

@@ -33,13 +33,11 @@ impl<'a> PacketReader<'a> {
         Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
-    /// Reads length-prefixed bytes.
     pub(super) fn read_length_prefixed(&mut self, length_bytes: usize) -> Result<&'a [u8], PgpError> {
         let length = self.read_number(length_bytes)?;
         self.take(length)
     }
 
-    /// A multiprecision integer.
     pub(super) fn read_multiprecision_integer(&mut self) -> Result<&'a [u8], PgpError> {
         let bits = self.read_number(2)?;
         self.take(bits.div_ceil(8))

@@ -36,7 +36,6 @@ pub struct SourceStatus {
 /// An object whose new values await an operator's decision.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WaitingObject {
-    /// Its UUID.
     pub uuid: String,
     /// When it was stored, in POSIX seconds.
     pub stored: u64,

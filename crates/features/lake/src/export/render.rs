@@ -101,7 +101,6 @@ impl ParquetRenderer<'_> {
         Ok(Fingerprints { objects: member.fingerprint, sightings: sightings_fingerprint })
     }
 
-    /// Loads the provenance of each earlier version of an object.
     fn load_earlier_provenance(&self, member: &LakeObject) -> Result<Vec<VersionProvenance>, StoreError> {
         member.earlier.iter().map(|version| self.load_provenance(version)).collect()
     }

@@ -108,7 +108,6 @@ impl ProposalList {
         if self.bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Adds the proposals on one event.
     fn add_event_proposals(&mut self, reader: &EventReader<'_>, name: EventName) -> Result<()> {
         let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
         for annotation in reader.load_annotations(ListingScope::AsAuthor, &event)? {

@@ -66,10 +66,8 @@ outbound_section! {
 /// What a connector talks to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MispSourceKind {
-    /// A MISP server.
     #[default]
     Server,
-    /// A feed.
     Feed,
 }
 

@@ -56,12 +56,10 @@ impl MispConnectorSet {
         self.0.values()
     }
 
-    /// All connectors.
     pub fn list(&self) -> Vec<ConnectorInfo> {
         self.0.values().map(|connector| connector.info()).collect()
     }
 
-    /// A connector by name.
     pub fn find(&self, name: &str) -> Result<&Arc<MispConnector>, ServiceError> {
         let unknown = || ServiceError::not_found_with_message(format!("unknown MISP server or feed `{name}`"));
         self.0.get(name).ok_or_else(|| unknown().with_hint("`cresset connector misp list` shows the configured names"))
@@ -221,7 +219,6 @@ impl MispConnector {
     }
 }
 
-/// Counts events by outcome.
 fn count_outcomes(events: &[EventOutcome]) -> BTreeMap<String, usize> {
     let mut outcomes = BTreeMap::new();
     for event in events {

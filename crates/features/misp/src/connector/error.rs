@@ -21,7 +21,6 @@ pub enum ConnectorError {
     /// The key file is unusable.
     #[error("`{}` does not contain an API key", .0.display())]
     Key(std::path::PathBuf),
-    /// A feed cannot be pushed to.
     #[error("cannot push to a feed")]
     NoServer,
     /// The server responds with an error.
@@ -36,7 +35,6 @@ pub enum ConnectorError {
         /// The delay from the `Retry-After` header.
         retry_after: Option<Duration>,
     },
-    /// The response cannot be parsed.
     #[error("cannot parse the server's response to {0}")]
     Unreadable(&'static str),
     /// The key may not push events of other organisations.
@@ -47,7 +45,6 @@ pub enum ConnectorError {
     /// Contributions cannot be read.
     #[error(transparent)]
     Contributions(#[from] ContributionError),
-    /// This hub cannot publish at the moment.
     #[error("this hub cannot publish at the moment: {0}")]
     Paused(String),
     /// An account is changing the event.

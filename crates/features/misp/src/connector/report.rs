@@ -17,7 +17,6 @@ pub struct ConnectorList {
 pub struct ConnectorInfo {
     /// The server's name in commands.
     pub name: String,
-    /// Its URL.
     pub url: String,
     /// Whether this hub pulls and publishes the events of the server's organisations.
     pub pull: bool,
@@ -30,7 +29,6 @@ pub struct ConnectorInfo {
 /// `GET /v1/misp/NAME`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConnectorStatus {
-    /// The server.
     pub server: ConnectorInfo,
     /// Number of events by outcome.
     pub outcomes: BTreeMap<String, usize>,
@@ -65,7 +63,6 @@ pub struct SyncReport {
     pub retry_after: Option<Duration>,
 }
 
-/// The outcome for one event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EventOutcome {
     /// Hyphenated UUID.
@@ -80,7 +77,6 @@ pub struct EventOutcome {
 /// `POST /v1/misp/NAME/test`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConnectionTest {
-    /// The server.
     pub server: ConnectorInfo,
     /// The server's product and version.
     pub version: String,

@@ -17,13 +17,11 @@ pub(crate) type Result<T, E = ContributionError> = std::result::Result<T, E>;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Contribution {
-    /// The event.
     #[n(0)]
     pub event: ObjectUuid,
     /// The version of the stored document or, if there is none, the newest published version.
     #[n(1)]
     pub version: ObjectVersion,
-    /// Its title.
     #[n(2)]
     pub title: String,
     /// The organisation that owns it.
@@ -38,7 +36,6 @@ pub struct Contribution {
     /// When its status last changed.
     #[n(6)]
     pub since: UnixSeconds,
-    /// Its status.
     #[n(7)]
     pub state: ContributionStatus,
     /// The newest version that its organisation has published, or is about to.
@@ -85,7 +82,6 @@ impl DraftLayout {
     }
 }
 
-/// The status of a contribution.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum ContributionStatus {
     /// The organisation is still editing the event.
@@ -108,7 +104,6 @@ pub enum ContributionStatus {
 /// A contribution in the queue. Each document gets a new number, so that an operator publishes exactly what they reviewed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContributionEntry {
-    /// Its number in the queue.
     pub number: QueueNumber,
     /// The stored metadata.
     pub contribution: Contribution,

@@ -25,9 +25,7 @@ pub struct ContributionSummary {
     pub id: u64,
     /// Hyphenated UUID of the event.
     pub event: String,
-    /// Version.
     pub version: u64,
-    /// Title.
     pub title: String,
     /// Name of the account that submitted it; its pseudonym if the account is removed.
     pub account: String,
@@ -47,7 +45,6 @@ pub struct ContributionSummary {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishContribution {
-    /// The contribution's id.
     pub id: u64,
     /// Sharing groups by name or hexadecimal id, comma-separated.
     pub group: Option<String>,
@@ -62,7 +59,6 @@ pub struct PublishContribution {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RefuseContribution {
-    /// The contribution's id.
     pub id: u64,
     /// The reason, which is shown to the author.
     pub reason: String,

@@ -42,7 +42,6 @@ impl EventReader<'_> {
         !has_non_misp_format(handle) || name.is_ok_and(|name| chosen.iter().any(|format| format.name() == name))
     }
 
-    /// Whether an object is an event, or is served as one.
     pub(super) fn is_served_as_event(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
         Ok(!has_non_misp_format(handle) || (self.serves_format(handle) && self.has_indicators(handle)?))
     }

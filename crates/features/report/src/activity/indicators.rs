@@ -18,7 +18,6 @@ const FAULTS_PERCENT_MAX: u64 = 10;
 /// Participation metrics of all hubs and contributors that shared objects with attribution.
 #[derive(Default)]
 pub struct Participation {
-    /// By hub.
     pub hubs: BTreeMap<HubId, ParticipationMetrics>,
     /// By hub and the organisation's name.
     pub contributors: BTreeMap<(HubId, String), ParticipationMetrics>,
@@ -66,7 +65,6 @@ pub struct ParticipationMetrics {
 /// Delays in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DelayPercentiles {
-    /// The median.
     pub median: u32,
     /// The 95th percentile.
     pub p95: u32,

@@ -18,7 +18,6 @@ pub struct DraftView {
     pub key_points: String,
     /// What to do, one action on each line.
     pub actions: String,
-    /// The assessment.
     pub assessment: String,
     /// The label of the texts and comments.
     #[serde(with = "tlp_label")]

@@ -78,7 +78,6 @@ impl ExportConfig {
         }
     }
 
-    /// Reads the receiver's key.
     pub fn read_key(&self) -> Result<ReceiverKey, Problem> {
         let invalid = |cause: String| {
             let message = format!("`key_file` `{}`: {cause}", self.key_file.display());

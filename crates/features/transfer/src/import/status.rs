@@ -18,7 +18,6 @@ pub struct ImportStatus {
     pub last_imported: Option<u64>,
     /// Whether no file has been imported within `warn_after`.
     pub silent: bool,
-    /// What was imported, in total.
     pub totals: ImportTotals,
     /// The files that are missing, for each hub that has sent some.
     pub missing: Vec<MissingFiles>,
@@ -82,7 +81,6 @@ impl RejectedFile {
 /// An object in a valid file that was not imported.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SkippedObject {
-    /// The object's UUID.
     pub uuid: String,
     /// The number of its file.
     pub file: u64,

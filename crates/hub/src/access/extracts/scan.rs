@@ -27,9 +27,7 @@ const GROUPS_MAX: usize = 8_192;
 
 /// A visible object that has one version, is not withdrawn, and did not come as history.
 pub struct ScannedObject<'a> {
-    /// The object.
     pub uuid: ObjectUuid,
-    /// Its version.
     pub version: ObjectVersion,
     /// When it was stored here.
     pub stored: UnixSeconds,

@@ -141,7 +141,6 @@ impl ExtractLayer {
         Some(Self { header, patch, rows: EncodedRows { bytes: body, dependencies }, stored_bytes: bytes.len() })
     }
 
-    /// The rows, unless this is a patch.
     pub(super) fn rows_unless_patch(&self) -> Option<&EncodedRows> {
         self.patch.is_none().then_some(&self.rows)
     }

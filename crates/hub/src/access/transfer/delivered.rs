@@ -14,7 +14,6 @@ const VERSIONS_MAX: usize = 32;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct TransferDisclosure {
-    /// The version.
     #[n(0)]
     pub version: ObjectVersion,
     /// The digest of each marking class that is shown, with one bit for each of its redaction obligations. Ascending.
@@ -79,7 +78,6 @@ impl TransferDisclosure {
 }
 
 impl DeliveredVersions {
-    /// Records the transfer of a version.
     pub fn record_transfer(&mut self, disclosure: TransferDisclosure) {
         if let Err(position) = self.versions.binary_search(&disclosure.version) {
             self.versions.insert(position, disclosure.version);

@@ -33,9 +33,7 @@ pub struct VerifiableView {
 
 /// The log entry with which another hub published the object.
 pub struct OriginPublication {
-    /// The log.
     pub log: LogId,
-    /// The leaf.
     pub index: LeafIndex,
     /// The leaf's commitment opening. It reveals the strictest marking of the received view, and the leaves of the inputs.
     pub opening: Opening,

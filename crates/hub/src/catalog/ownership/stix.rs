@@ -26,7 +26,6 @@ pub struct ReplacedContent {
     pub id: String,
     /// The stored object that contains it.
     pub object: ObjectUuid,
-    /// Its owner.
     pub owner: Owner,
     /// `false` if the owner has a later version, which stays in force.
     pub is_superseded: bool,

@@ -53,7 +53,6 @@ pub enum EnrolError {
     /// The welcome file is for another hub.
     #[error("the welcome file is for hub {found}, but this is hub {expected}")]
     OtherHub {
-        /// This hub's id.
         expected: HubId,
         /// The id in the welcome file.
         found: HubId,
@@ -75,7 +74,6 @@ pub enum EnrolError {
         /// The fingerprint of the file's key.
         found: String,
     },
-    /// The roster does not list this hub as active.
     #[error("roster version {0} does not list this hub as active")]
     NotActive(RosterVersion),
     /// The roster is too old.
@@ -84,10 +82,8 @@ pub enum EnrolError {
     /// The roster entry does not match this hub's keys or settings.
     #[error("the {0} in the roster does not match this hub's")]
     Mismatch(&'static str),
-    /// Leaf, issuing CA and root are expected.
     #[error("the welcome file has {0} certificates; expected leaf, issuing CA and root")]
     CertificateCount(usize),
-    /// Peers would refuse the certificate.
     #[error("peers would refuse the certificate: {0}")]
     Certificate(rustls::Error),
     /// The log's name is invalid.
@@ -117,7 +113,6 @@ pub enum EnrolError {
     /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
     /// The random number generator failed.

@@ -86,12 +86,10 @@ fn find_first_roster_listing_key(lifecycle: &LifecycleService, key: &P384PublicK
     lifecycle.membership.find_first_version_with_hub(|hub| hub.tls_keys.contains(&digest))
 }
 
-/// The TLS keys in the key store.
 pub fn load_tls_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<P384PublicKey>>, KeyStoreError> {
     load_held_keys(&HubKeyNames::standard()?.tls, |name| keys.p384(name))
 }
 
-/// The authentication keys in the key store.
 pub fn load_authentication_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<MlDsa65PublicKey>>, KeyStoreError> {
     load_held_keys(&HubKeyNames::standard()?.authentication, |name| keys.ml_dsa_65(name))
 }

@@ -8,7 +8,6 @@ use crate::state::data_dir::DataDirError;
 /// Why keys cannot be changed.
 #[derive(Debug, Error)]
 pub enum RenewalError {
-    /// The roster does not list the hub.
     #[error("the roster does not list this hub")]
     NotListed,
     /// The writer did not accept the leaf.
@@ -34,13 +33,11 @@ pub enum RenewalError {
     /// The escrow has no key to be sealed to.
     #[error("the roster lists a recovery key that this hub did not ask for")]
     ForeignRecoveryKey,
-    /// Peers would reject the certificate.
     #[error("peers would reject the certificate: {0}")]
     Refused(#[from] rustls::Error),
     /// The certificate does not match the key store.
     #[error(transparent)]
     Tls(#[from] cresset_network::transport::TlsError),
-    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
     /// A data directory error.

@@ -22,11 +22,8 @@ pub(crate) const ENCRYPTION_KEY: &str = "encryption key";
 
 /// The keys and the manifest that a hub holds.
 pub struct HeldKeyMaterial<'a> {
-    /// Its key store.
     pub keys: &'a dyn KeyStore,
-    /// The manifest of its log.
     pub manifest: &'a Canonical<LogManifest>,
-    /// Its encryption keys.
     pub encryption: &'a [EncryptionPublicKey],
 }
 

@@ -51,11 +51,8 @@ pub struct PreparedRenewal {
     pub request: Vec<u8>,
     /// The digest that the officers confirm over a second channel.
     pub digest: [u8; 32],
-    /// Whether it has new log keys.
     pub log_keys: bool,
-    /// Whether it has a new TLS key.
     pub tls_key: bool,
-    /// Whether it has a new authentication key.
     pub authentication_key: bool,
     /// Periods of the new encryption keys.
     pub periods: Vec<KeyPeriod>,

@@ -20,7 +20,6 @@ const ROW_BYTES: usize = PERIOD_BYTES + 32;
 #[derive(Clone, Debug, Encode, Decode)]
 #[cbor(map)]
 pub struct RecoverySupplement {
-    /// The consortium.
     #[n(0)]
     pub consortium: ConsortiumId,
     /// The hub that owns the keys.
@@ -50,7 +49,6 @@ impl RecoverySupplement {
         Ok(Self { consortium, hub, sealed, software_keys: None })
     }
 
-    /// Decrypts the keys.
     pub fn decrypt_keys(&self, recovery: &EncryptionKeyPair) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, HpkeError> {
         let rows = hpke_open(recovery, &hpke_info(&self.consortium, &self.hub), &[], &self.sealed)?;
         let mut keys = Vec::new();

@@ -61,7 +61,6 @@ impl DraftBase<'_> {
         Ok(summary.map(|summary| DraftProfile::new(&self.publisher.detectors, summary, &strictest, Vec::new())))
     }
 
-    /// Whether it may have any of the terms.
     pub fn may_contain_any(&self, terms: &[SearchTerm]) -> Result<bool, StoreError> {
         let id = self.record.object.uuid;
         let query = Query { uuids: id..=id, terms: vec![terms.to_vec()], ..Query::default() };

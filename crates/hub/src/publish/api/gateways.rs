@@ -28,7 +28,6 @@ impl KnownVersion {
         self.0.origin
     }
 
-    /// Its version.
     pub fn version(&self) -> ObjectVersion {
         self.0.object.version
     }
@@ -116,12 +115,10 @@ impl Publisher {
         Ok(objects.into_iter().map(|parsed| parsed.object).collect())
     }
 
-    /// The publishes that are on hold.
     pub fn list_held_publishes(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
         queue::list(self)
     }
 
-    /// Cancels a publish that is on hold.
     pub fn cancel_held_publish(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
         queue::cancel(self, number)
     }

@@ -13,9 +13,7 @@ use crate::publish::hold::queue::{self, HoldError};
 /// An organisation's claim to own an object that it is about to publish.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnershipClaim<'c> {
-    /// The organisation.
     pub organisation: ObjectUuid,
-    /// The object.
     pub object: ObjectUuid,
     /// Its format.
     pub media_type: &'c str,

@@ -24,7 +24,6 @@ pub(in crate::publish) enum PrepareOutcome {
     Nothing,
     /// The same version already went to the same hubs, at this log index if known.
     Repeated(Option<LeafIndex>),
-    /// These leaves, in one append.
     Append(ObjectLeaves),
     /// An audience has no key yet, and the caller did not allow a key grant.
     NeedsGrant,

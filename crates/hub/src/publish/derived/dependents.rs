@@ -235,7 +235,6 @@ pub(crate) fn has_no_derived_objects(store: &Store) -> Result<bool, StoreError> 
     Ok(lineage::has_no_derived_objects(store)? && store.cursors.cursors_from(DISCOVERED, "", 1)?.is_empty())
 }
 
-/// Prefetches the discovered dependents of these inputs.
 pub(crate) fn prefetch_discovered_dependents(store: &Store, inputs: impl Iterator<Item = ObjectUuid>) -> Prefetch {
     store.prefetch_cursors(inputs.map(|input| format!("{DISCOVERED}{input}/")))
 }

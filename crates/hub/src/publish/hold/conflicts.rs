@@ -58,7 +58,6 @@ impl StillHeld {
     }
 }
 
-/// Each hub with each marking that it gets.
 fn list_released_classes(table: &ReleaseAudit) -> BTreeSet<(HubId, &MarkingClass)> {
     let mut grants = BTreeSet::new();
     for (position, recipient) in table.recipients.iter().enumerate() {

@@ -339,7 +339,6 @@ pub enum HoldError {
     /// No such publish is on hold.
     #[error("no publish {0} is on hold")]
     Gone(u64),
-    /// The release may be in progress.
     #[error("the release may already be in progress")]
     GoingOut,
     /// An entry is damaged.

@@ -16,7 +16,6 @@ use crate::publish::{PlannedPublish, PublishError, Publisher};
 /// A plan with its publisher and approvers.
 #[derive(Clone, Debug)]
 pub struct ApprovedPlan {
-    /// The plan.
     pub file: PlanFile,
     /// The Unix user who publishes, if known.
     pub publisher: Option<u32>,

@@ -385,7 +385,6 @@ fn describe_views(service: &Publisher, published: &SubmittedPublish, append: &Ap
     views
 }
 
-/// The response for a publish on hold.
 pub fn describe_held_publish(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldResponse {
     let snapshot = service.membership.snapshot();
 

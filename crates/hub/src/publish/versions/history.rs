@@ -22,7 +22,6 @@ use crate::publish::{PublishError, Publisher};
 
 /// The newest version of a local object.
 pub struct PublishedVersion {
-    /// All of its units.
     pub units: Units,
     media_type: String,
     /// `None` if it is imported.
@@ -31,7 +30,6 @@ pub struct PublishedVersion {
     pub releases: Vec<ReleaseRecord>,
 }
 
-/// The record of one release.
 pub struct ReleaseRecord {
     /// When it was logged.
     pub at: UnixSeconds,

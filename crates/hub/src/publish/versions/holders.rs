@@ -115,7 +115,6 @@ struct PrunedEditions {
     /// The last edition that it covers.
     #[n(0)]
     last: Option<ObjectVersion>,
-    /// The newest of these editions that each hub was given.
     #[n(1)]
     newest: BTreeMap<HubId, ObjectVersion>,
 }

@@ -85,7 +85,6 @@ pub enum LoadWarningListsError {
         /// The directory.
         folder: PathBuf,
     },
-    /// Too many lists or bytes.
     #[error("`{}` holds more than {LISTS_MAX} lists or {BYTES_MAX} bytes", folder.display())]
     TooMany {
         /// The directory.

@@ -23,7 +23,6 @@ pub struct ListedValue {
     pub position: usize,
     /// For example `attribute ip-dst`.
     pub label: String,
-    /// The list.
     pub list: String,
     /// The matching list entry.
     pub entry: String,

@@ -29,7 +29,6 @@ pub enum EscrowError {
     /// A data directory error.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A key store error.
     #[error(transparent)]
     KeyStore(#[from] KeyStoreError),
 }

@@ -43,7 +43,6 @@ const REVISIONS_PER_SECOND: u64 = 1_000_000;
 /// Why the journal cannot be read or written.
 #[derive(Debug, Error)]
 pub enum JournalError {
-    /// A file error.
     #[error(transparent)]
     File(#[from] DataDirError),
     /// A database error.

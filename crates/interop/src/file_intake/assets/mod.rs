@@ -137,7 +137,6 @@ impl Asset {
         }
     }
 
-    /// The kind of this asset.
     pub const fn kind(&self) -> AssetKind {
         match self {
             Self::Network(_) | Self::AutonomousSystem(_) => AssetKind::Network,
@@ -212,7 +211,6 @@ impl Assets {
         self.entries.iter().filter_map(|asset| if let Asset::Domain(name) = asset { Some(name.as_str()) } else { None })
     }
 
-    /// Its products.
     pub fn products(&self) -> impl Iterator<Item = Product> {
         self.entries
             .iter()

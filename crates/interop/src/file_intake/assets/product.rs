@@ -23,7 +23,6 @@ pub struct Product {
     pub package_type: Option<String>,
     /// The CPE vendor or package namespace. In a plain name, the vendor cannot be separated and is part of `name`.
     pub vendor: Option<String>,
-    /// Its name.
     pub name: String,
     /// The version; `None` means all versions.
     pub version: Option<String>,

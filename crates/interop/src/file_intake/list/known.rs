@@ -146,7 +146,6 @@ impl KnownFeeds {
         INSTALLED.get().unwrap_or_else(|| &BUILT_IN)
     }
 
-    /// All entries.
     pub fn entries(&self) -> &[KnownFeed] {
         &self.0
     }

@@ -142,7 +142,6 @@ impl ListReport {
         (self.unread_omitted == 0).then_some(&self.known_unread)
     }
 
-    /// Returns whether the text is new.
     fn record_unrecognised_text_once(&mut self, place: String, text: &str) -> bool {
         if self.known_unread.contains(text) {
             return false;

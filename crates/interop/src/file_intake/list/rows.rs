@@ -20,7 +20,6 @@ pub struct TableRows {
     pub rows: Vec<Row>,
 }
 
-/// One row.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Row {
     /// The line on which it begins, from 1.

@@ -20,9 +20,7 @@ use crate::formats::format::{
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::json::{self, Step, UnitSpec};
 
-/// Media type of alerts.
 pub const ALERT_MEDIA_TYPE: &str = "application/vnd.cresset.alert+json";
-/// Media type of messages.
 pub const MESSAGE_MEDIA_TYPE: &str = "application/vnd.cresset.message+json";
 
 /// Maximum document size. It exceeds the sum of all field limits.

@@ -12,7 +12,6 @@ use super::vocabulary::{MessageKind, tlp_label};
 pub struct Message {
     /// The message's hyphenated UUID.
     pub id: String,
-    /// The kind of message.
     pub kind: MessageKind,
     /// The TLP label, at least as strict as the object's.
     #[serde(with = "tlp_label")]

@@ -134,7 +134,6 @@ fn is_media_type_token(text: &str) -> bool {
 /// An attachment, without its key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Its UUID.
     #[serde(with = "hyphenated")]
     pub id: ObjectUuid,
     /// The TLP label.

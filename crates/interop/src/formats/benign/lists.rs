@@ -77,7 +77,6 @@ impl ListedValueKind {
 }
 
 impl IndexedLists {
-    /// Indexes lists.
     pub fn new(lists: WarningLists) -> Self {
         let mut index = GuardIndex::default();
         let mut digest = Sha256::new();
@@ -92,7 +91,6 @@ impl IndexedLists {
         Self { lists, index: index.sort_and_prune_networks(), unindexed, digest: digest.finalize().into() }
     }
 
-    /// The lists.
     pub fn lists(&self) -> &WarningLists {
         &self.lists
     }

@@ -134,7 +134,6 @@ impl Guard {
         self.generation
     }
 
-    /// Its warning lists.
     pub fn warning_lists(&self) -> &WarningLists {
         self.lists.lists()
     }

@@ -32,7 +32,6 @@ pub struct StixObjects {
     pub losses: Vec<Loss>,
 }
 
-/// One STIX object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StixObject {
     /// Its `id`.

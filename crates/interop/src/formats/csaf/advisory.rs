@@ -12,13 +12,11 @@ use crate::values::json::Value;
 /// The metadata of an advisory, from its `document` member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advisory {
-    /// The version of the standard.
     pub standard: CsafVersion,
     /// `publisher.namespace`.
     pub namespace: String,
     /// `tracking.id`.
     pub id: String,
-    /// Its title.
     pub title: String,
     /// `tracking.initial_release_date`.
     pub published: Timestamp,

@@ -10,7 +10,6 @@ pub enum StatedLabel {
     Absent,
     /// No tag, but free text names a TLP level. This does not permit sharing, and no weaker label may be added.
     InText(Tlp),
-    /// A TLP tag.
     Tag(Tlp),
     /// An unreadable label, which holds the object for review.
     Unreadable,

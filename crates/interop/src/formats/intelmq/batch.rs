@@ -29,7 +29,6 @@ const KEYS: [&str; 10] =
 /// The metadata of a batch of events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// The object UUID.
     pub uuid: ObjectUuid,
     /// Its version, in POSIX seconds.
     pub timestamp: Option<u64>,

@@ -64,7 +64,6 @@ impl Schema for IntelMqSchema {
     }
 }
 
-/// The key of a field within its event.
 pub(super) fn field_key_within_event(field: &Attribute) -> Option<&str> {
     match field.path.as_slice() {
         [PathStep::Key(list), _, PathStep::Key(key), ..] if list == EVENTS => Some(key),

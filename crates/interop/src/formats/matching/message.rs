@@ -26,7 +26,6 @@ pub type EncodedGroupElement = [u8; 32];
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MatchMessage {
-    /// Its UUID.
     pub id: ObjectUuid,
     /// When it was written, by its sender's clock.
     pub at: UnixSeconds,
@@ -53,16 +52,13 @@ pub enum MatchBody {
     },
     /// A query's elements, evaluated with an offer's key.
     Answer {
-        /// The query.
         query: ObjectUuid,
-        /// The offer.
         offer: ObjectUuid,
         /// The evaluated elements, in query order.
         elements: Vec<EncodedGroupElement>,
     },
     /// Why a query gets no answer.
     Refusal {
-        /// The query.
         query: ObjectUuid,
         /// The reason for refusing.
         cause: MatchRejectionReason,

@@ -62,7 +62,6 @@ pub(crate) use wrapper::FOREIGN_JSON;
 /// Media type of MISP events.
 pub const MISP_MEDIA_TYPE: &str = "application/vnd.misp.event+json";
 
-/// The MISP format.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MispFormat;
 

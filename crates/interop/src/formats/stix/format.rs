@@ -28,7 +28,6 @@ use crate::values::json::{self, Value};
 /// Media type of STIX documents of both versions.
 pub const STIX_MEDIA_TYPE: &str = "application/stix+json";
 
-/// The STIX format.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StixFormat;
 

@@ -106,7 +106,6 @@ pub(super) struct ObjectMentions<'a> {
 
 /// What is known about an object apart from its own text.
 struct ObjectContext<'c> {
-    /// The labels of the bundle that it is in.
     bundle_labels: &'c StatedHandling,
     has_publisher_label: bool,
     is_foreign: bool,

@@ -86,7 +86,6 @@ pub enum InvalidStixObject {
     /// The value is not a JSON object.
     #[error("not a JSON object")]
     NotAnObject,
-    /// A required property is missing.
     #[error("required property `{0}` is missing")]
     Missing(&'static str),
     /// None of several alternative properties is present.
@@ -112,7 +111,6 @@ pub enum InvalidStixObject {
     /// `modified` is earlier than `created`.
     #[error("`modified` is earlier than `created`")]
     ModifiedBeforeCreated,
-    /// A syntax error in its pattern.
     #[error("invalid `pattern`: syntax error at character {0}")]
     Pattern(usize),
     /// A pattern beyond a limit.

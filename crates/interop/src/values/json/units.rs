@@ -31,7 +31,6 @@ pub enum Step<'a> {
 /// Describes a unit that starts at a JSON value.
 #[derive(Clone, Debug)]
 pub struct UnitSpec {
-    /// The kind of unit.
     pub kind: UnitKind,
     /// The format's name for the unit's type. It must not contain a value.
     pub type_name: String,
@@ -39,18 +38,15 @@ pub struct UnitSpec {
     pub uuid: Option<ObjectUuid>,
     /// The unit's own marking, which is merged with its parent's.
     pub marking: Marking,
-    /// Units derived from this one.
     pub derived: Vec<DerivedUnit>,
 }
 
 /// A unit computed from the document, such as a value in a pattern. It is indexed and subject to policy, but never rebuilt.
 #[derive(Clone, Debug)]
 pub struct DerivedUnit {
-    /// The kind of unit.
     pub kind: UnitKind,
     /// The format's name for the unit's type.
     pub type_name: String,
-    /// The unit's UUID.
     pub uuid: Option<ObjectUuid>,
     /// The unit's own marking, which is merged with that of the unit it is derived from.
     pub marking: Marking,

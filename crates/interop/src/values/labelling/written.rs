@@ -9,7 +9,6 @@ use crate::values::error::Loss;
 /// A marking as labels of a target format, and what that format cannot express.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrittenLabels<T> {
-    /// The labels.
     pub labels: T,
     /// The parts of the marking that were lost.
     pub losses: Vec<Loss>,
@@ -18,7 +17,6 @@ pub struct WrittenLabels<T> {
 /// A part of a marking beyond TLP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MarkingPart {
-    /// PAP.
     Pap,
     /// Restriction to a single sharing group.
     Group,
@@ -41,7 +39,6 @@ pub enum MarkingPart {
 }
 
 impl MarkingPart {
-    /// All parts.
     pub const ALL: [Self; 10] = [
         Self::Pap,
         Self::Group,

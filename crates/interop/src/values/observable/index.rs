@@ -18,13 +18,9 @@ pub enum IndexKind {
     Value = 0,
     /// A domain or host name.
     Domain = 1,
-    /// An IPv4 address.
     Ipv4Address = 2,
-    /// An IPv4 network.
     Ipv4Network = 3,
-    /// An IPv6 address.
     Ipv6Address = 4,
-    /// An IPv6 network.
     Ipv6Network = 5,
 }
 
@@ -161,7 +157,6 @@ pub(super) fn build_subnet_key_prefixes(network: &IpNet) -> Vec<IndexKey> {
     network.subnets(split).into_iter().flatten().flat_map(keys).collect()
 }
 
-/// The key prefix of a domain's subdomains.
 pub(super) fn subdomain_key_prefix(domain: &DomainName) -> IndexKey {
     let labels = domain.as_str().split('.').count().min(3);
     IndexKey::new(IndexKind::Domain, (2..=labels).map(|count| encode_last_labels(domain, count)), &DOMAIN_WIDTHS)

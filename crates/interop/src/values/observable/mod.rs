@@ -70,7 +70,6 @@ pub enum Observable {
     Service(Host, u16),
     /// A domain or host name.
     Domain(DomainName),
-    /// A URL.
     Url(WebAddress),
     /// A digest of a file or certificate.
     Digest(Digest),
@@ -80,9 +79,7 @@ pub enum Observable {
     Mailbox(Mailbox),
     /// A file name, with or without its directory.
     FileName(String),
-    /// An autonomous system.
     AutonomousSystem(u32),
-    /// A vulnerability.
     Vulnerability(CveId),
     /// Anything else.
     Text(String),
@@ -134,7 +131,6 @@ impl Observable {
         }
     }
 
-    /// A file name.
     pub fn file_name(text: &str) -> Self {
         Self::FileName(refang::strip_invisible_and_trim(text).to_lowercase())
     }

@@ -48,7 +48,6 @@ impl DomainName {
         is_name.then(|| Self(name.to_owned()))
     }
 
-    /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -82,9 +81,7 @@ impl Display for DomainName {
 /// A network host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Host {
-    /// An IP address.
     Address(IpAddr),
-    /// A domain name.
     Domain(DomainName),
 }
 

@@ -27,9 +27,7 @@ enum SearchTarget {
 /// A range of index keys to search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRange {
-    /// Exactly this key.
     Exactly(String),
-    /// All keys with this prefix.
     Prefix(String),
 }
 

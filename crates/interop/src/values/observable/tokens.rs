@@ -27,7 +27,6 @@ const EXTENSIONS: [&str; 3] = ["md", "mov", "zip"];
 pub struct Token {
     /// The text in lower case and NFKC. White space and underscores become one space.
     pub text: String,
-    /// The kind of token.
     pub kind: TokenKind,
     /// The byte range in the source. Tokens decoded from one word share its range.
     pub range: Range<usize>,

@@ -5,13 +5,10 @@ use std::borrow::Cow;
 /// A searchable text of a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Passage<'u> {
-    /// The kind of passage.
     pub place: PassageKind,
-    /// The text.
     pub text: Cow<'u, str>,
 }
 
-/// The kind of a passage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PassageKind {
     /// The title of the object.

@@ -62,7 +62,6 @@ pub fn join_abridged<T: ToString>(names: impl IntoIterator<Item = T>, limit: usi
     }
 }
 
-/// A line for each warning.
 pub fn format_warning_lines(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", escape_untrusted(warning))).collect()
 }

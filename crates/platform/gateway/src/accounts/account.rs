@@ -117,7 +117,6 @@ pub struct Organisation {
     /// Its UUID, supplied by the operator or generated.
     #[n(0)]
     pub uuid: ObjectUuid,
-    /// Its name.
     #[n(1)]
     pub name: String,
     /// Its sector under NIS2.
@@ -139,7 +138,6 @@ impl Organisation {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct AccountKey {
-    /// Its digest.
     #[n(0)]
     pub digest: KeyDigest,
     /// When it was created.
@@ -321,7 +319,6 @@ impl Account {
         self.kind == ClientKind::Constituent
     }
 
-    /// Whether the account is enabled.
     pub fn is_enabled(&self) -> bool {
         self.disabled.is_none()
     }

@@ -16,9 +16,7 @@ use super::{Account, AccountAdmin, AccountError, AccountIndex};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AssetChange {
-    /// Add the given assets.
     Add,
-    /// Remove the given assets.
     Remove,
     /// Replace all assets with the given ones.
     Replace,

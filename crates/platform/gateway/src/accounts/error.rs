@@ -22,7 +22,6 @@ pub enum AccountError {
     /// No such account, or none that the caller manages.
     #[error("no such account")]
     NotFound,
-    /// The hub is not a member of this sharing group.
     #[error("this hub is not a member of the sharing group `{0}`")]
     UnknownGroup(String),
     /// The request would give a constituent permission to publish.

@@ -40,9 +40,7 @@ pub enum AccountRequest {
     Add {
         /// Name of the person or system.
         name: String,
-        /// Its kind.
         kind: AccountKind,
-        /// Its organisation.
         organisation: AccountOrganisation,
         /// May read TLP:RED.
         cleared: bool,
@@ -132,7 +130,6 @@ pub enum AccountRequest {
         #[serde(default)]
         clear: bool,
     },
-    /// Disable an account.
     Disable {
         /// Name or hexadecimal id.
         account: String,

@@ -133,7 +133,6 @@ impl ClientCopy<'_> {
         self.rows.load_notices_after(time, limit)
     }
 
-    /// The notice of an id.
     pub fn find_notice(&self, id: &str) -> Result<Option<Notice>, StoreError> {
         let Some(head) = self.rows.load_head()? else { return Ok(None) };
         self.rows.find_notice(&head.digest_id(id))

@@ -19,7 +19,6 @@ impl<K: Eq + Hash> KeyedSemaphore<K> {
         Self { permits_each, semaphores: Mutex::default() }
     }
 
-    /// The semaphore of a key.
     pub fn get_or_create(&self, key: K) -> Arc<Semaphore> {
         let mut semaphores = self.semaphores.lock();
         semaphores.entry(key).or_insert_with(|| Arc::new(Semaphore::new(self.permits_each))).clone()

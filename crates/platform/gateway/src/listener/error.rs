@@ -12,7 +12,6 @@ pub enum ListenerError {
     /// The address is in use or not local.
     #[error("cannot listen on {address}")]
     Address {
-        /// The address.
         address: SocketAddr,
         /// The cause.
         source: std::io::Error,

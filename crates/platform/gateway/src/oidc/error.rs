@@ -16,7 +16,6 @@ pub enum OidcError {
     /// `keys_url` is invalid.
     #[error("invalid `keys_url` `{0}`: expected a URL like https://login.example/keys")]
     Address(String),
-    /// The file cannot be read.
     #[error("cannot read `{}`", path.display())]
     File {
         /// The file.
@@ -27,7 +26,6 @@ pub enum OidcError {
     /// The key set has no usable key.
     #[error("the identity provider's key set contains no supported signing key")]
     NoKeys,
-    /// The provider responds with an error.
     #[error("the identity provider responds to `keys_url` with {0}")]
     Status(StatusCode),
     /// The provider does not answer.

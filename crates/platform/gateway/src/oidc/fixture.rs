@@ -93,7 +93,6 @@ pub fn assistant_tokens() -> (TokenVerifier, [String; 2], tempfile::TempDir) {
 pub struct SigningKey(Provider);
 
 impl SigningKey {
-    /// A new key.
     pub fn generate() -> Self {
         Self(Provider::new(Algorithm::ES256))
     }

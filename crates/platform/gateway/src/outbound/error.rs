@@ -23,7 +23,6 @@ pub enum OutboundError {
     /// The proxy's URL is invalid.
     #[error("invalid proxy URL `{0}`: expected one like http://proxy.example:3128")]
     Proxy(String),
-    /// The host is invalid.
     #[error("invalid host `{0}`: expected a name or an IP address")]
     Host(String),
     /// A proxy is configured for a protocol other than HTTP.
@@ -42,7 +41,6 @@ pub enum OutboundError {
     Authority(PathBuf),
     /// There is no trust anchor.
     NoAuthorities,
-    /// TLS cannot be set up.
     #[error("TLS cannot be set up for outbound calls")]
     Tls(#[from] rustls::Error),
     /// The server's certificate is not accepted.

@@ -87,7 +87,6 @@ impl TestServer {
         self.task = listen(TcpListener::bind(self.address).unwrap(), &self.tls, &self.routes);
     }
 
-    /// Its URL.
     pub fn url(&self) -> String {
         format!("https://{}", self.address)
     }

@@ -81,9 +81,7 @@ pub struct OutboundClient {
 /// A complete response.
 #[derive(Clone, Debug)]
 pub struct OutboundResponse {
-    /// Its status.
     pub status: StatusCode,
-    /// Its headers.
     pub headers: HeaderMap,
     /// Its body, decompressed.
     pub body: Vec<u8>,

@@ -40,7 +40,6 @@ struct ColumnSegment<'a> {
 type ChartTableCell = (u64, Option<String>);
 
 impl ColumnChart {
-    /// A chart with one column for each label.
     pub fn new(title: impl Into<String>, labels: impl IntoIterator<Item = String>) -> Self {
         Self { title: title.into(), labels: labels.into_iter().collect(), links: Vec::new(), series: Vec::new() }
     }
@@ -166,7 +165,6 @@ impl BarChartTable {
         self.rows.push(Bar { label: label.into(), value, before, link: None });
     }
 
-    /// Adds a row with a link.
     pub fn add_linked_row(&mut self, label: impl Into<String>, value: u64, before: Option<u64>, link: String) {
         self.rows.push(Bar { label: label.into(), value, before, link: Some(link) });
     }

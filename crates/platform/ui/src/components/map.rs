@@ -100,7 +100,6 @@ impl EuropeMap {
         self.links.insert(code.to_owned(), link);
     }
 
-    /// Adds a legend entry.
     pub fn add_legend_entry(&mut self, shade: CountryShade, meaning: impl Into<String>) {
         self.legend.push((to_css_class(shade), meaning.into()));
     }

@@ -67,7 +67,6 @@ impl PageTabs {
         Self { base: base.into(), current, tabs: vec![(Tab::Overview, None)], token: None }
     }
 
-    /// Adds a tab.
     pub fn add(&mut self, tab: Tab, count: Option<usize>) {
         self.tabs.push((tab, count));
     }

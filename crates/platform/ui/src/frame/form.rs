@@ -138,7 +138,6 @@ impl FormFields {
         self.errors.iter().find(|(known, _)| known == name).map(|(_, reason)| reason.as_str())
     }
 
-    /// All errors, each with its field.
     pub fn errors(&self) -> &[(String, String)] {
         &self.errors
     }

@@ -23,7 +23,6 @@ const QUERY: u8 = b'q';
 pub enum Pivot {
     /// A value in any spelling, defanged or not.
     Value(String),
-    /// A tag.
     Tag(String),
     /// A topic, as `KIND:NAME`.
     Topic(String),
@@ -37,7 +36,6 @@ pub struct PivotLinkCodec {
     key: Option<Arc<LessSafeKey>>,
     /// What binds a private link to its session.
     session: String,
-    /// Whether new links are private.
     pub(super) is_private: bool,
 }
 

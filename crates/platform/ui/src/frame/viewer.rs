@@ -21,7 +21,6 @@ use super::site::ConsoleSite;
 pub struct Viewer {
     /// The account, as it is now.
     pub account: Arc<Account>,
-    /// Its role.
     pub role: Role,
     /// How it signed in.
     pub sign_in: SignIn,

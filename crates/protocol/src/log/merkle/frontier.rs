@@ -41,7 +41,6 @@ impl Frontier {
         &self.hashes
     }
 
-    /// Appends one leaf hash.
     pub fn append(&mut self, leaf: NodeHash) {
         let mut hash = leaf;
         for _ in 0..self.size.trailing_ones() {

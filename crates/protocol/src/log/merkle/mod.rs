@@ -68,7 +68,6 @@ pub enum MerkleError {
         /// End of the subtree, exclusive.
         end: u64,
     },
-    /// Not a subtree, or not one of a tree of this size.
     #[error("[{start}, {end}) is not a subtree of a tree of {size} leaves")]
     NoSubtree {
         /// First leaf.

@@ -241,7 +241,6 @@ impl MemoryTree {
         Self::default()
     }
 
-    /// Appends one leaf hash.
     pub fn append(&mut self, leaf: NodeHash) {
         self.frontier.append(leaf);
         let mut hash = leaf;

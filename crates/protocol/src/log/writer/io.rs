@@ -103,7 +103,6 @@ pub enum LogWriterOutput {
     Fence {
         /// Expected value.
         old: Option<FenceValue>,
-        /// New value.
         new: FenceValue,
     },
     /// Sign with both keys over the same bytes.
@@ -119,7 +118,6 @@ pub enum LogWriterOutput {
     Answer {
         /// Identifies the request.
         ticket: AppendTicket,
-        /// The outcome.
         answer: AppendOutcome,
     },
     /// Announce a new checkpoint to the peers.
@@ -163,15 +161,12 @@ pub enum LogWriterOutput {
 /// A batch of appends that is persisted and signed together.
 #[derive(Clone, Debug)]
 pub struct Flush {
-    /// Index of the first leaf.
     pub first: LeafIndex,
     /// Appends in order; their leaves follow each other.
     pub tickets: Vec<AppendTicket>,
     /// The head after the flush.
     pub head: Head,
-    /// The frontier before the flush.
     pub before: Frontier,
-    /// The frontier after the flush.
     pub after: Frontier,
 }
 

@@ -27,7 +27,6 @@ pub struct FenceValue {
     /// Log generation.
     #[n(0)]
     pub generation: u32,
-    /// The head.
     #[n(1)]
     pub head: Head,
     /// Random per start of the node.
@@ -113,7 +112,6 @@ pub struct WriterResumeState {
 /// A head that was persisted and has to be signed exactly as it is.
 #[derive(Clone, Debug)]
 pub struct UnsignedHead {
-    /// The head.
     pub head: Head,
     /// Frontier before its first leaf.
     pub before: Frontier,

@@ -135,7 +135,6 @@ impl RosterChain {
         Ok(chain)
     }
 
-    /// The summary of an archived roster.
     pub fn find_archived(&self, digest: &RosterDigest) -> Option<&Arc<RosterSummary>> {
         self.archived.summaries.iter().find(|summary| summary.digest == *digest)
     }

@@ -33,7 +33,6 @@ impl ArchivedVersions {
         in_force.map(|milestone| &milestone.roster).rfind(|roster| roster.version() < version)
     }
 
-    /// The summaries of the rosters that have to be milestones.
     pub(super) fn list_needed_milestones(&self) -> Vec<Arc<RosterSummary>> {
         let mut needed = BTreeSet::new();
         let mut last_in_force = None;

@@ -115,7 +115,6 @@ pub enum IdentifierRole {
     /// An uninvolved or incidental third party.
     #[n(2)]
     Bystander,
-    /// A victim.
     #[n(3)]
     Victim,
 }

@@ -15,7 +15,6 @@ use crate::object::tree_leaf::{LeafContent, LeafHasher, hash_parent};
 /// Hashes the disclosed leaves of a redacted copy, checking that indices ascend and stay within their unit's range.
 pub(in crate::object) struct DisclosedLeafHasher {
     hasher: LeafHasher,
-    /// Leaves of the tree.
     tree_leaves: u64,
     /// The first leaf that the next unit may have.
     next_leaf: u64,

@@ -15,7 +15,6 @@ pub enum ViewError {
     /// Not canonical, or of another shape.
     #[error("view payload cannot be read")]
     Codec(#[from] CodecError),
-    /// Nothing is disclosed.
     #[error("view discloses nothing")]
     Empty,
     /// More attributes than the limit.

@@ -73,7 +73,6 @@ pub(in crate::object) fn narrow_read_error<T>(read: Result<T, ReadError>) -> Res
 pub(in crate::object) struct ParsedView {
     markings: Vec<Marking>,
     pub(in crate::object) units: Units,
-    /// One for each unit.
     shapes: Vec<UnitShape>,
     pub(in crate::object) proof: ProofPart,
 }

@@ -48,7 +48,6 @@ pub enum SyncEngineInput {
         from: HubId,
         /// Its gossip id.
         id: MessageId,
-        /// Its bytes.
         bytes: Vec<u8>,
     },
     /// An announcement that the caller has already verified on behalf of several engines.
@@ -78,9 +77,7 @@ pub enum SyncEngineInput {
     Path {
         /// The peer.
         from: HubId,
-        /// The log.
         log: LogId,
-        /// The leaf.
         index: LeafIndex,
         /// The inclusion proof, or `None` if the peer does not have that history.
         path: Option<LeafPath>,
@@ -89,7 +86,6 @@ pub enum SyncEngineInput {
     Package {
         /// The peer.
         from: HubId,
-        /// The log.
         log: LogId,
         /// An encoded [`crate::log::package::Package`].
         bytes: Vec<u8>,
@@ -98,7 +94,6 @@ pub enum SyncEngineInput {
     FetchEnded {
         /// The peer.
         from: HubId,
-        /// The log.
         log: LogId,
     },
     /// A timer tick. Send one at least every few seconds.
@@ -111,7 +106,6 @@ pub enum SyncEngineInput {
 pub struct AnnouncementCheck {
     /// The log id in the message.
     pub log: LogId,
-    /// The verified announcement, or the error.
     pub result: Result<VerifiedAnnouncement, AnnouncementError>,
 }
 
@@ -120,27 +114,22 @@ pub struct AnnouncementCheck {
 pub enum SyncEngineOutput {
     /// Tell gossip what to do with a message.
     Report {
-        /// The message.
         id: MessageId,
         /// The neighbour that it came through.
         from: HubId,
-        /// The verdict.
         verdict: GossipVerdict,
     },
     /// Compare heads with a peer (`sync::comparison`).
     AskHeads(HubId),
     /// Request signed checkpoints from a peer.
     AskNotes {
-        /// The peer.
         peer: HubId,
         /// The checkpoints to request, at most `NOTES_PER_REQUEST_MAX`.
         wanted: Vec<WantedNote>,
     },
     /// Request a range of log entries from a peer, with proofs that they belong to the tree of size `head`.
     Fetch {
-        /// The peer.
         peer: HubId,
-        /// The log.
         log: LogId,
         /// First index.
         from: LeafIndex,
@@ -155,27 +144,21 @@ pub enum SyncEngineOutput {
     OwnHead {
         /// The peer.
         from: HubId,
-        /// The log.
         log: LogId,
         /// The head, both signatures verified.
         head: Box<SignedCheckpoint>,
     },
     /// A peer broke the protocol.
     Misbehaviour {
-        /// The peer.
         peer: HubId,
         /// The kind of violation, for logging and peer scoring.
         what: ProtocolViolation,
     },
     /// Request a leaf's inclusion proof in the tree with this size and root.
     AskPath {
-        /// The peer.
         peer: HubId,
-        /// The log.
         log: LogId,
-        /// The leaf.
         index: LeafIndex,
-        /// Size of the tree.
         size: TreeSize,
         /// The tree's root, which identifies the history.
         root: NodeHash,
@@ -218,11 +201,9 @@ pub enum ProtocolViolation {
 /// A verified extension of a mirror.
 #[derive(Clone, Debug)]
 pub struct MirrorCommit {
-    /// The log.
     pub log: LogId,
     /// Index of the first entry; the mirror's size before.
     pub first: LeafIndex,
-    /// The entries.
     pub entries: Vec<CheckedEntry>,
     /// The mirror's frontier after them.
     pub frontier: Frontier,

@@ -168,7 +168,6 @@ impl SyncEngine {
         step.out
     }
 
-    /// Size of the mirror of a log.
     pub fn mirror_size(&self, log: &LogId) -> TreeSize {
         self.mirrors.get(log).map_or(TreeSize(0), |mirror| mirror.frontier.size())
     }

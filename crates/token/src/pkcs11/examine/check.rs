@@ -39,7 +39,6 @@ impl TokenCheck {
         Self { check, verdict: TokenCheckStatus::Warn, finding: finding.into(), remedy: Some(remedy) }
     }
 
-    /// A check that failed.
     pub fn fail(check: &'static str, finding: impl Into<String>, remedy: &'static str) -> Self {
         Self { check, verdict: TokenCheckStatus::Fail, finding: finding.into(), remedy: Some(remedy) }
     }

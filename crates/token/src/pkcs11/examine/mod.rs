@@ -44,7 +44,6 @@ impl TokenDiagnostics {
         Ok(Self { module: loaded, config, profile: quirks })
     }
 
-    /// The token.
     pub fn token(&self) -> &TokenSelector {
         &self.config.token
     }

@@ -41,7 +41,6 @@ impl IndicatorFilter {
         self.needle.is_empty()
     }
 
-    /// Whether it accepts an indicator.
     pub fn accepts(&self, indicator: &Indicator) -> bool {
         let texts = [&indicator.value, &indicator.type_name].into_iter().chain(&indicator.comment);
         self.is_empty() || texts.map(String::as_str).any(|text| self.accepts_text(text))

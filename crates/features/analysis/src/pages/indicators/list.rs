@@ -31,7 +31,6 @@ const CSV_HEADER: &str = "value,type,detect,why_not,tlp,pap,exercise,comment,obj
 /// An indicator, with the object that has it.
 #[derive(Clone)]
 pub struct ListedIndicator {
-    /// The indicator.
     pub indicator: Indicator,
     /// Whether it is an attribute. Nothing else takes sightings.
     pub takes_sightings: bool,
@@ -80,7 +79,6 @@ impl ListedIndicator {
             })
     }
 
-    /// The UUID of its object.
     pub fn object(&self) -> ObjectUuid {
         self.source.0.object.uuid
     }

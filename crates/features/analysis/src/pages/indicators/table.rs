@@ -37,7 +37,6 @@ pub struct IndicatorTable {
     pub text_tlp: Option<Tlp>,
 }
 
-/// A row of the table.
 #[derive(Default)]
 pub struct IndicatorTableRow {
     /// The UUID of its unit, in the table of one object.

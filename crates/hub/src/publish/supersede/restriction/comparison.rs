@@ -101,7 +101,6 @@ fn collect_content_keys(schema: &dyn Schema, unit: &Unit, depth: Depth) -> Vec<C
     keys
 }
 
-/// Adds a key for each text in a unit.
 fn add_text_keys(schema: &dyn Schema, unit: &Unit, keys: &mut Vec<ContentKey>) {
     for fingerprint in fingerprint::in_unit(schema, unit) {
         if let Fingerprint::Text(digest) = fingerprint {

@@ -11,7 +11,6 @@ use crate::file_intake::list::{cell, hint, range};
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
 
-/// What a table was in its file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::file_intake::list) enum TableSource {
     Text,

@@ -22,12 +22,10 @@ const PREFIX: [u8; 4] = [0xa2, 0x20, 0x7a, 0x7e];
 const VERSION_BYTE: u8 = 0x4a;
 const VARIANT_BYTE: u8 = 0xa5;
 
-/// Whether a UUID is that of an annotation event.
 pub fn is_annotation_event(uuid: &ObjectUuid) -> bool {
     matches!(uuid.0, [a, b, c, d, _, _, VERSION_BYTE, _, VARIANT_BYTE, ..] if [a, b, c, d] == PREFIX)
 }
 
-/// The UUID range of the annotation events about one event, or of all annotation events.
 pub fn annotation_events(about: Option<&ObjectUuid>) -> RangeInclusive<ObjectUuid> {
     let bound = |fill: u8| {
         compose_annotation_event_uuid(about.map_or([fill; 5], |event| derive_five_byte_digest(&[&event.0])), [fill; 5])
@@ -35,7 +33,6 @@ pub fn annotation_events(about: Option<&ObjectUuid>) -> RangeInclusive<ObjectUui
     bound(0)..=bound(u8::MAX)
 }
 
-/// The UUID of the annotation event of one organisation at one hub.
 pub fn annotation_event_uuid(about: &ObjectUuid, hub: &ObjectUuid, organisation: &ObjectUuid) -> ObjectUuid {
     compose_annotation_event_uuid(
         derive_five_byte_digest(&[&about.0]),

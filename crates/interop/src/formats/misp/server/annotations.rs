@@ -25,7 +25,6 @@ pub use incoming::{AnnotationError, Annotator, NewAnnotation};
 /// An element that can be annotated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnnotationTarget {
-    /// The kind of element.
     pub kind: ElementKind,
     /// The element's UUID.
     pub uuid: ObjectUuid,
@@ -145,7 +144,6 @@ fn set_overrides_and_defaults(fields: &mut Fields, overrides: Value, defaults: V
 }
 
 impl ServedEvent {
-    /// The annotation target for one of this event's elements.
     pub fn target(&self, element: &Element<'_>) -> AnnotationTarget {
         let (kind, uuid) = element.path.last().copied().unwrap_or((ElementKind::Event, self.uuid));
         let event = annotated_event_uuid(&self.uuid, &self.fields).unwrap_or(self.uuid);

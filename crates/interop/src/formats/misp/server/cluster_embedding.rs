@@ -139,7 +139,6 @@ fn read_custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> 
     members(galaxy, CLUSTER).filter_map(|cluster| CustomCluster::from_fields(galaxy, cluster.clone()))
 }
 
-/// Visits the event and each of its attributes.
 fn visit_event_and_attributes(
     document: &[u8],
     visit: &mut dyn FnMut((ElementKind, ObjectUuid), &Value<'_>),

@@ -48,7 +48,6 @@ const RELATION_FIELDS: [&str; 5] =
 /// A user-defined galaxy cluster, as opposed to the defaults that ship with MISP.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CustomCluster {
-    /// The cluster's UUID.
     pub uuid: ObjectUuid,
     /// Rises with each change.
     pub version: u64,

@@ -21,9 +21,7 @@ use crate::values::json::{Kind, Value, parse_large};
 pub struct Contribution {
     /// The event's UUID.
     pub uuid: ObjectUuid,
-    /// Its version.
     pub version: ObjectVersion,
-    /// Its title.
     pub title: String,
     /// Whether the client marked the event as published.
     pub is_published: bool,

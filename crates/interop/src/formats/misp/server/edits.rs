@@ -108,7 +108,6 @@ fn read_element_uuids(change: &[u8], list: ElementKind) -> Result<Vec<ObjectUuid
     elements.unwrap_or_default().iter().map(|element| uuid_of(element).ok_or(ParseError::NoUuid("element"))).collect()
 }
 
-/// An edit to an element.
 #[derive(Clone, Copy, Debug)]
 pub enum ElementEdit<'e> {
     /// Sets the fields given in this JSON object.
@@ -119,7 +118,6 @@ pub enum ElementEdit<'e> {
     Tag {
         /// Name of the tag.
         name: &'e str,
-        /// Whether it is local.
         is_local: bool,
     },
     /// Removes a tag.
@@ -135,7 +133,6 @@ impl ServedEvent {
 }
 
 impl Element<'_> {
-    /// The kind of element.
     pub fn kind(&self) -> ElementKind {
         self.path.last().map_or(ElementKind::Event, |(kind, _)| *kind)
     }
@@ -145,7 +142,6 @@ impl Element<'_> {
         [ElementList::Attributes, ElementList::Objects].into_iter().find(|list| list.kind() == self.kind())
     }
 
-    /// Its UUID.
     pub fn uuid(&self) -> Option<ObjectUuid> {
         uuid_of_fields(self.fields)
     }
@@ -155,7 +151,6 @@ impl Element<'_> {
         self.kind().identify_element(self.fields)
     }
 
-    /// Whether it has a tag.
     pub fn has_tag(&self, name: &str) -> bool {
         tag_names(self.fields).any(|tag| tag == name)
     }

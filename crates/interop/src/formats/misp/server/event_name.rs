@@ -7,7 +7,6 @@ use super::number_of;
 /// The identifier of an event or element in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventName {
-    /// By UUID.
     Uuid(ObjectUuid),
     /// By numeric ID on this server.
     Number(u64),

@@ -28,7 +28,6 @@ pub struct PackedEntry {
 }
 
 impl PackedEntry {
-    /// The entry that was packed.
     pub fn unpack(&self) -> Option<IndexEntry> {
         Some(IndexEntry {
             event: serde_json::from_slice(&self.event).ok()?,

@@ -68,9 +68,7 @@ impl MergeContext {
 /// The result of merging an update into an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergedEvent {
-    /// Its version.
     pub version: ObjectVersion,
-    /// Its title.
     pub title: String,
     /// Whether the sender marked the event as published.
     pub is_published: bool,

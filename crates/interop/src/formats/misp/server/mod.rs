@@ -110,9 +110,7 @@ pub use tree::{Element, ElementKind};
 /// An organisation as MISP shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Organisation {
-    /// The organisation's UUID.
     pub uuid: ObjectUuid,
-    /// Its name.
     pub name: String,
 }
 
@@ -147,7 +145,6 @@ impl ServedEvent {
         Ok(event)
     }
 
-    /// The event's UUID.
     pub fn uuid(&self) -> &ObjectUuid {
         &self.uuid
     }
@@ -168,7 +165,6 @@ impl ServedEvent {
         Value::Object([("Event".to_owned(), Value::Object(self.fields))].into_iter().collect())
     }
 
-    /// The event's objects.
     pub fn objects(&self) -> impl Iterator<Item = &Fields> {
         members(&self.fields, "Object")
     }

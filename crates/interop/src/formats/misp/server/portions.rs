@@ -60,7 +60,6 @@ impl EventPortions {
         Self { numbering, ..self }
     }
 
-    /// The event's UUID.
     pub fn uuid(&self) -> &ObjectUuid {
         &self.view.share().uuid
     }

@@ -32,10 +32,8 @@ pub struct SightingReport {
     pub source: String,
 }
 
-/// The subject of a sighting report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SightingReportSubject {
-    /// One attribute.
     Attribute(EventName),
     /// Every attribute with one of these values.
     Values(Vec<String>),
@@ -192,7 +190,6 @@ impl<'de> Deserialize<'de> for StringOrNumber {
 /// A sighting as served to one caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServedSighting {
-    /// The sighting.
     pub sighting: Sighting,
     /// The source of the sighting; empty if the caller may not see it.
     pub source: String,

@@ -19,7 +19,6 @@ const LISTS: [ElementList; 2] = [ElementList::Attributes, ElementList::Objects];
 pub struct SplitEvent<'a> {
     /// The document with empty lists of attributes and objects.
     pub outline: Vec<u8>,
-    /// The event's title.
     pub title: String,
     /// The attributes and objects, in document order.
     pub members: Vec<EventMember<'a>>,

@@ -96,7 +96,6 @@ impl CsvColumns {
         format!("{}\n", self.0.join(","))
     }
 
-    /// The CSV row for an attribute.
     pub fn row(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
         let cells: Vec<String> =
             self.0.iter().map(|column| quote(&format_cell(column, event, object, attribute))).collect();

@@ -8,7 +8,6 @@ use super::number_of_name;
 
 const TAGS_MAX: usize = 20_000;
 
-/// A taxonomy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Taxonomy {
     namespace: String,
@@ -159,7 +158,6 @@ fn build_tag(namespace: &str, predicate: &TaxonomyTerm, value: Option<&TaxonomyT
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TaxonomyError {
-    /// Not in MISP's form.
     #[error("not a taxonomy in the form of MISP's `machinetag.json`")]
     Form(#[from] serde_json::Error),
     /// Too many tags.

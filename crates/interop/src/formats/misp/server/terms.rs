@@ -225,16 +225,13 @@ fn matches_wildcard_pattern(pieces: &[String], value: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CriteriaError {
-    /// Too many terms.
     #[error("too many search terms: split the search")]
     TooMany,
     /// An operator other than AND, OR or NOT.
     #[error("invalid search terms: expected values combined with AND, OR and NOT")]
     Operator,
-    /// An invalid time.
     #[error("invalid time in `{0}`: expected POSIX seconds, a date such as 2026-12-24, or a span such as 7d")]
     Time(String),
-    /// An invalid number.
     #[error("invalid `{0}`: expected a number")]
     Number(&'static str),
     /// A tag search without a tag name.

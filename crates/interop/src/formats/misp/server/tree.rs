@@ -12,7 +12,6 @@ use super::{EventName, Fields, ServedEvent, is_true, members, members_mut, numbe
 pub struct Element<'e> {
     /// The element's fields as served.
     pub fields: &'e Fields,
-    /// The fields of its parent.
     pub(super) parent: Option<&'e Fields>,
     /// The kind and identity of each element on the path from the event to this one.
     pub(super) path: Vec<(ElementKind, ObjectUuid)>,

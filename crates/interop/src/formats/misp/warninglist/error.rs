@@ -16,7 +16,6 @@ pub enum WarningListError {
     /// The file has another format.
     #[error("it is not a warning list in MISP's format")]
     Format(#[from] serde_json::Error),
-    /// The list has no name.
     #[error("it has no name")]
     Nameless,
     /// The substring entries exceed the matcher's capacity.

@@ -153,12 +153,9 @@ impl WarningList {
 #[derive(Clone, Debug, Default)]
 pub struct WarningLists(Vec<Arc<WarningList>>);
 
-/// A match in a warning list.
 #[derive(Clone, Debug)]
 pub struct WarningListMatch<'a> {
-    /// The list.
     pub list: &'a WarningList,
-    /// The entry.
     pub entry: String,
 }
 

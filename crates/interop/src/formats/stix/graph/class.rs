@@ -19,7 +19,6 @@ pub(super) fn is_marking_provisional(marking: &Marking) -> bool {
 }
 
 impl IndexedMarkingClass {
-    /// The class of a marking.
     pub fn of(marking: &Marking) -> Self {
         if is_marking_provisional(marking) {
             return Self::Open;

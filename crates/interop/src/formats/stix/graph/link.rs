@@ -71,7 +71,6 @@ impl Link {
         }
     }
 
-    /// The links to all versions of an object.
     pub fn to_versions(id: ObjectUuid) -> impl Iterator<Item = Self> {
         IndexedMarkingClass::all().map(move |class| Self { id, relation: Relation::Has(class) })
     }

@@ -133,7 +133,6 @@ impl Graph {
         self.nodes.iter().filter(|node| node.can_affect_other_documents())
     }
 
-    /// The versions of an object.
     pub fn versions(&self, id: &ObjectUuid) -> impl Iterator<Item = &Node> + use<'_> {
         self.nodes_at(self.versions.get(id))
     }

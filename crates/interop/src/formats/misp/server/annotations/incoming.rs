@@ -68,9 +68,7 @@ impl Annotator<'_> {
 /// An incoming annotation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewAnnotation {
-    /// The kind of annotation.
     pub kind: ElementKind,
-    /// The annotation's UUID.
     pub uuid: ObjectUuid,
     /// The fields to store.
     pub fields: Fields,

@@ -32,7 +32,6 @@ const FIELDS_MAX: usize = 4;
 /// Only this many leading characters of a text are compared.
 const TEXT_CHARS_MAX: usize = 256;
 
-/// The fields that results are sorted by.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResultOrder(Vec<SortField>);
 

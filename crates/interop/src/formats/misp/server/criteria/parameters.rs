@@ -80,7 +80,6 @@ pub enum RestSearchScope {
     Events,
     /// Single attributes.
     Attributes,
-    /// Objects.
     Objects,
 }
 
