@@ -84,7 +84,7 @@ pub(super) fn build_non_isolating_restriction_cases() -> Vec<RestrictionCase> {
     [
         block_list_cases(),
         build_object_restriction_cases(),
-        build_account_restriction_cases(),
+        build_key_and_account_cases(),
         build_operator_decision_cases(),
     ]
     .concat()
@@ -163,8 +163,15 @@ fn local_object_cases() -> Vec<RestrictionCase> {
     ]
 }
 
-fn build_account_restriction_cases() -> Vec<RestrictionCase> {
+fn build_key_and_account_cases() -> Vec<RestrictionCase> {
     vec![
+        RestrictionCase::new("connector csaf key --replace", Prints("--json connector csaf key", "$ID"))
+            .with_setup_capturing_id("connector csaf key", "/fingerprint"),
+        RestrictionCase::new(
+            "transfer key --replace --out new.key",
+            Prints("--json transfer key --out new.key", "$ID"),
+        )
+        .with_setup_capturing_id("transfer key --out old.key", "/fingerprint"),
         RestrictionCase::new("account disable $ID", Accepts("disabled")).with_account_id("disabled"),
         RestrictionCase::new("account remove $ID", Accepts("removed")).with_account_id("removed"),
         RestrictionCase::new("account key $ID --at-once", Accepts("rotated")).with_account_id("rotated"),
