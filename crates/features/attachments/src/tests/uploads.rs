@@ -278,6 +278,8 @@ async fn a_document_with_a_person_or_an_unread_part_is_refused() {
 
     for (bytes, cause) in [
         (&b"The mail went to anna.berger@clinic.example.\n"[..], "has a mailbox"),
+        (b"{\\rtf1 The mail went to anna.berger@clinic.example.}", "has a mailbox"),
+        (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0\0\0", "its format cannot be read"),
         (b"7z\xbc\xaf\x27\x1c\0\x04\0\0\0\0", "an archive of a kind that is not opened"),
         (b"PK\x03\x04\x14\0\0\0\x08\0\0\0\0\0", "it is damaged"),
     ] {
@@ -285,6 +287,17 @@ async fn a_document_with_a_person_or_an_unread_part_is_refused() {
         assert!(error.message.contains(cause), "{error}");
         finish(bytes, AttachmentKind::Sample).await.unwrap();
     }
+
+    let request = b"Gr\xfc\xdfe. Do not share this document.\n";
+    let mut green = new_upload(request.len());
+    (green.description.kind, green.query.label) = (AttachmentKind::Sensor, Some("green".into()));
+    let id = side.uploads().begin_or_resume(OPERATOR, green).await.unwrap().id;
+    side.uploads().append(OPERATOR, &id, 0, body(request)).await.unwrap();
+    let refusal = side.uploads().publish_or_queue_manifest(OPERATOR, &id, FinishUploadOptions::default()).await;
+    assert!(refusal.unwrap_err().message.contains("may restrict sharing"));
+
+    let classified = finish(b"NATO RESTRICTED\nReadings of the buoy\n", AttachmentKind::Sensor).await;
+    assert!(classified.unwrap_err().message.contains("classification mark"));
 
     finish(b"The loader calls 203.0.113.9 every minute.\n", AttachmentKind::Other).await.unwrap();
     finish(b"\0\x01\x02\x03\xff\0\0\x80", AttachmentKind::Other).await.unwrap();
