@@ -3,10 +3,13 @@
 use std::fmt;
 use std::str::{FromStr, from_utf8};
 
-use encoding_rs::{Encoding, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252, WINDOWS_1253, WINDOWS_1257};
+use encoding_rs::{Encoding, WINDOWS_1252};
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 use crate::formats::intake::IntakeError;
+
+const OTHER_EUROPEAN: &str = "1250 1251 1253 1257 iso-8859-2 iso-8859-3 iso-8859-4 iso-8859-5 iso-8859-7 iso-8859-15 \
+                              iso-8859-16 koi8-u macintosh x-mac-cyrillic cp866 cp737 cp775 cp850 cp852";
 
 /// The upper halves of the code pages of Excel's "CSV (MS-DOS)" that `encoding_rs` lacks.
 const DOS: [(&str, &str); 4] = [
@@ -89,13 +92,10 @@ impl<'b, C> Decode<'b, C> for CodePage {
 impl CodePage {
     pub(super) const WINDOWS_1252: Self = Self(CodePageTable::Standard(WINDOWS_1252));
 
-    /// The other Windows code pages of the EU.
-    pub(super) const OTHER_EUROPEAN: [Self; 4] = [
-        Self(CodePageTable::Standard(WINDOWS_1250)),
-        Self(CodePageTable::Standard(WINDOWS_1251)),
-        Self(CodePageTable::Standard(WINDOWS_1253)),
-        Self(CodePageTable::Standard(WINDOWS_1257)),
-    ];
+    /// The other code pages in which text is saved in the EU.
+    pub(super) fn list_other_european() -> impl Iterator<Item = Self> {
+        OTHER_EUROPEAN.split(' ').filter_map(|name| name.parse().ok())
+    }
 
     pub(crate) fn from_xml_declaration(file: &[u8]) -> Option<Self> {
         let declaration = file.strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;

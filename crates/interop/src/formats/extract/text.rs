@@ -84,7 +84,7 @@ fn collect_european_readings(sink: &mut TextCollector, bytes: &[u8], repeated_by
 
     let lines = bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| from_utf8(line).is_err());
     let repeated: Vec<u8> = lines.flatten().copied().take(repeated_bytes_max).collect();
-    for code_page in CodePage::OTHER_EUROPEAN {
+    for code_page in CodePage::list_other_european() {
         sink.push_within_budget(TextLocation::Body, &code_page.decode(&repeated))?;
     }
     Ok(())

@@ -293,8 +293,8 @@ impl Decoder {
                 continue;
             }
 
-            // Names are not shared, but are scanned for restriction hints.
-            let name = self.convert_or_hold("a member's name", name, None);
+            // Names are not shared, but are scanned for restriction hints. ZIP's own code page is that of DOS.
+            let name = self.convert_or_hold("a member's name", name, "cp850".parse().ok());
             let file = match archive.decompress_member_within_budget(index, &mut self.inflated_left) {
                 Ok(file) if file.len() <= LIST_BYTES_MAX => file,
                 Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text_error()),
