@@ -21,7 +21,7 @@ use crate::views::OwnOffer;
 
 /// How often the offer is checked against the stored objects for changes.
 const SURVEY_EVERY_S: u64 = 300;
-/// Maximum age at which a large offer is rebuilt after a withdrawal. Queries wait until then.
+/// Maximum age at which a large offer is rebuilt after a change.
 const CHANGE_PAUSE_S: u64 = 1_800;
 
 impl MatchingService {
@@ -125,7 +125,8 @@ impl MatchingService {
         }
 
         // Comparing with the stored objects takes a scan, so it is done only every few minutes.
-        if now.abs_diff(self.surveyed_at.load(Ordering::Relaxed)) < SURVEY_EVERY_S {
+        let surveyed_at = self.surveyed_at.load(Ordering::Relaxed);
+        if now.abs_diff(surveyed_at) < SURVEY_EVERY_S {
             return Ok(false);
         }
 
@@ -137,9 +138,10 @@ impl MatchingService {
 
         // Recipients store each offer for two days, so limit rebuilds for new values to the equivalent of one full
         // offer a day: at a quarter of the maximum size, one every six hours. A change waits `CHANGE_PAUSE_S` at
-        // most.
+        // most, and less if a query has asked for this survey.
+        let change_pause = if surveyed_at == 0 { SURVEY_EVERY_S } else { CHANGE_PAUSE_S };
         let pause = SECONDS_PER_DAY * offer.size as u64 / TAGS_MAX as u64;
-        Ok((has_changed && age >= pause.min(CHANGE_PAUSE_S)) || (has_grown && age >= pause))
+        Ok((has_changed && age >= pause.min(change_pause)) || (has_grown && age >= pause))
     }
 
     /// Returns whether the objects or rules that `offer` was built from have changed, or the published offer is gone.
