@@ -129,7 +129,7 @@ def main() -> None:
 
         pasted = [invent_value(number * (options.values // 100)) for number in range(1_000)]
         compare("1,000 values, 100 known", sides, 15, lambda side: side.ask("values", {"request": {"values": pasted}}))
-        compare("explanation of a listed value", sides, 15, lambda side: side.ask("explain", {"values": [invent_value(7)]}))
+        compare("explanation of a listed value", sides, 3, lambda side: side.ask("explain", {"values": [invent_value(7)]}))
 
 
 if __name__ == "__main__":

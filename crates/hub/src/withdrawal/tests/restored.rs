@@ -282,3 +282,17 @@ async fn a_log_that_went_on_after_the_backup_disk_was_unplugged_makes_the_hub_wa
     assert!(waits_for_operator(&hub));
     assert_eq!(load_horizon(&fence_dir), None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_console_session_outlasts_a_restart_but_not_a_restore() {
+    let hub = TestHub::start(|_| ()).await;
+    let session = format!("{}session/1", Dataset::ConsoleSessions.declaration().key);
+    hub.services.log.store.cursors.set_cursor(&session, b"{}").unwrap();
+    let hub = hub.restart().await;
+    assert!(hub.services.log.store.cursors.cursor(&session).unwrap().is_some());
+
+    back_up(&hub);
+    guard(&hub.services, "resolver.example");
+    let hub = restore(hub, |_| ()).await;
+    assert_eq!(hub.services.log.store.cursors.cursor(&session).unwrap(), None);
+}
