@@ -1,7 +1,6 @@
 //! Durations as people write them: `90s`, `5m`, `24h`, `7d`.
 
 use jiff::{Span, SpanRelativeTo};
-use serde::{Deserialize, Deserializer};
 
 /// Parses a duration into seconds.
 pub fn parse_seconds(text: &str) -> Result<u64, String> {
@@ -17,11 +16,6 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
 pub(crate) fn parse_signed_seconds(text: &str) -> Option<i64> {
     let span: Span = text.parse().ok()?;
     Some(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_secs())
-}
-
-/// [`parse_seconds`] for a configuration value.
-pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    parse_seconds(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]

@@ -49,6 +49,7 @@ pub mod config;
 mod counted_lock;
 pub mod datasets;
 pub mod detection;
+pub mod duration;
 pub mod error;
 pub mod history;
 pub mod http;
@@ -79,5 +80,4 @@ pub mod sync;
 pub mod text;
 pub mod withdrawal;
 
-pub use cresset_cli::duration;
 pub use cresset_protocol::states;

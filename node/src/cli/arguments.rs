@@ -171,7 +171,7 @@ pub(crate) enum ReviewCommand {
 #[derive(Debug, Subcommand)]
 pub(crate) enum PolicyCommand {
     #[command(flatten)]
-    Rules(policy::commands::arguments::PolicyCommand),
+    Rules(Box<policy::commands::arguments::PolicyCommand>),
     /// Explain a document's TLP and other labels; works offline.
     Marking(marking::MarkingArguments),
 }
@@ -179,7 +179,7 @@ pub(crate) enum PolicyCommand {
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccountCommand {
     #[command(flatten)]
-    Manage(accounts::commands::AccountCommand),
+    Manage(Box<accounts::commands::AccountCommand>),
     #[command(flatten)]
     Console(console::commands::ConsoleCommand),
 }

@@ -13,9 +13,9 @@ const QUARANTINE_TRANSITIONS_MAX: usize = 64;
 /// What an operator must do after a restore without a current journal.
 pub const UNCONFIRMED_RESTORE: &str = "account keys and releases wait for an operator, because the hub was restored \
     without a current journal. Withdrawals, rosters and suspensions come back from other hubs. Repeat every other \
-    change since the backup that was made with `account`, `blocklist`, `hub leave`, `match`, `object legal-hold`, \
-    `peer`, `policy`, `roster crl`, `sharing`, `subject` or `transfer import-roster`, and to subscriptions. Then run \
-    `cresset sharing start --reason TEXT`";
+    change since the backup that was made with `account`, `blocklist`, `connector csaf key`, `hub leave`, `match`, \
+    `object legal-hold`, `peer`, `policy`, `roster crl`, `sharing`, `subject`, `transfer import-roster` or \
+    `transfer key`, and to subscriptions. Then run `cresset sharing start --reason TEXT`";
 
 /// Who took an operator action, when and why.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -4,7 +4,7 @@ use std::mem::take;
 
 use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
-use cresset_protocol::object::schema::{MispSchema, Schema};
+use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::units::Units;
 
 use super::field::FileTexts;
@@ -84,9 +84,9 @@ impl Detectors {
         refuse_classified_file(text)?;
 
         let units = Units::default();
-        let known = KnownRoles::new(&MispSchema, &units);
+        let known = KnownRoles::new(&NoRoles, &units);
         let detector =
-            RoleDetector { schema: &MispSchema, internal: &self.internal, known: &known, files: &FileTexts::new() };
+            RoleDetector { schema: &NoRoles, internal: &self.internal, known: &known, files: &FileTexts::new() };
         Ok(detector.detect_role_in_lone_file(text))
     }
 
