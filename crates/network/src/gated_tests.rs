@@ -16,7 +16,7 @@ fn hello(consortium: &Consortium) -> AuthenticatedPeer {
         hub: hub.id,
         key: hub.tls_keys[0],
         certificate: Serial::default(),
-        version: 1,
+        version: membership.versions.max,
         roster: RosterRelation::Same,
         roster_version: membership.version,
         roster_digest: membership.digest,

@@ -69,6 +69,7 @@ impl MatchingService {
         let is_current = self.digest_offer_inputs(&self.list_offer_sources(&reader)?, offer.newest) == offer.basis;
         if !is_current {
             self.surveyed_at.store(0, Ordering::Relaxed);
+            self.offer_health.wake();
         }
         Ok(is_current)
     }

@@ -83,6 +83,7 @@ fn an_unclear_sign_holds_its_element_alone() {
         event(json!({ "type": "domain", "value": "canary.example", "Tag": [{ "name": "internal only" }] })),
         event(json!({ "type": "domain", "value": "canary.example", "comment": "Victim: Example Clinic" })),
         event(json!({ "type": "attachment", "value": "canary.example", "data": "Q09ORklERU5USUFMCg==" })),
+        event(json!({ "type": "attachment", "value": "canary.example", "data": "Q09ORklE RU5USUFM Cg==" })),
     ] {
         let parsed = one(&document);
         assert!(marking_of(&parsed, "canary.example").held.is_some(), "{document}");
@@ -251,6 +252,10 @@ mod slow {
                 count += 1;
             }
         }
+
+        // The specification's examples shorten their files with ` ...`, so these cannot be read.
+        let is_shortened = |sign: &mut String| sign.contains("sco-examples-bundle.json: `payload_bin`");
+        assert_eq!(found.extract_if(.., is_shortened).count(), 1);
         assert!(found.is_empty() && count > 600, "of {count} files:\n{}", found.join("\n"));
     }
 }

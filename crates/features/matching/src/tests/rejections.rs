@@ -41,6 +41,7 @@ async fn a_person_approves_or_declines_within_the_quota() {
 async fn a_hub_without_an_offer_refuses_and_leaves_the_verdict_open() {
     let net = Net::holding(&["held.example"]).await;
     net.give_role(&["LU"]);
+    net.at.replace_key_and_offer().await.unwrap();
     let view = net.ask(&["held.example", "other.example"]).await;
     assert_eq!([view.values[0].verdict, view.values[1].verdict], [Verdict::Match, Verdict::Unknown]);
     assert_eq!((view.hubs[1].state, view.hubs[1].cause.as_deref()), (HolderState::Refused, Some("no-offer")));
@@ -97,6 +98,7 @@ async fn national_policy_can_forbid_answers() {
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.log.now() };
     block_in_place(|| national::adopt_bundle(&hub.policy, &proposal, &by)).unwrap();
+    net.at.replace_key_and_offer().await.unwrap();
     assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Unknown);
     let query = net.at.listed().received.remove(0);
     assert!(query.state == ReceivedState::Unanswered && query.detail.unwrap().contains("we answer nobody"));
