@@ -29,7 +29,7 @@ export async function aRecordingIsFetchedFromTheMapAndNeverRendered({ browser, a
   await shows(page, /At this hub[^]*2\.7 MiB/);
   findings.push(...(await inspect(page, "attachment-here")));
   const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download" }).click()]);
-  assert.equal(download.suggestedFilename(), "TLP-AMBER_anchor_noise.html");
+  assert.equal(download.suggestedFilename(), "TLP-AMBER_file.bin");
   assert.ok((await readFile(await download.path(), "utf8")) === CONTENT, "the file differs");
   await page.goto(`/objects/${id}`);
   assert.equal(new URL(page.url()).pathname, `/attachments/${id}`);

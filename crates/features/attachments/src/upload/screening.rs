@@ -32,7 +32,7 @@ pub(super) fn check_content(manifest: &Manifest, beginning: &[u8], detectors: &D
         return Err(review_error("has words that may restrict sharing, or seems to name a victim"));
     }
 
-    // The other kinds are their publisher's statement that a file is no document, and have addresses by nature.
+    // The other kinds are their publisher's statement that a file is not a document, and have addresses by nature.
     let has_much_text = text.len() > beginning.len() / TEXT_SHARE_DIVISOR;
     let is_document = unread != Some(ExtractionError::Binary) || has_much_text || beginning.starts_with(OLD_OFFICE);
     if manifest.description.kind != AttachmentKind::Other || !is_document {

@@ -15,7 +15,7 @@ const UNQUOTED_BYTES_MAX: usize = 64 << 10;
 /// Decodes UTF-8, UTF-16 with its byte order mark, or XML in the code page that it declares.
 ///
 /// # Errors
-/// [`ExtractionError::Encoding`] for any other text, and [`ExtractionError::Binary`] for what is no text.
+/// [`ExtractionError::Encoding`] for any other text, and [`ExtractionError::Binary`] for what is not text.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
     decode_declared_text(bytes, None)
 }
