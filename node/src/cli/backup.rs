@@ -1,11 +1,10 @@
 //! `cresset hub backup` and `cresset hub restore`.
 
 use std::fs::DirEntry;
-use std::io::Cursor;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::files::to_absolute_path;
 use cresset_api::{CommandError, ExitCode, Output};
 use cresset_control::disk;
@@ -22,7 +21,8 @@ use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::folder::StateDirectory;
-use cresset_hub::state::journal::{self, horizon::record_horizon};
+use cresset_hub::state::journal;
+use cresset_hub::state::journal::horizon::record_horizon;
 use cresset_hub::state::orders::UNCONFIRMED_RESTORE;
 use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_hub::state::software_keys::SoftwareKeys;
@@ -78,9 +78,7 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
     let directory = to_absolute_path(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned(), keep_s: arguments.keep };
     let client = ControlClient::new(&config.api.socket);
-    let request = Cursor::new(serde_json::to_vec(&request).map_err(ClientError::Json)?);
-    // Without a deadline: copying attachments may take hours.
-    let response: BackupResponse = match client.upload_stream("/v1/backup", QueryStringBuilder::default(), request) {
+    let response = match client.call(disk::BACK_UP, &request) {
         Err(ClientError::Unreachable { .. }) => {
             super::owner::refuse_running_as_root(config)?;
             let (store, data_dir) = open_store_and_data_dir(&config.hub)?;

@@ -18,7 +18,8 @@ use std::path::Path;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output, Table};
 use cresset_control::status::checks::{build_stalled_delivery_warning, check_confirmed_time, check_connections};
-use cresset_control::status::types::{PeersResponse, StatusResponse};
+use cresset_control::status::types::StatusResponse;
+use cresset_control::status::{PEERS, STATUS};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
@@ -44,7 +45,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     let data_dir =
         DataDir::from_backend(&crate::storage::open_for_reading(&config.hub).unwrap_or_default(), &config.hub);
     let client = ControlClient::new(&config.api.socket);
-    let daemon = client.get::<StatusResponse>("/v1/status");
+    let daemon = client.call(STATUS, &());
     let status = daemon.as_ref().ok();
     let is_running = status.is_some();
 
@@ -62,7 +63,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     // Other hubs, about which only a running daemon knows.
     let mut peers = Vec::new();
     if is_running {
-        match fetch_for_check::<PeersResponse>(&client, "other hubs", "/v1/peers") {
+        match fetch_for_check(&client, "other hubs", PEERS) {
             Ok(response) => {
                 checks.extend(check_connections(&response.peers));
                 peers = response.peers;

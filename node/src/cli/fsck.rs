@@ -35,7 +35,7 @@ pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, outpu
 
     let client = ControlClient::new(&config.api.socket);
     let bar = new_progress_bar();
-    let daemon = if arguments.repair { client.get::<FsckState>("/v1/fsck") } else { client.post("/v1/fsck", &()) };
+    let daemon = client.call(if arguments.repair { disk::FSCK_STATE } else { disk::START_FSCK }, &());
     let is_stopped = matches!(daemon, Err(ClientError::Unreachable { .. }));
     let report = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
@@ -76,7 +76,7 @@ fn wait_for_daemon_fsck_report(
     while state.running {
         update_progress(bar, &state.part, state.done, state.total);
         std::thread::sleep(POLL);
-        state = client.get("/v1/fsck")?;
+        state = client.call(disk::FSCK_STATE, &())?;
     }
     state.report.ok_or(NodeError::Inspection(state.failure.unwrap_or_default()))
 }

@@ -7,7 +7,7 @@ use clap::Args;
 use cresset_api::client::ControlClient;
 use cresset_api::{Output, Table};
 use cresset_cli::keys::Replacement;
-use cresset_control::status::types::StatusResponse;
+use cresset_control::status::STATUS;
 use cresset_crypto::Verifier;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
@@ -33,7 +33,7 @@ pub(super) fn print_inventory(config: &Config, arguments: &KeysArguments, output
     let roster = data_dir.load_roster_chain(now, &Verifier)?.effective();
     let hub = roster.hub(&me).ok_or(NodeError::NotEnrolled)?;
 
-    let status = ControlClient::new(&config.api.socket).get::<StatusResponse>("/v1/status").ok();
+    let status = ControlClient::new(&config.api.socket).call(STATUS, &()).ok();
     let deadlines = hub_deadlines::load_deadlines(config, &data_dir, status.as_ref(), now);
     let inventory = Inventory::new(&hub.domain, KeyStoreKind::new(&config.hub.keys, hub.pq), &deadlines);
 

@@ -1,7 +1,7 @@
 //! The control API: HTTP and JSON over a Unix socket. The permissions of the socket's directory control access.
 //!
-//! Each topic is a folder: `mod.rs` has its service and routes, `types` its requests and responses, and `commands` and `text` its
-//! command line. The console calls the same services. The crate is internal to the node: its API may change in any release.
+//! Each topic is a folder: `mod.rs` has its operations and their handlers, and `commands` its command line.
+//! The console calls the same services. The crate is internal to the node: its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
@@ -49,7 +49,6 @@ pub mod withdrawals;
 
 use std::sync::Arc;
 
-use cresset_api::http::UploadLimiter;
 use cresset_api::orders::OperatorActionLog;
 use cresset_api::plans::PlanApprovalService;
 use cresset_attachments::AttachmentService;
@@ -124,10 +123,6 @@ impl ControlServices {
 
         // The record of who ordered what, for services through which operators make changes.
         let orders = || OperatorActionLog::new(services);
-
-        // All routes share one limit on concurrent uploads.
-        let limiter = UploadLimiter::default();
-        let uploads = || limiter.clone();
 
         // These services come first, because others are built from them.
         let logs = LogQueryService { store: store(), log: log() };
@@ -208,20 +203,9 @@ impl ControlServices {
                 activity: services.log.activity.clone(),
             },
             export: AuditExportService { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
-            rosters: RosterImportService { log: log(), uploads: uploads(), policies: policies.clone() },
-            publishing: PublishService {
-                publisher: publisher(),
-                uploads: uploads(),
-                withdrawals: withdrawals(),
-                action_log: orders(),
-            },
-            explainer: PolicyExplainer {
-                store: store(),
-                log: log(),
-                policy: policy(),
-                publisher: publisher(),
-                uploads: uploads(),
-            },
+            rosters: RosterImportService { log: log(), policies: policies.clone() },
+            publishing: PublishService { publisher: publisher(), withdrawals: withdrawals() },
+            explainer: PolicyExplainer { store: store(), log: log(), policy: policy(), publisher: publisher() },
             submissions: ContributionService {
                 log: log(),
                 publisher: publisher(),
@@ -244,7 +228,7 @@ impl ControlServices {
                 disk: disk.clone(),
             },
             sites: DeclaredSites { log: log(), sites: services.sites.clone(), benign: benign(), action_log: orders() },
-            benign: BenignValues { benign: benign(), uploads: uploads(), action_log: orders() },
+            benign: BenignValues { benign: benign(), action_log: orders() },
             action_log: orders(),
             logs,
             objects,

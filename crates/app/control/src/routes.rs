@@ -9,16 +9,15 @@ use cresset_hub::startup::HubServices;
 use cresset_hub::subject::GatewayData;
 use cresset_misp::MispGateway;
 
-use crate::objects::{self, convert};
 use crate::publish::{self, holds};
 use crate::quarantine::{self, QuarantineOrders};
 use crate::roster::{self, consent, switch};
-use crate::search;
 use crate::search::listing::{self, BlockListExplainer};
-use crate::subject::SubjectRequests;
+use crate::search::{self};
+use crate::subject::{self, SubjectRequests};
 use crate::{
     ControlServices, accounts, activity, benign, contacts, contributions, disk, explain, export, history, impact,
-    leaving, legal_holds, list, log, orders, plans, policy, recovery, renewal, review, sites, status, subject,
+    leaving, legal_holds, list, log, objects, orders, plans, policy, recovery, renewal, review, sites, status,
     withdrawals,
 };
 
@@ -39,39 +38,38 @@ impl ControlServices {
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
 
         Router::new()
-            .merge(accounts::build_router(admin))
-            .merge(activity::build_router(context.clone(), self.logs.clone()))
-            .merge(benign::build_router(self.benign.clone()))
-            .merge(consent::build_router(self.logs.clone()))
-            .merge(switch::build_router(services.lifecycle.clone(), self.rosters.uploads.clone()))
-            .merge(contacts::build_router(self.contacts.clone()))
-            .merge(contributions::build_router(self.submissions.clone(), context.accounts.clone()))
-            .merge(convert::build_router(services.catalog.clone(), services.log.activity.clone()))
-            .merge(disk::build_router(self.disk.clone()))
-            .merge(explain::build_router(self.explainer.clone()))
-            .merge(export::build_router(self.export.clone()))
-            .merge(history::build_router(services.history.clone(), self.action_log.clone()))
-            .merge(holds::build_router(self.holds.clone()))
-            .merge(impact::build_router(self.logs.clone(), services.withdrawals.clone()))
-            .merge(leaving::build_router(self.leave.clone()))
-            .merge(legal_holds::build_router(self.withdrawals.clone()))
-            .merge(list::build_router(self.list.clone()))
-            .merge(listing::build_router(listing))
-            .merge(log::build_router(self.logs.clone()))
-            .merge(objects::build_router(self.objects.clone()))
-            .merge(orders::build_router(self.action_log.clone()))
-            .merge(plans::build_router(self.plans.clone(), self.publishing.uploads.clone()))
-            .merge(policy::build_router(self.policies.clone()))
-            .merge(publish::build_router(self.publishing.clone()))
-            .merge(quarantine::build_router(QuarantineOrders::new(services)))
-            .merge(recovery::build_router(self.logs.clone(), services.lifecycle.clone()))
-            .merge(renewal::build_router(services.lifecycle.clone(), &self.status))
-            .merge(review::build_router(self.reviews.clone()))
-            .merge(roster::build_router(self.rosters.clone()))
-            .merge(search::build_router(self.search.clone()))
-            .merge(sites::build_router(self.sites.clone()))
-            .merge(status::build_router(self.status.clone()))
-            .merge(subject::build_router(subjects))
-            .merge(withdrawals::build_router(self.withdrawals.clone(), misp.clone()))
+            .merge(accounts::routes(admin))
+            .merge(activity::routes(context.clone(), self.logs.clone()))
+            .merge(benign::routes(self.benign.clone()))
+            .merge(consent::routes(self.logs.clone()))
+            .merge(switch::routes(services.lifecycle.clone()))
+            .merge(contacts::routes(self.contacts.clone()))
+            .merge(contributions::routes(self.submissions.clone(), context.accounts.clone()))
+            .merge(disk::routes(self.disk.clone()))
+            .merge(explain::routes(self.explainer.clone()))
+            .merge(export::routes(self.export.clone()))
+            .merge(history::routes(services.history.clone()))
+            .merge(holds::routes(self.holds.clone()))
+            .merge(impact::routes(self.logs.clone(), services.withdrawals.clone()))
+            .merge(leaving::routes(self.leave.clone()))
+            .merge(legal_holds::routes(services.withdrawals.clone()))
+            .merge(list::routes(self.list.clone()))
+            .merge(listing::routes(listing))
+            .merge(log::routes(self.logs.clone()))
+            .merge(objects::routes(self.objects.clone()))
+            .merge(orders::routes(self.action_log.clone()))
+            .merge(plans::routes(self.plans.clone()))
+            .merge(policy::routes(self.policies.clone()))
+            .merge(publish::routes(self.publishing.clone()))
+            .merge(quarantine::routes(QuarantineOrders::new(services)))
+            .merge(recovery::routes(services.lifecycle.clone()))
+            .merge(renewal::routes(services.lifecycle.clone(), &self.status))
+            .merge(review::routes(self.reviews.clone()))
+            .merge(roster::routes(self.rosters.clone()))
+            .merge(search::routes(self.search.clone()))
+            .merge(sites::routes(self.sites.clone()))
+            .merge(status::routes(self.status.clone()))
+            .merge(subject::routes(subjects))
+            .merge(withdrawals::routes(self.withdrawals.clone(), misp.clone()))
     }
 }

@@ -2,27 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiError, Params, read_body_within_limit};
+use axum::Router;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_tasks::block_in_place;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::author::AlertAuthor;
-use crate::cases::{CaseDetail, CaseFilter, CaseList, NoteForm, NoteList, PublishDraft};
+use crate::cases::{CaseDetail, CaseFilter, CaseForm, CaseList, NoteForm, NoteList, PublishDraft};
 use crate::error::{AlertError, case_not_found_error, object_not_found_error};
-use crate::forms::{ClearForm, FORM_BYTES_MAX, parse_json_form};
+use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, parse_json_form};
 use crate::service::AlertService;
 use crate::views::{
     AlertDetail, AlertEntry, AlertFilter, AlertSendResult, EarlyWarningDraft, Escalation, MessageEntry,
@@ -46,188 +40,155 @@ struct DraftMode {
     dry_run: bool,
 }
 
-type Service = State<Arc<AlertService>>;
+/// Request: `open`, `since`, `limit`.
+/// Response: `alerts` (17.1), newest first, and `escalations` with duty contacts.
+pub(crate) const LIST_ALERTS: Operation<AlertFilter, AlertList> = Operation::get("/v1/alerts");
 
-type Reply<T> = Result<Json<T>, AlertApiError>;
+/// Response: one alert with its receipts.
+pub(crate) const SHOW_ALERT: Operation<(), AlertDetail> = Operation::get("/v1/alerts/{id}");
 
-/// An error response. For an invalid form it also lists the invalid fields.
-pub(crate) enum AlertApiError {
-    Form(cresset_interop::alert::FieldErrors),
-    Other(ApiError),
-}
+/// Request: as on the HTTPS API.
+/// Response: `id`, `recipients`, `queued` as for a publish or with the `reason` `unsigned`, and `warnings`; a refused
+/// form has `fields`, each with `field` and `reason`.
+pub(crate) const SEND_ALERT: Operation<AlertForm, AlertSendResult> = post_form("/v1/alerts");
 
-pub(crate) fn build_router(alerts: Arc<AlertService>) -> Router {
-    Router::new()
-        .route("/v1/alerts", get(handle_list_alerts).post(handle_send_alert))
-        .route("/v1/alerts/{id}", get(handle_show_alert))
-        .route("/v1/alerts/{id}/update", post(handle_update_alert))
-        .route("/v1/alerts/{id}/clear", post(handle_send_all_clear))
-        .route("/v1/alerts/{id}/acknowledge", post(handle_acknowledge))
-        .route("/v1/alerts/{id}/early-warning", post(handle_send_early_warning))
-        .route("/v1/alerts/{id}/early-warning/draft", post(handle_draft_early_warning))
-        .route("/v1/messages", get(handle_list_messages).post(handle_send_message))
-        .route("/v1/messages/{id}", get(handle_show_thread))
-        .route("/v1/cases", get(handle_list_cases).post(handle_create_case))
-        .route("/v1/cases/{id}", get(handle_show_case))
-        .route("/v1/notes", post(handle_publish_note))
-        .route("/v1/notes/{id}", get(handle_list_notes))
-        .with_state(alerts)
-}
+/// Request: as on the HTTPS API.
+/// Response: as `POST /v1/alerts`.
+pub(crate) const UPDATE_ALERT: Operation<UpdateForm, AlertSendResult> = post_form("/v1/alerts/{id}/update");
 
-async fn handle_list_alerts(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<AlertList> {
-    read_as_operator(alerts, move |alerts, reader| {
-        Ok(AlertList { alerts: alerts.list(reader, &filter)?, escalations: alerts.list_escalations(reader)? })
-    })
-    .await
-}
+/// Request: as on the HTTPS API.
+/// Response: as `POST /v1/alerts`.
+pub(crate) const CLEAR_ALERT: Operation<ClearForm, AlertSendResult> = post_form("/v1/alerts/{id}/clear");
 
-async fn handle_show_alert(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
-    let id = parse_uuid(&id)?;
-    let absent = || ServiceError::not_found_with_message("there is no such alert").with_hint(LISTS);
-    read_as_operator(alerts, move |alerts, reader| alerts.read_detail(reader, &id)?.ok_or_else(absent)).await
-}
+/// Response: the alert.
+pub(crate) const ACKNOWLEDGE: Operation<(), AlertEntry> = Operation::post_query("/v1/alerts/{id}/acknowledge");
 
-async fn handle_send_alert(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
-    Ok(Json(alerts.send(&AlertAuthor::operator(), read_form(body).await?).await?))
-}
+/// Request: `title`, `description`, `note`.
+/// Response: the draft with its recipients and any `obstacle` (17.3).
+pub(crate) const DRAFT_EARLY_WARNING: Operation<EarlyWarningForm, EarlyWarningDraft> =
+    post_form("/v1/alerts/{id}/early-warning/draft").reading();
 
-async fn handle_update_alert(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
-    let id = parse_uuid(&id)?;
-    Ok(Json(alerts.send_update(&AlertAuthor::operator(), id, read_form(body).await?).await?))
-}
+/// Request: `title`, `description`, `note`.
+/// Response: sends it; as `POST /v1/alerts`.
+pub(crate) const SEND_EARLY_WARNING: Operation<EarlyWarningForm, AlertSendResult> =
+    post_form("/v1/alerts/{id}/early-warning");
 
-async fn handle_send_all_clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
-    let id = parse_uuid(&id)?;
-    Ok(Json(alerts.send_all_clear(&AlertAuthor::operator(), id, read_form::<ClearForm>(body).await?.note).await?))
-}
+/// Request: `open`, `since`, `limit`.
+/// Response: requests, answers and false-positive reports (17.2).
+pub(crate) const LIST_MESSAGES: Operation<AlertFilter, MessageList> = Operation::get("/v1/messages");
 
-async fn handle_acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
-    Ok(Json(alerts.acknowledge(&AlertAuthor::operator(), parse_uuid(&id)?).await?))
-}
+/// Response: the messages about one object.
+pub(crate) const SHOW_THREAD: Operation<(), MessageList> = Operation::get("/v1/messages/{id}");
 
-async fn handle_send_early_warning(
-    State(alerts): Service,
-    Path(id): Path<String>,
-    body: Body,
-) -> Reply<AlertSendResult> {
-    let id = parse_uuid(&id)?;
-    Ok(Json(alerts.send_early_warning(&AlertAuthor::operator(), id, read_form(body).await?).await?))
-}
+/// Request: as on the HTTPS API.
+/// Response: as `POST /v1/alerts`.
+pub(crate) const SEND_MESSAGE: Operation<MessageForm, AlertSendResult> = post_form("/v1/messages");
 
-async fn handle_draft_early_warning(
-    State(alerts): Service,
-    Path(id): Path<String>,
-    body: Body,
-) -> Reply<EarlyWarningDraft> {
-    let id = parse_uuid(&id)?;
-    Ok(Json(alerts.prepare_early_warning(&AlertAuthor::operator(), id, read_form(body).await?).await?))
-}
+/// Request: `open`, `limit`.
+/// Response: `cases` (17.5).
+pub(crate) const LIST_CASES: Operation<CaseFilter, CaseList> = Operation::get("/v1/cases");
 
-async fn handle_list_messages(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<MessageList> {
-    read_as_operator(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.list_messages(reader, &filter)? }))
-        .await
-}
+/// Response: one `case` with its `timeline`.
+pub(crate) const SHOW_CASE: Operation<(), CaseDetail> = Operation::get("/v1/cases/{id}");
 
-async fn handle_show_thread(State(alerts): Service, Path(id): Path<String>) -> Reply<MessageList> {
-    let id = parse_uuid(&id)?;
-    read_as_operator(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.read_thread(reader, &id)? })).await
-}
+/// Request: `title`, `description`, `label`, `to`, `exercise`; in the query `dry_run`.
+/// Response: as for a publish; a refused form has `fields`.
+pub(crate) const OPEN_CASE: Operation<CaseForm, PublishResponse> = post_form("/v1/cases").with_dry_run();
 
-async fn handle_send_message(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
-    Ok(Json(alerts.send_message(&AlertAuthor::operator(), read_form(body).await?).await?))
-}
+/// Response: the `notes` on an object.
+pub(crate) const LIST_NOTES: Operation<(), NoteList> = Operation::get("/v1/notes/{id}");
 
-async fn handle_list_cases(State(alerts): Service, Params(filter): Params<CaseFilter>) -> Reply<CaseList> {
-    read_as_operator(alerts, move |alerts, reader| alerts.list_cases(reader, &filter)).await
-}
-
-async fn handle_show_case(State(alerts): Service, Path(id): Path<String>) -> Reply<CaseDetail> {
-    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(case_not_found_error()))?;
-    read_as_operator(alerts, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(case_not_found_error))
-        .await
-}
-
-async fn handle_list_notes(State(alerts): Service, Path(id): Path<String>) -> Reply<NoteList> {
-    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(object_not_found_error()))?;
-    read_as_operator(alerts, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(object_not_found_error))
-        .await
-}
-
-async fn handle_create_case(
-    State(alerts): Service,
-    caller: Caller,
-    Params(mode): Params<DraftMode>,
-    body: Body,
-) -> Reply<PublishResponse> {
-    let draft = alerts.draft_case(&read_form(body).await?)?;
-    publish_draft(&alerts, caller, draft, mode).await
-}
-
-async fn handle_publish_note(
-    State(alerts): Service,
-    caller: Caller,
-    Params(mode): Params<DraftMode>,
-    body: Body,
-) -> Reply<PublishResponse> {
-    let note: NoteForm = read_form(body).await?;
-    let draft = alerts
-        .run_blocking_with_service(move |alerts| alerts.draft_note(&alerts.reader(&AlertAuthor::operator()), &note));
-    publish_draft(&alerts, caller, draft.await?, mode).await
-}
-
-async fn publish_draft(
-    alerts: &AlertService,
-    caller: Caller,
-    draft: PublishDraft,
-    mode: DraftMode,
-) -> Reply<PublishResponse> {
-    let query = PublishQuery { dry_run: mode.dry_run, ..draft.query };
-    Ok(Json(alerts.publisher.publish(caller.uid, draft.document, query).await.map_err(ApiError::from)?))
-}
-
-async fn read_as_operator<T: Send + 'static>(
-    alerts: Arc<AlertService>,
-    work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
-) -> Reply<T> {
-    let found =
-        alerts.run_blocking_with_service(move |alerts| work(alerts, &alerts.reader(&AlertAuthor::operator()))).await;
-    Ok(Json(found.map_err(ApiError::from)?))
-}
-
-async fn read_form<T: DeserializeOwned + Default>(body: Body) -> Result<T, AlertApiError> {
-    parse_json_form(&read_body_within_limit(body, FORM_BYTES_MAX).await?).map_err(AlertApiError::Form)
-}
+/// Request: `about`, `text`, `object`, `label`, `replaces`; in the query `dry_run`.
+/// Response: as for a publish; a refused form has `fields`.
+pub(crate) const ADD_NOTE: Operation<NoteForm, PublishResponse> = post_form("/v1/notes").with_dry_run();
 
 const LISTS: &str = "`cresset alert list` and `cresset alert messages` show the ids";
 
-fn parse_uuid(text: &str) -> Result<ObjectUuid, ApiError> {
-    ObjectUuid::parse_hyphenated(text)
-        .map_err(|_| ServiceError::usage_error("invalid id: expected a UUID").with_hint(LISTS).into())
+const fn post_form<Form: DeserializeOwned + Default, Response>(path: &'static str) -> Operation<Form, Response> {
+    Operation::post(path).up_to(FORM_BYTES_MAX).parsed_by(|body| parse_json_form(body).map_err(ApiError::invalid_form))
 }
 
-impl From<ApiError> for AlertApiError {
-    fn from(refusal: ApiError) -> Self {
-        Self::Other(refusal)
-    }
+pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
+    reading_routes(alerts.clone()).merge(sending_routes(alerts))
 }
 
-impl From<AlertError> for AlertApiError {
-    fn from(error: AlertError) -> Self {
-        match error {
-            AlertError::Invalid(faults) => Self::Form(faults),
-            error => Self::Other(ServiceError::from(error).into()),
-        }
-    }
+fn reading_routes(alerts: Arc<AlertService>) -> Router {
+    Routes::new(alerts)
+        .blocking(LIST_ALERTS, |alerts, _, filter| {
+            let reader = operator_reader(alerts);
+            Ok(AlertList { alerts: alerts.list(&reader, &filter)?, escalations: alerts.list_escalations(&reader)? })
+        })
+        .blocking(SHOW_ALERT, |alerts, call, ()| {
+            let absent = || ServiceError::not_found_with_message("there is no such alert").with_hint(LISTS);
+            alerts.read_detail(&operator_reader(alerts), &parse_id(call)?)?.ok_or_else(absent)
+        })
+        .blocking(LIST_MESSAGES, |alerts, _, filter| {
+            Ok(MessageList { messages: alerts.list_messages(&operator_reader(alerts), &filter)? })
+        })
+        .blocking(SHOW_THREAD, |alerts, call, ()| {
+            Ok(MessageList { messages: alerts.read_thread(&operator_reader(alerts), &parse_id(call)?)? })
+        })
+        .blocking(LIST_CASES, |alerts, _, filter| alerts.list_cases(&operator_reader(alerts), &filter))
+        .blocking(SHOW_CASE, |alerts, call, ()| {
+            let id = parse_id(call).map_err(|_| case_not_found_error())?;
+            alerts.read_case(&operator_reader(alerts), &id)?.ok_or_else(case_not_found_error)
+        })
+        .blocking(LIST_NOTES, |alerts, call, ()| {
+            let id = parse_id(call).map_err(|_| object_not_found_error())?;
+            alerts.list_notes(&operator_reader(alerts), &id)?.ok_or_else(object_not_found_error)
+        })
+        .finish()
 }
 
-impl IntoResponse for AlertApiError {
-    fn into_response(self) -> Response {
-        match self {
-            Self::Other(refusal) => refusal.into_response(),
-            Self::Form(faults) => {
-                let body = json!({ "code": "refused", "error": faults.to_string(), "fields": faults.0 });
-                (StatusCode::BAD_REQUEST, Json(body)).into_response()
-            }
-        }
+fn sending_routes(alerts: Arc<AlertService>) -> Router {
+    Routes::new(alerts)
+        .awaiting(SEND_ALERT, async |alerts, _, form| alerts.send(&AlertAuthor::operator(), form).await.map_err(refuse))
+        .awaiting(UPDATE_ALERT, async |alerts, call, form| {
+            alerts.send_update(&AlertAuthor::operator(), parse_id(&call)?, form).await.map_err(refuse)
+        })
+        .awaiting(CLEAR_ALERT, async |alerts, call, form| {
+            alerts.send_all_clear(&AlertAuthor::operator(), parse_id(&call)?, form.note).await.map_err(refuse)
+        })
+        .awaiting(ACKNOWLEDGE, async |alerts, call, ()| {
+            alerts.acknowledge(&AlertAuthor::operator(), parse_id(&call)?).await.map_err(refuse)
+        })
+        .awaiting(DRAFT_EARLY_WARNING, async |alerts, call, form| {
+            alerts.prepare_early_warning(&AlertAuthor::operator(), parse_id(&call)?, form).await.map_err(refuse)
+        })
+        .awaiting(SEND_EARLY_WARNING, async |alerts, call, form| {
+            alerts.send_early_warning(&AlertAuthor::operator(), parse_id(&call)?, form).await.map_err(refuse)
+        })
+        .awaiting(SEND_MESSAGE, async |alerts, _, form| {
+            alerts.send_message(&AlertAuthor::operator(), form).await.map_err(refuse)
+        })
+        .awaiting(OPEN_CASE, async |alerts, call, form| {
+            publish_draft(&alerts, call, alerts.draft_case(&form).map_err(refuse)?).await
+        })
+        .awaiting(ADD_NOTE, async |alerts, call, form| {
+            let draft = block_in_place(|| alerts.draft_note(&operator_reader(&alerts), &form));
+            publish_draft(&alerts, call, draft.map_err(refuse)?).await
+        })
+        .finish()
+}
+
+async fn publish_draft(alerts: &AlertService, call: Call, draft: PublishDraft) -> Result<PublishResponse, ApiError> {
+    let DraftMode { dry_run } = call.parse_query()?;
+    Ok(alerts.publisher.publish(call.caller.uid, draft.document, PublishQuery { dry_run, ..draft.query }).await?)
+}
+
+fn operator_reader(alerts: &AlertService) -> Reader<'_> {
+    alerts.reader(&AlertAuthor::operator())
+}
+
+fn parse_id(call: &Call) -> Result<ObjectUuid, ServiceError> {
+    ObjectUuid::parse_hyphenated(call.id())
+        .map_err(|_| ServiceError::usage_error("invalid id: expected a UUID").with_hint(LISTS))
+}
+
+/// Keeps the list of a form's invalid fields, which the usual conversion drops.
+fn refuse(error: AlertError) -> ApiError {
+    match error {
+        AlertError::Invalid(faults) => ApiError::invalid_form(faults),
+        error => error.into(),
     }
 }

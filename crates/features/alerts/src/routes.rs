@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::{Json, Router};
 use cresset_gateway::accounts::Account;
 use cresset_gateway::body::read_body;
@@ -57,7 +57,7 @@ impl HubFeature for AlertService {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::build_router(self)
+        control::routes(self)
     }
 
     fn work_sources(self: Arc<Self>) -> Vec<Arc<dyn WorkSource>> {

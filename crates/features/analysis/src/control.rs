@@ -1,28 +1,22 @@
 //! The control routes for searches, related objects and profiles. Those that read take an [`AccountScopedRequest`].
 
+use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::reading::{AccountScopedRequest, read_as_account};
+use cresset_api::{Operation, Routes};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::OutputTarget;
 use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
 use crate::export::{ResultExportFormat, select_output_target};
-use crate::layer::LayerRequest;
+use crate::layer::{LayerRequest, build_attack_navigator_layer};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
-use crate::profile::{ProfileRequest, SubjectProfile};
-use crate::related::RelatedObjects;
+use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
+use crate::related::{RelatedObjects, find_related};
 use crate::search::{SearchPage, SearchRequest, search};
 use crate::sightings::{SightingRequest, SightingResponse, report_sightings};
-
-pub(crate) const RELATED_ROUTE: &str = "/v1/search/related";
-pub(crate) const PROFILE_ROUTE: &str = "/v1/search/profile";
-pub(crate) const LAYER_ROUTE: &str = "/v1/search/layer";
-pub(crate) const SIGHTINGS_ROUTE: &str = "/v1/sightings";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -30,73 +24,85 @@ pub(crate) struct RelatedRequest {
     pub(crate) uuid: String,
 }
 
-/// `POST` with a [`SearchRequest`] wrapped in [`AccountScopedRequest`].
-pub const OBJECTS_ROUTE: &str = "/v1/search/objects";
-/// `POST` with a [`LookupRequest`] wrapped in [`AccountScopedRequest`].
-pub const VALUES_ROUTE: &str = "/v1/search/values";
+/// JSON escapes a line break or backslash as two bytes.
+const ESCAPED_LIST_BYTES_MAX: usize = 2 * LIST_BYTES_MAX;
 
-pub(crate) fn build_router(context: GatewayContext) -> Router {
-    Router::new()
-        .route(OBJECTS_ROUTE, post(handle_search))
-        .route(VALUES_ROUTE, post(handle_lookup))
-        .route(RELATED_ROUTE, post(serve_related_objects))
-        .route(PROFILE_ROUTE, post(serve_subject_profile))
-        .route(LAYER_ROUTE, post(serve_navigator_layer))
-        .route(SIGHTINGS_ROUTE, post(handle_sightings))
-        .with_state(context)
-}
+/// Request: `{"request": {"text": "...", "since": "24h"}}`, and optionally `account` (name or id); `request` is the
+/// body of the HTTPS route `/search/objects`.
+/// Response: a page of `hits` and the cursor `next`, as that account or else a person of the own organisation sees
+/// them, without TLP:RED; always JSON.
+pub const SEARCH_OBJECTS: Operation<AccountScopedRequest<SearchRequest>, SearchPage> =
+    Operation::post("/v1/search/objects").reading();
 
-async fn handle_search(State(context): State<GatewayContext>, body: Body) -> ApiResult<SearchPage> {
-    let AccountScopedRequest::<SearchRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let page =
-        read_as_account(&context, account.as_deref(), select_output_target(request.export), move |context, reader| {
-            Ok(search(context, reader, &request)?)
-        });
-    Ok(Json(page.await?))
-}
+/// Request: `{"request": {"values": ["..."], "text": "..."}}`, 10,000 values at most, and optionally `account`.
+/// Response: `values`: for each its `kind`, the number of `objects`, their `countries`, `first_report`, `last_report`,
+/// `benign`, `verdict`, `matched`, `blocking` and `reports`, read as in `POST /v1/search/objects`; `objects` describes
+/// those reports. With `known_only`, values that no object has are left out.
+pub const LOOK_UP_VALUES: Operation<AccountScopedRequest<LookupRequest>, LookupTable> =
+    Operation::post("/v1/search/values").up_to(ESCAPED_LIST_BYTES_MAX).reading();
 
-async fn handle_lookup(State(context): State<GatewayContext>, body: Body) -> ApiResult<LookupTable> {
-    // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
-    let AccountScopedRequest::<LookupRequest> { account, request } = read_json(body, 2 * LIST_BYTES_MAX).await?;
-    let table =
-        read_as_account(&context, account.as_deref(), select_output_target(request.export), move |context, reader| {
-            Ok(look_up_values(context, reader, &request)?)
-        });
-    Ok(Json(table.await?))
-}
+/// Request: `{"request": {"uuid": "..."}}`, and optionally `account`.
+/// Response: as the HTTPS route `/search/related/{uuid}`: the best 20 `related` objects, each with its `score` and
+/// `reasons`, and the `coverage`.
+pub(crate) const RELATED: Operation<AccountScopedRequest<RelatedRequest>, RelatedObjects> =
+    Operation::post("/v1/search/related").reading();
 
-async fn handle_sightings(State(context): State<GatewayContext>, body: Body) -> ApiResult<SightingResponse> {
-    let request: SightingRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
-    let response = read_as_account(&context, None, OutputTarget::INTERACTIVE, move |context, reader| {
-        Ok(report_sightings(context, reader, request, "log")?)
-    });
-    Ok(Json(response.await?))
-}
+/// Request: `{"request": {"value": "..."}}`, or with `tag` or `topic` in place of `value`, and optionally `account`.
+/// Response: as the HTTPS route `/search/profile`: `verdict`, `score`, `reporters`, `sightings`, what it is seen with,
+/// the newest `objects`, and the `coverage` of all these.
+pub(crate) const PROFILE: Operation<AccountScopedRequest<ProfileRequest>, SubjectProfile> =
+    Operation::post("/v1/search/profile").reading();
 
-async fn serve_related_objects(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {
-    let AccountScopedRequest::<RelatedRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
-        Ok(crate::related::find_related(context, reader, &request.uuid)?)
-    });
-    let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
-    Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").with_hint(hint))?))
-}
+/// Request: `{"request": {"topic": "actor:NAME"}}`, optionally with `domain`, and `account`.
+/// Response: as the HTTPS route `/search/layer`: a layer for the ATT&CK Navigator.
+pub(crate) const LAYER: Operation<AccountScopedRequest<LayerRequest>, serde_json::Value> =
+    Operation::post("/v1/search/layer").reading();
 
-async fn serve_subject_profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {
-    let AccountScopedRequest::<ProfileRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
-        Ok(crate::profile::build_profile(context, reader, &request)?)
-    });
-    Ok(Json(found.await?))
-}
+/// Request: `{"values": ["..."]}`, 10,000 values at most.
+/// Response: reports each value as seen now, on its newest report: the number `reported`, and the values `skipped`
+/// because no attribute has exactly them.
+pub(crate) const REPORT_SIGHTINGS: Operation<SightingRequest, SightingResponse> =
+    Operation::post("/v1/sightings").up_to(ESCAPED_LIST_BYTES_MAX);
 
-async fn serve_navigator_layer(State(context): State<GatewayContext>, body: Body) -> ApiResult<serde_json::Value> {
-    let AccountScopedRequest::<LayerRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let target = select_output_target(Some(ResultExportFormat::Json));
-    let found = read_as_account(&context, account.as_deref(), target, move |context, reader| {
-        Ok(crate::layer::build_attack_navigator_layer(context, reader, &request)?)
-    });
-    Ok(Json(found.await?))
+pub(crate) fn routes(context: GatewayContext) -> Router {
+    Routes::new(context)
+        .awaiting(SEARCH_OBJECTS, async |context, _, scoped| {
+            let output = select_output_target(scoped.request.export);
+            read_as_account(context, scoped, output, |context, reader, request| Ok(search(context, reader, &request)?))
+                .await
+        })
+        .awaiting(LOOK_UP_VALUES, async |context, _, scoped| {
+            let output = select_output_target(scoped.request.export);
+            read_as_account(context, scoped, output, |context, reader, request| {
+                Ok(look_up_values(context, reader, &request)?)
+            })
+            .await
+        })
+        .awaiting(RELATED, |context, _, scoped| {
+            read_as_account(context, scoped, OutputTarget::INTERACTIVE, |context, reader, request| {
+                let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
+                find_related(context, reader, &request.uuid)?
+                    .ok_or_else(|| ServiceError::not_found("that object").with_hint(hint))
+            })
+        })
+        .awaiting(PROFILE, |context, _, scoped| {
+            read_as_account(context, scoped, OutputTarget::INTERACTIVE, |context, reader, request| {
+                Ok(build_profile(context, reader, &request)?)
+            })
+        })
+        .awaiting(LAYER, |context, _, scoped| {
+            let output = select_output_target(Some(ResultExportFormat::Json));
+            read_as_account(context, scoped, output, |context, reader, request| {
+                Ok(build_attack_navigator_layer(context, reader, &request)?)
+            })
+        })
+        .awaiting(REPORT_SIGHTINGS, |context, _, request| {
+            let scoped = AccountScopedRequest { account: None, request };
+            read_as_account(context, scoped, OutputTarget::INTERACTIVE, |context, reader, request| {
+                Ok(report_sightings(context, reader, request, "log")?)
+            })
+        })
+        .finish()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::{Json, Router};
 use cresset_gateway::limits::{pad_latency, pad_search_latency};
 use cresset_gateway::{Caller, GatewayContext, HttpError, HubFeature, NavEntry, RESULT_COUNT, read_as_caller};
@@ -69,7 +69,7 @@ impl HubFeature for AnalysisGateway {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::build_router(self.context.clone())
+        control::routes(self.context.clone())
     }
 }
 

@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
+use axum::Router;
 use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::{HeaderMap, Method};
 use axum::middleware::from_fn;
 use axum::response::Response;
-use axum::routing::{get, post};
-use axum::{Extension, Json, Router};
 use clap::Args;
 use cresset_alerts::AlertAuthor;
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiError, ApiResult, Params, read_body_within_limit, read_json, run_blocking};
-use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
+use cresset_api::plans::{PlanQuery, PlanResponse};
+use cresset_api::routes::run_blocking;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_gateway::body::drain_unread_request_body;
 use cresset_hub::access::{AccessService, OutputTarget, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
@@ -29,8 +26,7 @@ use crate::service::AttachmentService;
 use crate::status::AttachmentSelection;
 use crate::upload::{FinishUploadOptions, NewUpload, UploadStatus, Uploader};
 
-/// `GET /v1/attachments?about=&offset=&limit=`
-#[derive(Clone, Debug, Args, Deserialize)]
+#[derive(Clone, Debug, Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AttachmentQuery {
     /// Only attachments about this object, such as an alert.
@@ -70,16 +66,14 @@ impl From<UploadStatus> for UploadProgress {
     }
 }
 
-/// `POST /v1/attachment-uploads/{id}/content?offset=`
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AppendQuery {
     /// The position of the request body in the file.
     pub(crate) offset: u64,
 }
 
-/// `POST /v1/attachment-uploads/approve?sha256=&reason=`
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ApprovalQuery {
     /// The digest of the file that the approver reviewed.
@@ -107,29 +101,123 @@ struct AttachmentControlState {
     access: Arc<AccessService>,
 }
 
-type Service = State<AttachmentControlState>;
+/// Request: `about`, `offset`, `limit`.
+/// Response: `attachments`, newest first, and the `next` offset.
+pub(crate) const LIST: Operation<AttachmentQuery, AttachmentList> = Operation::get("/v1/attachments");
+
+/// Response: its manifest without the key, `origin`, `state` (`here`, `absent`, `fetching`, `failed`, `withheld`,
+/// `missing`), `bytes_here`, and any `problem`.
+pub(crate) const SHOW: Operation<(), AttachmentSummary> = Operation::get("/v1/attachments/{id}");
+
+/// Response: starts the fetch; the attachment.
+pub(crate) const FETCH: Operation<(), AttachmentSummary> = Operation::post_query("/v1/attachments/{id}/fetch");
+
+/// Request: the header `Range`.
+/// Response: the content, if it is here, as `application/octet-stream`.
+pub(crate) const DOWNLOAD: Operation<(), Body> = Operation::get("/v1/attachments/{id}/content");
+
+/// Response: deletes the copy, and says in `dropped` whether there was one.
+pub(crate) const DROP_COPY: Operation<(), DropContentResponse> = Operation::post_query("/v1/attachments/{id}/drop");
+
+/// Request: `description` (fields of the manifest), `size`, `query` (options of a publish), `fingerprint`.
+/// Response: `id`, `size`, `offset` and `expires` of a new upload, or of the unfinished one with the same request.
+pub(crate) const BEGIN_UPLOAD: Operation<NewUpload, UploadProgress> =
+    Operation::post("/v1/attachment-uploads").up_to(NEW_UPLOAD_BYTES_MAX);
+
+/// Request: as `POST /v1/attachment-uploads`.
+/// Response: who would get it.
+pub(crate) const DRY_RUN: Operation<NewUpload, PublishResponse> =
+    Operation::post("/v1/attachment-uploads/dry-run").up_to(NEW_UPLOAD_BYTES_MAX).reading();
+
+/// Request: `offset`; body: the next bytes, of any length.
+/// Response: the upload, durable up to its `offset`.
+pub(crate) const APPEND: Operation<AppendQuery, UploadProgress> =
+    Operation::post_query("/v1/attachment-uploads/{id}/content").reading().without_deadline();
+
+/// Response: as for a dry run, with its `plan`.
+pub(crate) const PLAN: Operation<(), PublishResponse> =
+    Operation::post_query("/v1/attachment-uploads/{id}/plan").reading().without_deadline();
+
+/// Request: `sha256` of the file, `reason`; body: the plan.
+/// Response: as the approval of any plan.
+pub(crate) const APPROVE: Operation<ApprovalQuery, PlanResponse> =
+    Operation::post_query("/v1/attachment-uploads/approve").without_deadline();
+
+/// Request: body: nothing, or an approved plan.
+/// Response: as for a publish.
+pub(crate) const FINISH_UPLOAD: Operation<(), PublishResponse> =
+    Operation::post_query("/v1/attachment-uploads/{id}/finish").without_deadline();
+
+/// Response: deletes the upload.
+pub(crate) const CANCEL_UPLOAD: Operation<(), DropContentResponse> =
+    Operation::post_query("/v1/attachment-uploads/{id}/cancel");
 
 pub(crate) fn routes(attachments: Arc<AttachmentService>, access: Arc<AccessService>) -> Router {
-    Router::new()
-        .route("/v1/attachments", get(handle_list))
-        .route("/v1/attachments/{id}", get(handle_show))
-        .route("/v1/attachments/{id}/fetch", post(handle_fetch))
-        .route("/v1/attachments/{id}/content", get(handle_download))
-        .route("/v1/attachments/{id}/drop", post(handle_drop_copy))
-        .route("/v1/attachment-uploads", post(handle_begin_upload))
-        .route("/v1/attachment-uploads/dry-run", post(handle_dry_run))
-        .route("/v1/attachment-uploads/approve", post(handle_approve))
-        .route(
-            "/v1/attachment-uploads/{id}/content",
-            post(handle_append).route_layer(from_fn(drain_unread_request_body)),
-        )
-        .route("/v1/attachment-uploads/{id}/plan", post(handle_plan))
-        .route("/v1/attachment-uploads/{id}/finish", post(handle_finish_upload))
-        .route("/v1/attachment-uploads/{id}/cancel", post(handle_cancel_upload))
-        .with_state(AttachmentControlState { attachments, access })
+    Routes::new(AttachmentControlState { attachments: attachments.clone(), access })
+        .awaiting(LIST, list_attachments)
+        .awaiting(SHOW, |service, call, ()| {
+            service.run_as_operator(move |attachments, reader| {
+                Ok(attachments.summarise(attachments.load_status(reader, &parse_uuid(call.id())?)?))
+            })
+        })
+        .awaiting(FETCH, |service, call, ()| {
+            service.run_as_operator(move |attachments, reader| {
+                Ok(attachments.summarise(attachments.start_or_resume_fetch(reader, &parse_uuid(call.id())?)?))
+            })
+        })
+        .sending_file(DOWNLOAD, download)
+        .awaiting(DROP_COPY, |service, call, ()| {
+            service.run_as_operator(move |attachments, reader| {
+                let id = parse_uuid(call.id())?;
+                Ok(DropContentResponse { id: id.hyphenated(), dropped: attachments.drop_copy(reader, &id)? })
+            })
+        })
+        .finish()
+        .merge(upload_routes(attachments))
 }
 
-async fn handle_list(State(service): Service, Params(query): Params<AttachmentQuery>) -> ApiResult<AttachmentList> {
+fn upload_routes(attachments: Arc<AttachmentService>) -> Router {
+    let appending = Routes::new(attachments.clone()).awaiting(APPEND, async |attachments, call, query| {
+        let (uploader, id) = identify_upload(&call)?;
+        Ok(attachments.uploads().append(uploader, &id, query.offset, call.body.into_data_stream()).await?.into())
+    });
+
+    Routes::new(attachments)
+        .awaiting(BEGIN_UPLOAD, async |attachments, call, new| {
+            Ok(attachments.uploads().begin_or_resume(Uploader::Operator(call.caller.uid), new).await?.into())
+        })
+        .awaiting(DRY_RUN, async |attachments, call, new| {
+            Ok(attachments.uploads().preview_release(Uploader::Operator(call.caller.uid), &new).await?)
+        })
+        .awaiting(PLAN, async |attachments, call, ()| {
+            let (uploader, id) = identify_upload(&call)?;
+            Ok(attachments.uploads().plan_release(uploader, &id).await?)
+        })
+        .awaiting(APPROVE, approve_plan)
+        .awaiting(FINISH_UPLOAD, async |attachments, mut call, ()| {
+            let (uploader, id) = identify_upload(&call)?;
+            let plan = Some(call.read_body(PLAN_FILE_BYTES_MAX).await?).filter(|plan| !plan.is_empty());
+            let finish = FinishUploadOptions { plan, ..FinishUploadOptions::default() };
+            Ok(attachments.uploads().publish_or_queue_manifest(uploader, &id, finish).await?)
+        })
+        .awaiting(CANCEL_UPLOAD, async |attachments, call, ()| {
+            let (uploader, id) = identify_upload(&call)?;
+            attachments.uploads().cancel(uploader, &id).await?;
+            Ok(DropContentResponse { id: id.hyphenated(), dropped: true })
+        })
+        .finish()
+        .merge(appending.finish().route_layer(from_fn(drain_unread_request_body)))
+}
+
+fn identify_upload(call: &Call) -> Result<(Uploader, ObjectUuid), ServiceError> {
+    Ok((Uploader::Operator(call.caller.uid), parse_uuid(call.id())?))
+}
+
+async fn list_attachments(
+    service: AttachmentControlState,
+    _: Call,
+    query: AttachmentQuery,
+) -> Result<AttachmentList, ApiError> {
     let skip = query.offset.unwrap_or(0);
     let limit = query.limit.unwrap_or(LISTED);
     let about = query.about.as_deref().map(parse_uuid).transpose()?;
@@ -140,115 +228,29 @@ async fn handle_list(State(service): Service, Params(query): Params<AttachmentQu
         let attachments = all.into_iter().take(limit).map(|status| attachments.summarise(status)).collect();
         Ok(AttachmentList { attachments, next })
     });
-    Ok(Json(listed.await?))
+    listed.await
 }
 
-async fn handle_show(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
-    let id = parse_uuid(&id)?;
-    Ok(Json(
-        service
-            .run_as_operator(
-                move |attachments, reader| Ok(attachments.summarise(attachments.load_status(reader, &id)?)),
-            )
-            .await?,
-    ))
-}
-
-async fn handle_fetch(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
-    let id = parse_uuid(&id)?;
-    Ok(Json(
-        service
-            .run_as_operator(move |attachments, reader| {
-                Ok(attachments.summarise(attachments.start_or_resume_fetch(reader, &id)?))
-            })
-            .await?,
-    ))
-}
-
-async fn handle_download(
-    State(service): Service,
-    Path(id): Path<String>,
-    method: Method,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
-    let id = parse_uuid(&id)?;
+async fn download(service: AttachmentControlState, call: Call) -> Result<Response, ApiError> {
+    let id = parse_uuid(call.id())?;
     let download = service.run_as_operator(move |attachments, reader| {
-        AttachmentDownload::open_and_log_access(attachments, reader, &id, &method, &headers)
+        AttachmentDownload::open_and_log_access(attachments, reader, &id, &call.head.method, &call.head.headers)
     });
     Ok(download.await?.into_response().await?)
 }
 
-async fn handle_drop_copy(State(service): Service, Path(id): Path<String>) -> ApiResult<DropContentResponse> {
-    let id = parse_uuid(&id)?;
-    let dropped = service.run_as_operator(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
-    Ok(Json(DropContentResponse { id: id.hyphenated(), dropped }))
-}
-
-async fn handle_begin_upload(State(service): Service, caller: Caller, body: Body) -> ApiResult<UploadProgress> {
-    let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
-    Ok(Json(service.attachments.uploads().begin_or_resume(Uploader::Operator(caller.uid), new).await?.into()))
-}
-
-async fn handle_dry_run(State(service): Service, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
-    let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
-    Ok(Json(service.attachments.uploads().preview_release(Uploader::Operator(caller.uid), &new).await?))
-}
-
-async fn handle_append(
-    State(service): Service,
-    caller: Caller,
-    Path(id): Path<String>,
-    Params(AppendQuery { offset }): Params<AppendQuery>,
-    body: Body,
-) -> ApiResult<UploadProgress> {
-    let uploader = Uploader::Operator(caller.uid);
-    let id = parse_uuid(&id)?;
-    Ok(Json(service.attachments.uploads().append(uploader, &id, offset, body.into_data_stream()).await?.into()))
-}
-
-async fn handle_plan(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<PublishResponse> {
-    let id = parse_uuid(&id)?;
-    Ok(Json(service.attachments.uploads().plan_release(Uploader::Operator(caller.uid), &id).await?))
-}
-
 /// Approves the plan file in the request body.
-async fn handle_approve(
-    State(service): Service,
-    Extension(plans): Extension<PlanApprovalService>,
-    caller: Caller,
-    Params(ApprovalQuery { sha256, reason }): Params<ApprovalQuery>,
-    body: Body,
-) -> ApiResult<PlanResponse> {
-    let file = read_body_within_limit(body, PLAN_FILE_BYTES_MAX).await?;
+async fn approve_plan(
+    attachments: Arc<AttachmentService>,
+    mut call: Call,
+    ApprovalQuery { sha256, reason }: ApprovalQuery,
+) -> Result<PlanResponse, ApiError> {
+    let file = call.read_body(PLAN_FILE_BYTES_MAX).await?;
+    let plans = &call.context.plans;
     let planned = block_in_place(|| plans.report_plan_status(&PlanQuery::default(), &file))?;
     let id = parse_uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;
-    let manifest = service.attachments.uploads().build_manifest_for_approval(&id, &sha256).await?;
-    Ok(Json(block_in_place(|| plans.approve_manifest(caller, reason, &file, &manifest))?))
-}
-
-/// Finishes an upload. The request body is an approved plan file, or empty.
-async fn handle_finish_upload(
-    State(service): Service,
-    caller: Caller,
-    Path(id): Path<String>,
-    body: Body,
-) -> ApiResult<PublishResponse> {
-    let id = parse_uuid(&id)?;
-    let plan = Some(read_body_within_limit(body, PLAN_FILE_BYTES_MAX).await?).filter(|plan| !plan.is_empty());
-    let finish = FinishUploadOptions { plan, ..FinishUploadOptions::default() };
-    Ok(Json(
-        service.attachments.uploads().publish_or_queue_manifest(Uploader::Operator(caller.uid), &id, finish).await?,
-    ))
-}
-
-async fn handle_cancel_upload(
-    State(service): Service,
-    caller: Caller,
-    Path(id): Path<String>,
-) -> ApiResult<DropContentResponse> {
-    let id = parse_uuid(&id)?;
-    service.attachments.uploads().cancel(Uploader::Operator(caller.uid), &id).await?;
-    Ok(Json(DropContentResponse { id: id.hyphenated(), dropped: true }))
+    let manifest = attachments.uploads().build_manifest_for_approval(&id, &sha256).await?;
+    Ok(block_in_place(|| plans.approve_manifest(call.caller, reason, &file, &manifest))?)
 }
 
 impl AttachmentControlState {
@@ -256,19 +258,20 @@ impl AttachmentControlState {
     async fn run_as_operator<T: Send + 'static>(
         self,
         work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
-    ) -> Result<T, ServiceError> {
+    ) -> Result<T, ApiError> {
         let request = Arc::new(());
         let waiting = Arc::downgrade(&request);
         let reading = run_blocking(move || {
             let reader = self.access.reader(AlertAuthor::operator().principal(), OutputTarget::INTERACTIVE, waiting);
             work(&self.attachments, &reader.with_red())
         });
-        reading.await.map_err(|error| match error.kind {
+        let explain_absence = |error: ServiceError| match error.kind {
             ErrorKind::NotFound => {
                 error.with_hint(format!("it may not have arrived yet, or may have been withdrawn; {LISTS}"))
             }
             _ => error,
-        })
+        };
+        Ok(reading.await.map_err(explain_absence)?)
     }
 }
 

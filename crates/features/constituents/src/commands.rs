@@ -1,7 +1,7 @@
 //! `cresset object concerns`: lists the accounts whose assets an object mentions, or the objects that mention an account's assets.
 
 use clap::Args;
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
@@ -9,7 +9,9 @@ use cresset_protocol::ids::UnixSeconds;
 use serde::Serialize;
 
 use crate::audience::ConcernedAccount;
-use crate::control::{ConcernedAccountsResponse, ConcernsResponse, PreviewRequest, PreviewResponse};
+use crate::control::{
+    self, ConcernedAccountsQuery, ConcernedAccountsResponse, ConcernsQuery, ConcernsResponse, PreviewRequest,
+};
 use crate::item::{ObjectHead, ReasonVisibility};
 use crate::preview::{PREVIEWED_MAX, ProductPreview};
 use crate::reason::AssetMatchReason;
@@ -17,7 +19,6 @@ use crate::reason::AssetMatchReason;
 /// Default number of accounts in text output, and of asset matches per account. `--json` shows all.
 const ACCOUNTS_SHOWN: usize = 50;
 const REASONS_SHOWN: usize = 10;
-const PREVIEW_ROUTE: &str = "/v1/concerns/products";
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
@@ -52,28 +53,26 @@ pub struct ConcernsArguments {
 /// Runs `cresset object concerns`.
 pub fn run_concerns_command(client: &ControlClient, arguments: &ConcernsArguments, output: Output) -> CommandResult {
     if !arguments.product.is_empty() {
-        let response: PreviewResponse =
-            client.post(PREVIEW_ROUTE, &PreviewRequest { products: arguments.product.clone() })?;
+        let response = client.call(control::PREVIEW, &PreviewRequest { products: arguments.product.clone() })?;
         return output.print_success(&response, |response| format_previews(&response.matches));
     }
 
     if let Some(object) = &arguments.object {
-        let query = QueryStringBuilder::default()
-            .with_parameter("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
-        let path = format!("/v1/objects/{}/constituents", percent_encode(object));
-        return output.print_success(
-            &client.get_with_query::<ConcernedAccountsResponse>(&path, query)?,
-            format_concerned_accounts,
-        );
+        let query = ConcernedAccountsQuery {
+            offset: None,
+            limit: arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)),
+        };
+        let accounts = client.call(control::CONCERNED_ACCOUNTS.at(object), &query)?;
+        return output.print_success(&accounts, format_concerned_accounts);
     }
 
-    let query = QueryStringBuilder::default()
-        .with_parameter("account", arguments.account.as_ref())
-        .with_parameter("since", arguments.since.map(|since| since.0))
-        .with_parameter("cursor", arguments.cursor.as_ref())
-        .with_parameter("limit", arguments.limit);
-    output
-        .print_success(&client.get_with_query::<ConcernsResponse>("/v1/concerns", query)?, format_account_asset_matches)
+    let query = ConcernsQuery {
+        account: arguments.account.clone().unwrap_or_default(),
+        since: arguments.since.map(|since| since.0),
+        cursor: arguments.cursor.clone(),
+        limit: arguments.limit,
+    };
+    output.print_success(&client.call(control::ACCOUNT_CONCERNS, &query)?, format_account_asset_matches)
 }
 
 /// Prints the result of a command that has registered the `products` that an organisation uses, followed by the
@@ -99,7 +98,7 @@ pub fn fetch_previews_and_print_registration<T: Serialize>(
 
     // Ask the hub what they match. One request takes only a limited number of products.
     let request = PreviewRequest { products: products.iter().take(PREVIEWED_MAX).cloned().collect() };
-    let matches = match client.post::<PreviewResponse>(PREVIEW_ROUTE, &request) {
+    let matches = match client.call(control::PREVIEW, &request) {
         Ok(found) => found.matches,
         // The registration has succeeded, so the command must not fail.
         Err(error) => {

@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, run_blocking};
+use axum::Router;
+use cresset_api::{Call, Operation, Routes};
 use cresset_gateway::connector::AccountPin;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::ids::ObjectUuid;
@@ -18,7 +15,6 @@ use crate::item::ObjectHead;
 use crate::preview::{PREVIEWED_MAX, ProductPreview};
 use crate::service::ConcernService;
 
-/// `GET /v1/objects/{uuid}/constituents?offset=&limit=`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ConcernedAccountsQuery {
@@ -36,7 +32,6 @@ pub(crate) struct ConcernedAccountsResponse {
     pub(crate) constituents: Vec<ConcernedAccount>,
 }
 
-/// `GET /v1/concerns?account=&since=&cursor=&limit=`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ConcernsQuery {
@@ -60,7 +55,6 @@ pub(crate) struct ConcernsResponse {
     pub(crate) found: ConcernList,
 }
 
-/// `POST /v1/concerns/products`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PreviewRequest {
@@ -74,65 +68,74 @@ pub(crate) struct PreviewResponse {
 
 const OBJECTS: usize = 20;
 
-pub(crate) fn build_router(concerns: Arc<ConcernService>) -> Router {
-    Router::new()
-        .route("/v1/objects/{uuid}/constituents", get(handle_list_concerned_accounts))
-        .route("/v1/concerns", get(handle_list_account_concerns))
-        .route("/v1/concerns/products", post(handle_preview_products))
-        .with_state(concerns)
+/// Request: `offset`, `limit`.
+/// Response: the accounts whose assets an object names, each with its reasons and whether it may read them.
+pub(crate) const CONCERNED_ACCOUNTS: Operation<ConcernedAccountsQuery, ConcernedAccountsResponse> =
+    Operation::get("/v1/objects/{uuid}/constituents");
+
+/// Request: `account`, `since`, `cursor`, `limit`.
+/// Response: the objects that match an account's assets, newest first; on the first page also the `exploited`
+/// vulnerabilities of its products.
+pub(crate) const ACCOUNT_CONCERNS: Operation<ConcernsQuery, ConcernsResponse> = Operation::get("/v1/concerns");
+
+/// Request: `products`, at most 50.
+/// Response: `matches`: for each product, the numbers of advisories and exploited vulnerabilities that it matches, or
+/// `suggestions`.
+pub(crate) const PREVIEW: Operation<PreviewRequest, PreviewResponse> =
+    Operation::post("/v1/concerns/products").reading();
+
+pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
+    Routes::new(concerns)
+        .blocking(CONCERNED_ACCOUNTS, list_concerned_accounts)
+        .blocking(ACCOUNT_CONCERNS, list_account_concerns)
+        .blocking(PREVIEW, preview_products)
+        .finish()
 }
 
-async fn handle_preview_products(
-    State(concerns): State<Arc<ConcernService>>,
-    body: Body,
-) -> ApiResult<PreviewResponse> {
-    let PreviewRequest { products } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let response = run_blocking(move || {
-        if products.len() > PREVIEWED_MAX {
-            return Err(ServiceError::usage_error(format!("give at most {PREVIEWED_MAX} products at a time")));
-        }
-        Ok(PreviewResponse { matches: concerns.preview_product_matches(&concerns.operator_reader(), &products)? })
-    });
-    Ok(Json(response.await?))
+fn preview_products(
+    concerns: &Arc<ConcernService>,
+    _: &Call,
+    PreviewRequest { products }: PreviewRequest,
+) -> Result<PreviewResponse, ServiceError> {
+    if products.len() > PREVIEWED_MAX {
+        return Err(ServiceError::usage_error(format!("give at most {PREVIEWED_MAX} products at a time")));
+    }
+    Ok(PreviewResponse { matches: concerns.preview_product_matches(&concerns.operator_reader(), &products)? })
 }
 
-async fn handle_list_concerned_accounts(
-    State(concerns): State<Arc<ConcernService>>,
-    Path(uuid): Path<String>,
-    Params(ConcernedAccountsQuery { offset, limit }): Params<ConcernedAccountsQuery>,
-) -> ApiResult<ConcernedAccountsResponse> {
-    let uuid = ObjectUuid::parse_hyphenated(&uuid.to_lowercase()).map_err(|_| {
+fn list_concerned_accounts(
+    concerns: &Arc<ConcernService>,
+    call: &Call,
+    ConcernedAccountsQuery { offset, limit }: ConcernedAccountsQuery,
+) -> Result<ConcernedAccountsResponse, ServiceError> {
+    let uuid = ObjectUuid::parse_hyphenated(&call.id().to_lowercase()).map_err(|_| {
         ServiceError::usage_error("invalid object id: expected a UUID")
             .with_hint("`cresset list` and `cresset search` show the UUIDs")
     })?;
-    let response = run_blocking(move || {
-        let audience = concerns.find_concerned_accounts(&concerns.operator_reader(), &uuid)?.ok_or_else(|| {
-            ServiceError::not_found("that object")
-                .with_hint("withdrawn objects and TLP:RED are not compared with assets")
-        })?;
-        let first = offset.unwrap_or(0);
-        let constituents = audience.iter_accounts(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
-        let total = audience.count();
-        let excluded = audience.count_without_read_access();
-        Ok(ConcernedAccountsResponse { object: audience.object, total, excluded, constituents })
-    });
-    Ok(Json(response.await?))
+
+    let audience = concerns.find_concerned_accounts(&concerns.operator_reader(), &uuid)?.ok_or_else(|| {
+        ServiceError::not_found("that object").with_hint("withdrawn objects and TLP:RED are not compared with assets")
+    })?;
+    let first = offset.unwrap_or(0);
+    let constituents = audience.iter_accounts(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
+    let total = audience.count();
+    let excluded = audience.count_without_read_access();
+    Ok(ConcernedAccountsResponse { object: audience.object, total, excluded, constituents })
 }
 
-async fn handle_list_account_concerns(
-    State(concerns): State<Arc<ConcernService>>,
-    Params(ConcernsQuery { account, since, cursor, limit }): Params<ConcernsQuery>,
-) -> ApiResult<ConcernsResponse> {
+fn list_account_concerns(
+    concerns: &Arc<ConcernService>,
+    _: &Call,
+    ConcernsQuery { account, since, cursor, limit }: ConcernsQuery,
+) -> Result<ConcernsResponse, ServiceError> {
     let selection = ConcernSelection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
-    let response = run_blocking(move || {
-        let account = AccountPin::default().resolve_and_pin(&concerns.accounts(), &account);
-        let account = account.map_err(|error| ServiceError::from_diagnostic(ErrorKind::NotFound, &error))?;
-        Ok(ConcernsResponse {
-            account: account.id.to_string(),
-            organisation: account.organisation.name.clone(),
-            assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
-            found: concerns.list_newest_first(&concerns.operator_reader(), &account, &selection)?,
-        })
-    });
-    Ok(Json(response.await?))
+
+    let account = AccountPin::default().resolve_and_pin(&concerns.accounts(), &account);
+    let account = account.map_err(|error| ServiceError::from_diagnostic(ErrorKind::NotFound, &error))?;
+    Ok(ConcernsResponse {
+        account: account.id.to_string(),
+        organisation: account.organisation.name.clone(),
+        assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
+        found: concerns.list_newest_first(&concerns.operator_reader(), &account, &selection)?,
+    })
 }

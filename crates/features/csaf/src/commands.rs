@@ -4,7 +4,7 @@ use clap::Subcommand;
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};
 
-use crate::control::KeyResponse;
+use crate::control::{REPLACE_KEY, SHOW_KEY};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &["cresset connector csaf key", "cresset connector csaf key --replace"];
@@ -22,13 +22,13 @@ pub enum CsafCommand {
 
 /// Runs `cresset connector csaf`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run(client: &ControlClient, command: &CsafCommand, output: Output) -> CommandResult {
-    let (route, notice) = match command {
-        CsafCommand::Key { replace: false } => ("/v1/csaf/key", ""),
+    let (operation, notice) = match command {
+        CsafCommand::Key { replace: false } => (SHOW_KEY, ""),
         CsafCommand::Key { replace: true } => {
-            ("/v1/csaf/key/replace", "Replaced the key. Tell the provider's clients, and make a backup.\n")
+            (REPLACE_KEY, "Replaced the key. Tell the provider's clients, and make a backup.\n")
         }
     };
 
-    let response: KeyResponse = client.post(route, &())?;
+    let response = client.call(operation, &())?;
     output.print_success(&response, |response| format!("{notice}fingerprint {}", response.fingerprint))
 }

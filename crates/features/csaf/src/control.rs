@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, run_blocking};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use serde::{Deserialize, Serialize};
 
 use crate::ProviderKey;
@@ -17,18 +15,16 @@ pub(crate) struct KeyResponse {
     pub(crate) fingerprint: String,
 }
 
+/// Response: the `fingerprint` of the OpenPGP key that signs the CSAF provider's advisories; makes the key if there is
+/// none.
+pub(crate) const SHOW_KEY: Operation<(), KeyResponse> = Operation::post_query("/v1/csaf/key");
+
+/// Response: as `POST /v1/csaf/key` for a new key, which takes the place of the former one.
+pub(crate) const REPLACE_KEY: Operation<(), KeyResponse> = Operation::post_query("/v1/csaf/key/replace");
+
 pub(crate) fn routes(key: Arc<ProviderKey>) -> Router {
-    Router::new()
-        .route("/v1/csaf/key", post(handle_get_or_generate_key))
-        .route("/v1/csaf/key/replace", post(handle_replace_key))
-        .with_state(key)
-}
-
-async fn handle_get_or_generate_key(State(key): State<Arc<ProviderKey>>) -> ApiResult<KeyResponse> {
-    let signing_key = run_blocking(move || key.load_or_generate()).await?;
-    Ok(Json(KeyResponse { fingerprint: signing_key.fingerprint() }))
-}
-
-async fn handle_replace_key(State(key): State<Arc<ProviderKey>>) -> ApiResult<KeyResponse> {
-    Ok(Json(KeyResponse { fingerprint: run_blocking(move || key.replace()).await? }))
+    Routes::new(key)
+        .blocking(SHOW_KEY, |key, _, ()| Ok(KeyResponse { fingerprint: key.load_or_generate()?.fingerprint() }))
+        .blocking(REPLACE_KEY, |key, _, ()| Ok(KeyResponse { fingerprint: key.replace()? }))
+        .finish()
 }

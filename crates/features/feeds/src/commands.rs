@@ -6,7 +6,7 @@ use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::format_utc_time;
 
 use crate::blocklist::{BlockListStatus, GrowthAction};
-use crate::control::{GrowthRequest, GrowthResponse, PAP_FINDING, PAP_REMEDY, ROUTE};
+use crate::control::{DECIDE, GrowthRequest, GrowthResponse, PAP_FINDING, PAP_REMEDY, STATUS};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
@@ -55,7 +55,7 @@ pub struct GrowthSourceArguments {
 /// Runs `cresset blocklist`.
 pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
     let (about, action) = match command {
-        BlocklistCommand::Status => return output.print_success(&client.get(ROUTE)?, format_status),
+        BlocklistCommand::Status => return output.print_success(&client.call(STATUS, &())?, format_status),
         BlocklistCommand::Approve { about, rejected: false } => (about, GrowthAction::Accept),
         BlocklistCommand::Approve { about, rejected: true } => (about, GrowthAction::AcceptRejected),
         BlocklistCommand::Reject(about) => (about, GrowthAction::Reject),
@@ -63,7 +63,7 @@ pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -
     };
 
     let request = GrowthRequest { source: about.source.clone(), order: action, reason: about.reason.clone() };
-    let response: GrowthResponse = client.post(ROUTE, &request)?;
+    let response = client.call(DECIDE, &request)?;
     output.print_success(&response, |GrowthResponse { source, values }| match action {
         GrowthAction::Accept | GrowthAction::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
         GrowthAction::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),

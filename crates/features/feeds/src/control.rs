@@ -2,20 +2,13 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Extension, Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
-use cresset_tasks::block_in_place;
+use axum::Router;
+use cresset_api::orders::validate_operator_reason;
+use cresset_api::{Call, Operation, Routes};
+use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
 use crate::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus};
-
-/// `GET` returns the status, and `POST` decides on a source.
-pub const ROUTE: &str = "/v1/blocklist";
 
 /// The warning that PAP keeps all new indicators out.
 pub const PAP_FINDING: &str = "the newest indicators are in no block list, because none has PAP:GREEN or PAP:CLEAR";
@@ -27,7 +20,6 @@ pub const PAP_REMEDY: &str =
 /// What to do about a [`format_growth_warning`].
 pub const GROWTH_REMEDY: &str = "see `cresset blocklist status`, then `accept` or `reject` the source";
 
-/// `POST /v1/blocklist`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct GrowthRequest {
@@ -50,24 +42,29 @@ pub fn format_growth_warning(status: &SourceStatus) -> String {
     format!("{waiting} new values of {source} stay out of the block lists, because it exceeded {limit} in a day")
 }
 
+/// Response: `sources`, each with its `values`, its daily `limit` and how many are `waiting`; `in_use_since`,
+/// `withheld_by_pap`, and the number of `stale` values.
+pub const STATUS: Operation<(), BlockListStatus> = Operation::get("/v1/blocklist");
+
+/// Request: `source` (a hub), `reason`, and `order`: `accept`, `accept-rejected`, `reject`, or `{"limit": 500}`.
+/// Response: the `source`, and the number of `values` accepted or rejected.
+pub(crate) const DECIDE: Operation<GrowthRequest, GrowthResponse> = Operation::post("/v1/blocklist");
+
 pub(crate) fn routes(lists: Arc<BlockLists>) -> Router {
-    Router::new().route(ROUTE, get(serve_block_list_status).post(apply_and_log_decision)).with_state(lists)
+    Routes::new(lists)
+        .blocking(STATUS, |lists, _, ()| Ok(lists.refresh_and_report_status()?))
+        .blocking(DECIDE, apply_and_log_decision)
+        .finish()
 }
 
-async fn serve_block_list_status(State(lists): State<Arc<BlockLists>>) -> ApiResult<BlockListStatus> {
-    Ok(Json(block_in_place(|| lists.refresh_and_report_status())?))
-}
-
-async fn apply_and_log_decision(
-    State(lists): State<Arc<BlockLists>>,
-    Extension(action_log): Extension<OperatorActionLog>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<GrowthResponse> {
-    let request: GrowthRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.require_uid()?;
+fn apply_and_log_decision(
+    lists: &Arc<BlockLists>,
+    call: &Call,
+    request: GrowthRequest,
+) -> Result<GrowthResponse, ServiceError> {
+    let uid = call.caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;
-    let (source, values) = block_in_place(|| lists.apply_decision(&request.source, request.order))?;
+    let (source, values) = lists.apply_decision(&request.source, request.order)?;
 
     let description = match request.order {
         GrowthAction::Accept | GrowthAction::AcceptRejected => format!("accept {values} values of {source}"),
@@ -75,6 +72,6 @@ async fn apply_and_log_decision(
         GrowthAction::Limit(Some(limit)) => format!("let {source} add {limit} values a day"),
         GrowthAction::Limit(None) => format!("use the automatic limit for {source}"),
     };
-    block_in_place(|| action_log.record_action(uid, format!("block lists: {description}"), reason));
-    Ok(Json(GrowthResponse { source, values }))
+    call.context.action_log.record_action(uid, format!("block lists: {description}"), reason);
+    Ok(GrowthResponse { source, values })
 }

@@ -9,7 +9,7 @@ use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::escape_untrusted;
 
 use crate::config::LakeContent;
-use crate::control::LakeList;
+use crate::control::{EXPORT, STATUS};
 use crate::export::LakeSummary;
 use crate::job::LakeStatus;
 use crate::service::ExportRequest;
@@ -42,12 +42,10 @@ pub fn run(client: &ControlClient, command: &LakeCommand, output: Output) -> Com
         LakeCommand::Export { directory, account, training } => {
             let directory = files::to_absolute_path(directory)?;
             let request = ExportRequest { directory, account: account.clone(), training: *training };
-            output.print_success(&client.post("/v1/lake/export", &request)?, |summary| {
-                format_export_summary(&request, summary)
-            })
+            output.print_success(&client.call(EXPORT, &request)?, |summary| format_export_summary(&request, summary))
         }
         LakeCommand::Status => {
-            let list: LakeList = client.get("/v1/lake")?;
+            let list = client.call(STATUS, &())?;
             output
                 .print_success(&list, |list| target::format_connector_list(&list.lakes, format_status, "lake", "lake"))
         }

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, run_blocking};
+use axum::Router;
+use cresset_api::{Operation, Routes};
+use cresset_protocol::log::events::ActionKind;
 use serde::{Deserialize, Serialize};
 
 use crate::export::LakeSummary;
@@ -18,15 +16,17 @@ pub(crate) struct LakeList {
     pub(crate) lakes: Vec<LakeStatus>,
 }
 
+/// Response: each `[[lake]]`: location, rows by table, backlog, last success, last error.
+pub(crate) const STATUS: Operation<(), LakeList> = Operation::get("/v1/lake");
+
+/// Request: `{"directory": "/absolute/path", "account": "...", "training": false}`.
+/// Response: that account's tables are written there; their rows, and the files written.
+pub(crate) const EXPORT: Operation<ExportRequest, LakeSummary> =
+    Operation::post("/v1/lake/export").recorded_as(ActionKind::Export).naming("directory");
+
 pub(crate) fn routes(lakes: Arc<LakeService>) -> Router {
-    Router::new().route("/v1/lake", get(list_lakes)).route("/v1/lake/export", post(export_lake)).with_state(lakes)
-}
-
-async fn list_lakes(State(lakes): State<Arc<LakeService>>) -> Json<LakeList> {
-    Json(LakeList { lakes: lakes.status() })
-}
-
-async fn export_lake(State(lakes): State<Arc<LakeService>>, body: Body) -> ApiResult<LakeSummary> {
-    let request: ExportRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || lakes.export(&request)).await?))
+    Routes::new(lakes)
+        .blocking(STATUS, |lakes, _, ()| Ok(LakeList { lakes: lakes.status() }))
+        .blocking(EXPORT, |lakes, _, request| lakes.export(&request))
+        .finish()
 }

@@ -2,31 +2,23 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::Router;
 use cresset_alerts::AlertAuthor;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, read_json};
+use cresset_api::{Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
 use crate::service::MatchingService;
-use crate::views::{MatchingOverview, OwnOffer, QueryView, ReceivedQuery, RevealedValue};
+use crate::views::{MatchQueryForm, MatchingOverview, OwnOffer, QueryView, ReceivedQuery, RevealForm, RevealedValue};
 
-/// `GET` returns the overview and `POST` sends a query. The subpaths are `offer` and query UUIDs.
-pub(crate) const ROUTE: &str = "/v1/matches";
-
-/// The parameters of `POST /v1/matches` and `GET /v1/matches/{id}`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct WaitParams {
     pub(crate) wait_s: u64,
 }
 
-/// The parameters of `GET /v1/matches`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ListQuery {
@@ -38,65 +30,66 @@ const FORM_BYTES_MAX: usize = 32 << 20;
 /// Default number of entries in each list.
 const LIMIT: usize = 20;
 
-type Service = State<Arc<MatchingService>>;
+/// Request: `limit` (20).
+/// Response: the own `offer`, the offers of other `hubs`, own `queries`, `received` ones, and the values `revealed` to
+/// this hub with its objects that have them.
+pub(crate) const OVERVIEW: Operation<ListQuery, MatchingOverview> = Operation::get("/v1/matches");
+
+/// Request: `{"values": ["..."], "reason": "...", "to": ["EE"]}`, the last two optional, 1,024 values at most; `wait_s`
+/// (at most 300).
+/// Response: sends a query (19.4), and waits for the hubs: its `id` and `verdict` (`match`, `no-match` or `unknown`),
+/// `values` each with its `verdict` and `hubs`, and `hubs` each with its `state`, the `cause` of a refusal, and
+/// `offer_at`.
+pub(crate) const ASK: Operation<MatchQueryForm, QueryView> = Operation::post("/v1/matches").up_to(FORM_BYTES_MAX);
+
+/// Request: `wait_s`.
+/// Response: as `POST /v1/matches`, with later answers and what is `revealed`.
+pub(crate) const SHOW: Operation<WaitParams, QueryView> = Operation::get("/v1/matches/{id}");
+
+/// Request: `{"value": "...", "to": "EE", "text": "..."}`.
+/// Response: publishes a value to a hub where it matched; the UUIDs of the `object` and the `request`.
+pub(crate) const REVEAL: Operation<RevealForm, RevealedValue> =
+    Operation::post("/v1/matches/{id}/reveal").up_to(FORM_BYTES_MAX);
+
+/// Response: answers another hub's query that waits for a person; its `state`.
+pub(crate) const APPROVE: Operation<(), ReceivedQuery> = Operation::post_query("/v1/matches/{id}/approve");
+
+/// Response: refuses another hub's query that waits for a person; its `state`.
+pub(crate) const REFUSE: Operation<(), ReceivedQuery> = Operation::post_query("/v1/matches/{id}/refuse");
+
+/// Response: replaces key and offer (19.3); its number of `values`, its `recipients`, and how many indicators are
+/// `held_back`.
+pub(crate) const REFRESH_OFFER: Operation<(), OwnOffer> = Operation::post_query("/v1/matches/offer");
 
 pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
-    Router::new()
-        .route(ROUTE, get(serve_overview).post(handle_submit_query))
-        .route(&format!("{ROUTE}/offer"), post(handle_refresh_offer))
-        .route(&format!("{ROUTE}/{{id}}"), get(serve_query_results))
-        .route(&format!("{ROUTE}/{{id}}/reveal"), post(handle_reveal))
-        .route(&format!("{ROUTE}/{{id}}/approve"), post(handle_approve))
-        .route(&format!("{ROUTE}/{{id}}/refuse"), post(handle_refuse))
-        .with_state(matching)
-}
-
-async fn serve_overview(State(matching): Service, Params(query): Params<ListQuery>) -> ApiResult<MatchingOverview> {
-    let limit = query.limit.unwrap_or(LIMIT);
-    let overview = matching.run_blocking_with_service(move |service| {
-        service.build_overview(&service.reader(AlertAuthor::operator().principal()), limit)
-    });
-    Ok(Json(overview.await?))
-}
-
-async fn handle_submit_query(
-    State(matching): Service,
-    caller: Caller,
-    Params(WaitParams { wait_s }): Params<WaitParams>,
-    body: Body,
-) -> ApiResult<QueryView> {
-    let form = read_json(body, FORM_BYTES_MAX).await?;
-    let id = matching.submit_query(describe_caller(caller), form).await?;
-    Ok(Json(matching.wait_for_results(id, wait_s).await?))
-}
-
-async fn serve_query_results(
-    State(matching): Service,
-    Path(id): Path<String>,
-    Params(query): Params<WaitParams>,
-) -> ApiResult<QueryView> {
-    Ok(Json(matching.wait_for_results(parse_query_id(&id)?, query.wait_s).await?))
-}
-
-async fn handle_reveal(State(matching): Service, Path(id): Path<String>, body: Body) -> ApiResult<RevealedValue> {
-    let id = parse_query_id(&id)?;
-    let form = read_json(body, FORM_BYTES_MAX).await?;
-    Ok(Json(matching.reveal_value(&AlertAuthor::operator(), id, form).await?))
-}
-
-async fn handle_approve(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
-    let id = parse_query_id(&id)?;
-    caller.require_uid()?;
-    Ok(Json(matching.approve_or_refuse_pending_query(describe_caller(caller), id, true).await?))
-}
-
-async fn handle_refuse(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
-    let id = parse_query_id(&id)?;
-    Ok(Json(matching.approve_or_refuse_pending_query(describe_caller(caller), id, false).await?))
-}
-
-async fn handle_refresh_offer(State(matching): Service) -> ApiResult<OwnOffer> {
-    Ok(Json(matching.replace_key_and_offer().await?))
+    Routes::new(matching)
+        .blocking(OVERVIEW, |matching, _, query| {
+            matching.build_overview(&matching.reader(AlertAuthor::operator().principal()), query.limit.unwrap_or(LIMIT))
+        })
+        .awaiting(ASK, async |matching, call, form| {
+            let WaitParams { wait_s } = call.parse_query()?;
+            let id = matching.submit_query(describe_caller(call.caller), form).await?;
+            Ok(matching.wait_for_results(id, wait_s).await?)
+        })
+        .awaiting(SHOW, async |matching, call, query| {
+            Ok(matching.wait_for_results(parse_query_id(call.id())?, query.wait_s).await?)
+        })
+        .awaiting(REVEAL, async |matching, call, form| {
+            Ok(matching.reveal_value(&AlertAuthor::operator(), parse_query_id(call.id())?, form).await?)
+        })
+        .awaiting(APPROVE, async |matching, call, ()| {
+            call.caller.require_uid()?;
+            Ok(matching
+                .approve_or_refuse_pending_query(describe_caller(call.caller), parse_query_id(call.id())?, true)
+                .await?)
+        })
+        .awaiting(REFUSE, async |matching, call, ()| {
+            Ok(matching
+                .approve_or_refuse_pending_query(describe_caller(call.caller), parse_query_id(call.id())?, false)
+                .await?)
+        })
+        .awaiting(REFRESH_OFFER, async |matching, _, ()| Ok(matching.replace_key_and_offer().await?))
+        .finish()
 }
 
 fn describe_caller(caller: Caller) -> String {

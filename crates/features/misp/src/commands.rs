@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::output::format_warning_lines;
-use cresset_api::output::publish::{self, exit_code};
-use cresset_api::{CommandResult, ExitCode, Output, Table};
-use cresset_hub::publish::response::PublishResponse;
+use cresset_api::publish::print_published;
+use cresset_api::{CommandResult, ExitCode, Operation, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 
-use crate::connector::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
+use crate::connector::{ConnectionTest, ConnectorInfo, ConnectorStatus, EventOutcome, SyncReport};
+use crate::control;
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
@@ -54,35 +54,32 @@ pub struct MispArguments {
 
 /// Runs `cresset connector misp`.
 pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> CommandResult {
-    let route = |server: &MispArguments, action: &str| format!("/v1/misp/{}{action}", percent_encode(&server.name));
-
     match command {
         MispCommand::List => {
-            output.print_success(&client.get("/v1/misp")?, |list: &ConnectorList| format_servers(&list.servers))
+            output.print_success(&client.call(control::LIST, &())?, |list| format_servers(&list.servers))
         }
-        MispCommand::Status(server) => output.print_success(&client.get(&route(server, ""))?, format_status),
-        MispCommand::Test(server) => run_connection_test(client, &route(server, "/test"), output),
-        MispCommand::Pull(server) => run_sync(client, &route(server, "/pull"), output),
-        MispCommand::Push(server) => run_sync(client, &route(server, "/push"), output),
+        MispCommand::Status(server) => {
+            output.print_success(&client.call(control::STATUS.at(&server.name), &())?, format_status)
+        }
+        MispCommand::Test(server) => run_connection_test(client, &server.name, output),
+        MispCommand::Pull(server) => run_sync(client, control::PULL.at(&server.name), output),
+        MispCommand::Push(server) => run_sync(client, control::PUSH.at(&server.name), output),
         MispCommand::Withdraw { server, event } => {
-            let path = route(server, &format!("/withdraw/{}", percent_encode(event)));
-            let response: PublishResponse = client.post(&path, &())?;
-            output.print(&response, |response| publish::PublishText::new(output).format_response(response));
-            Ok(exit_code(&response))
+            print_published(&client.call(control::WITHDRAW.at(&server.name).at(event), &())?, output)
         }
     }
 }
 
 /// Has the hub test a connection, and prints the result.
-fn run_connection_test(client: &ControlClient, route: &str, output: Output) -> CommandResult {
-    let response: ConnectionTest = client.post(route, &())?;
+fn run_connection_test(client: &ControlClient, name: &str, output: Output) -> CommandResult {
+    let response = client.call(control::TEST.at(name), &())?;
     output.print(&response, format_connection_test);
     Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
 }
 
 /// Has the hub pull or push, and prints the report.
-fn run_sync(client: &ControlClient, route: &str, output: Output) -> CommandResult {
-    let response: SyncReport = client.post(route, &())?;
+fn run_sync(client: &ControlClient, operation: Operation<(), SyncReport>, output: Output) -> CommandResult {
+    let response = client.call(operation, &())?;
     output.print(&response, format_sync_report);
     Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
 }

@@ -2,48 +2,45 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::http::ApiResult;
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_hub::publish::response::PublishResponse;
 
 use crate::connector::{ConnectionTest, ConnectorList, ConnectorStatus, SyncDirection, SyncReport};
 use crate::gateway::MispGateway;
 
-type Misp = State<Arc<MispGateway>>;
+/// Response: MISP servers and feeds that this hub exchanges events with.
+pub const LIST: Operation<(), ConnectorList> = Operation::get("/v1/misp");
+
+/// Response: its events counted by outcome, those that may need attention, the last exchange.
+pub(crate) const STATUS: Operation<(), ConnectorStatus> = Operation::get("/v1/misp/{name}");
+
+/// Response: whether it answers, and whom it tells.
+pub const TEST: Operation<(), ConnectionTest> = Operation::post_query("/v1/misp/{name}/test");
+
+/// Response: one pull, with what became of each event.
+pub(crate) const PULL: Operation<(), SyncReport> = Operation::post_query("/v1/misp/{name}/pull");
+
+/// Response: one push, with what became of each event.
+pub(crate) const PUSH: Operation<(), SyncReport> = Operation::post_query("/v1/misp/{name}/push");
+
+/// Response: publishes a last, empty version of an event that was deleted, unpublished or restricted on that server,
+/// and withdraws the earlier ones; the answer is that of `POST /v1/publish`.
+pub(crate) const WITHDRAW: Operation<(), PublishResponse> = Operation::post_query("/v1/misp/{name}/withdraw/{event}");
 
 pub(crate) fn routes(misp: Arc<MispGateway>) -> Router {
-    Router::new()
-        .route("/v1/misp", get(list_connectors))
-        .route("/v1/misp/{name}", get(get_connector_status))
-        .route("/v1/misp/{name}/test", post(test_connection))
-        .route("/v1/misp/{name}/pull", post(run_pull))
-        .route("/v1/misp/{name}/push", post(run_push))
-        .route("/v1/misp/{name}/withdraw/{event}", post(withdraw_event))
-        .with_state(misp)
-}
-
-async fn list_connectors(State(misp): Misp) -> ApiResult<ConnectorList> {
-    Ok(Json(ConnectorList { servers: misp.connectors().list() }))
-}
-
-async fn get_connector_status(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectorStatus> {
-    Ok(Json(misp.connectors().find(&name)?.load_status()?))
-}
-
-async fn test_connection(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectionTest> {
-    Ok(Json(misp.connectors().find(&name)?.test_connection().await))
-}
-
-async fn run_pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
-    Ok(Json(misp.connectors().find(&name)?.sync_with_retries(SyncDirection::Pull).await))
-}
-
-async fn withdraw_event(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
-    Ok(Json(misp.connectors().find(&name)?.empty_and_withdraw_event(&event).await?))
-}
-
-async fn run_push(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
-    Ok(Json(misp.connectors().find(&name)?.sync_with_retries(SyncDirection::Push).await))
+    Routes::new(misp)
+        .blocking(LIST, |misp, _, ()| Ok(ConnectorList { servers: misp.connectors().list() }))
+        .blocking(STATUS, |misp, call, ()| Ok(misp.connectors().find(call.id())?.load_status()?))
+        .awaiting(TEST, async |misp, call, ()| Ok(misp.connectors().find(call.id())?.test_connection().await))
+        .awaiting(PULL, async |misp, call, ()| {
+            Ok(misp.connectors().find(call.id())?.sync_with_retries(SyncDirection::Pull).await)
+        })
+        .awaiting(PUSH, async |misp, call, ()| {
+            Ok(misp.connectors().find(call.id())?.sync_with_retries(SyncDirection::Push).await)
+        })
+        .awaiting(WITHDRAW, async |misp, call, ()| {
+            Ok(misp.connectors().find(call.id())?.empty_and_withdraw_event(call.second_id()).await?)
+        })
+        .finish()
 }

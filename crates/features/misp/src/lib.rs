@@ -12,7 +12,7 @@ mod arrivals;
 pub mod commands;
 pub mod connector;
 pub mod contributions;
-mod control;
+pub mod control;
 mod copies;
 mod erasure;
 mod feature;

@@ -1,13 +1,13 @@
 //! `cresset connector notify`: the mail and webhook channels of the configuration.
 
 use clap::Subcommand;
-use cresset_api::client::{ControlClient, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::output::target;
 use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use crate::channel::ChannelStatus;
-use crate::control::ChannelList;
+use crate::control::{STATUS, TEST};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &["cresset connector notify status", "cresset connector notify test duty"];
@@ -28,14 +28,13 @@ pub enum NotifyCommand {
 pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> CommandResult {
     match command {
         NotifyCommand::Status => {
-            let list: ChannelList = client.get("/v1/notify")?;
+            let list = client.call(STATUS, &())?;
             output.print_success(&list, |list| {
                 target::format_connector_list(&list.channels, format_channel, "notification channel", "notify")
             })
         }
         NotifyCommand::Test { name } => {
-            let path = format!("/v1/notify/{}/test", percent_encode(name));
-            let channel: ChannelStatus = client.post(&path, &())?;
+            let channel = client.call(TEST.at(name), &())?;
             output.print(&channel, |channel| match channel.target.error {
                 None => format!("The test message was accepted: {}\n", escape_untrusted(&channel.destination)),
                 Some(_) => format_channel(channel),

@@ -5,6 +5,7 @@ use cresset_api::output::format_warning_lines;
 use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
+use crate::control::OVERVIEW;
 use crate::overview::{ProposalOverview, WaitingItem};
 
 /// The examples that `--help` shows.
@@ -12,7 +13,7 @@ pub const EXAMPLES: &[&str] = &["cresset roster proposals"];
 
 /// Runs `cresset roster proposals`.
 pub fn run(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.get::<ProposalOverview>("/v1/proposals")?, format_overview)
+    output.print_success(&client.call(OVERVIEW, &())?, format_overview)
 }
 
 /// Formats the output of `cresset roster proposals`: the roster, what waits for which officer, and when each hub's

@@ -2,31 +2,29 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, read_body_within_limit, run_blocking};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
+use cresset_tasks::block_in_place;
 
 use crate::overview::ProposalOverview;
 use crate::service::ProposalService;
 
-pub(crate) fn routes(service: Arc<ProposalService>) -> Router {
-    Router::new()
-        .route("/v1/proposals", get(handle_overview))
-        .route("/v1/proposals/renewal", post(submit_key_renewal))
-        .with_state(service)
-}
+/// Response: `roster_version`, `roster_expires`, `warnings`; `waiting`, each with `what`, `digest`, `state`, `who` and
+/// `expires`; `certificates`, each with `hub` and `expires` (chapter 23).
+pub(crate) const OVERVIEW: Operation<(), ProposalOverview> = Operation::get("/v1/proposals");
 
-async fn handle_overview(State(service): State<Arc<ProposalService>>) -> ApiResult<ProposalOverview> {
-    Ok(Json(run_blocking(move || service.refresh_and_build_overview()).await?))
-}
+/// Request: the bytes of a request for new keys.
+/// Response: as `GET /v1/proposals`, once the request is stored for the officers.
+pub const SUBMIT_RENEWAL: Operation<(), ProposalOverview> = Operation::post_query("/v1/proposals/renewal");
 
-async fn submit_key_renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
-    let request = read_body_within_limit(body, ENROLMENT_BYTES_MAX).await?;
-    Ok(Json(
-        run_blocking(move || service.submit_renewal(request).and_then(|()| service.refresh_and_build_overview()))
-            .await?,
-    ))
+pub(crate) fn routes(proposals: Arc<ProposalService>) -> Router {
+    Routes::new(proposals)
+        .blocking(OVERVIEW, |proposals, _, ()| proposals.refresh_and_build_overview())
+        .awaiting(SUBMIT_RENEWAL, async |proposals, mut call, ()| {
+            let request = call.read_body(ENROLMENT_BYTES_MAX).await?;
+            block_in_place(|| proposals.submit_renewal(request))?;
+            Ok(block_in_place(|| proposals.refresh_and_build_overview())?)
+        })
+        .finish()
 }

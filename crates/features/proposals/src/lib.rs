@@ -19,4 +19,5 @@ mod service;
 mod tests;
 mod verify;
 
+pub use control::SUBMIT_RENEWAL;
 pub use service::ProposalService;

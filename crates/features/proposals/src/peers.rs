@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_api::http::run_blocking;
+use cresset_api::routes::run_blocking;
 use cresset_hub::error::ServiceError;
 use cresset_hub::jobs::{Job, Next};
 use cresset_network::{ProposalHandler, RequestRejection};

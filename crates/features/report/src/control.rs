@@ -2,27 +2,19 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use axum::Router;
 use cresset_api::reading::resolve_principal;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_gateway::GatewayContext;
 use serde::{Deserialize, Serialize};
 
 use crate::draft::{DraftChange, DraftView};
 use crate::listing::ReportObjectPage;
 use crate::model::Report;
-use crate::request::{REQUEST_BYTES_MAX as REPORT_BYTES_MAX, ReportRequest};
+use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
 use crate::selection::ActivitySelection;
 use crate::service::{Author, COUNT_WAIT, ReportService};
 
-pub(crate) const REPORT_ROUTE: &str = "/v1/report";
-pub(crate) const DRAFT_ROUTE: &str = "/v1/report/draft";
-pub(crate) const OBJECTS_ROUTE: &str = "/v1/report/objects";
-
-/// `POST /v1/report`
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ControlReportRequest {
@@ -31,7 +23,6 @@ pub(crate) struct ControlReportRequest {
     pub(crate) report: ReportRequest,
 }
 
-/// `POST /v1/report/draft`
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ControlDraftRequest {
@@ -40,7 +31,6 @@ pub(crate) struct ControlDraftRequest {
     pub(crate) change: DraftChange,
 }
 
-/// `POST /v1/report/objects`
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ReportObjectsRequest {
@@ -52,35 +42,50 @@ pub(crate) struct ReportObjectsRequest {
     pub(crate) page: usize,
 }
 
-type Service = State<(GatewayContext, Arc<ReportService>)>;
+/// Request: `report` with `days`, `until`, `max_tlp`, `shared`, `assessment`, `label`, `draft` and `language`, and
+/// `account`; all optional.
+/// Response: the situation report, in which each figure has a `count` and a `query`; with `language` and `time_zone`
+/// unless they are English and UTC, and with `catalogue` if the operator has a file for the language; `busy` while the
+/// hub counts for the first time.
+pub(crate) const COMPOSE: Operation<ControlReportRequest, Report> =
+    Operation::post("/v1/report").up_to(REQUEST_BYTES_MAX).reading();
+
+/// Request: `change` with `report` (as above), `clear`, `texts` (`key_points`, `actions`, `assessment`, `label`,
+/// `revision`) and `entry` (`id`, `state`, `position`, `comment`), and `account`; all optional.
+/// Response: makes the change whole or not at all; the draft's texts and `revision`, the report's `entries`, and
+/// `warnings`.
+pub(crate) const CHANGE_DRAFT: Operation<ControlDraftRequest, DraftView> =
+    Operation::post("/v1/report/draft").up_to(REQUEST_BYTES_MAX);
+
+/// Request: the `query` of a figure, and optionally `page` and `account`.
+/// Response: its `total`, `pages`, and 50 `objects`, newest first.
+pub(crate) const LIST_OBJECTS: Operation<ReportObjectsRequest, ReportObjectPage> =
+    Operation::post("/v1/report/objects").reading();
 
 pub(crate) fn routes(context: GatewayContext, reports: Arc<ReportService>) -> Router {
-    Router::new()
-        .route(REPORT_ROUTE, post(handle_report))
-        .route(DRAFT_ROUTE, post(handle_draft_change))
-        .route(OBJECTS_ROUTE, post(handle_list_objects))
-        .with_state((context, reports))
+    Routes::new((context, reports))
+        .awaiting(COMPOSE, compose_report)
+        .awaiting(CHANGE_DRAFT, async |(context, reports), _, request| {
+            let principal = resolve_principal(&context, request.account.as_deref())?;
+            Ok(reports.change_and_view_draft(principal, &request.change).await?)
+        })
+        .awaiting(LIST_OBJECTS, async |(context, reports), _, request| {
+            let principal = resolve_principal(&context, request.account.as_deref())?;
+            let selection = ActivitySelection::parse(&request.query)?;
+            Ok(reports.list_objects(principal, selection, request.page, COUNT_WAIT).await?)
+        })
+        .finish()
 }
 
-async fn handle_report(State((context, reports)): Service, body: Body) -> ApiResult<Report> {
-    let request: ControlReportRequest = read_json(body, REPORT_BYTES_MAX).await?;
+async fn compose_report(
+    (context, reports): (GatewayContext, Arc<ReportService>),
+    _: Call,
+    request: ControlReportRequest,
+) -> Result<Report, ApiError> {
     let principal = resolve_principal(&context, request.account.as_deref())?;
     let report = reports.compose_with_draft(Author::Staff, principal, &request.report, None, COUNT_WAIT).await?.report;
 
     // The command writes the report's text and file itself, and may not be able to read the operator's catalogues.
     let catalogue = report.locale.operator_source().map(str::to_owned);
-    Ok(Json(Report { catalogue, ..report }))
-}
-
-async fn handle_draft_change(State((context, reports)): Service, body: Body) -> ApiResult<DraftView> {
-    let request: ControlDraftRequest = read_json(body, REPORT_BYTES_MAX).await?;
-    let principal = resolve_principal(&context, request.account.as_deref())?;
-    Ok(Json(reports.change_and_view_draft(principal, &request.change).await?))
-}
-
-async fn handle_list_objects(State((context, reports)): Service, body: Body) -> ApiResult<ReportObjectPage> {
-    let request: ReportObjectsRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let principal = resolve_principal(&context, request.account.as_deref())?;
-    let selection = ActivitySelection::parse(&request.query)?;
-    Ok(Json(reports.list_objects(principal, selection, request.page, COUNT_WAIT).await?))
+    Ok(Report { catalogue, ..report })
 }

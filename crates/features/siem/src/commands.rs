@@ -7,7 +7,8 @@ use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use crate::config::StreamContent;
-use crate::status::{StreamList, StreamStatus};
+use crate::control::STATUS;
+use crate::status::StreamStatus;
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &["cresset connector siem status"];
@@ -22,7 +23,7 @@ pub enum SiemCommand {
 /// Runs `cresset connector siem`.
 pub fn run(client: &ControlClient, command: &SiemCommand, output: Output) -> CommandResult {
     let SiemCommand::Status = command;
-    let list: StreamList = client.get("/v1/siem")?;
+    let list = client.call(STATUS, &())?;
     output.print_success(&list, |list| target::format_connector_list(&list.streams, format_stream, "SIEM", "siem"))
 }
 

@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 
 use crate::gateway::SiemGateway;
 use crate::status::StreamList;
 
-pub(crate) fn routes(siem: Arc<SiemGateway>) -> Router {
-    Router::new().route("/v1/siem", get(list_streams)).with_state(siem)
-}
+/// Response: each SIEM stream: indicators at its target, backlog, last success and error.
+pub(crate) const STATUS: Operation<(), StreamList> = Operation::get("/v1/siem");
 
-async fn list_streams(State(siem): State<Arc<SiemGateway>>) -> Json<StreamList> {
-    Json(siem.status())
+pub(crate) fn routes(siem: Arc<SiemGateway>) -> Router {
+    Routes::new(siem).blocking(STATUS, |siem, _, ()| Ok(siem.status())).finish()
 }

@@ -14,7 +14,6 @@ use crate::error::SiemError;
 const POLL_S: u64 = 1;
 const RETRY_MAX_S: u64 = 30;
 
-/// `GET /v1/siem`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StreamList {
     /// Every configured stream.

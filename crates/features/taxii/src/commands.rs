@@ -1,12 +1,13 @@
 //! `cresset connector taxii`: collections of other servers that this hub polls.
 
 use clap::Subcommand;
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::output::target;
 use cresset_api::{CommandResult, ExitCode, Output};
 use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 
-use crate::client::{PollState, SourceList, SourceStatus};
+use crate::client::{PollState, SourceStatus};
+use crate::control::{POLL, PollQuery, STATUS};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &["cresset connector taxii status", "cresset connector taxii poll partner"];
@@ -30,16 +31,13 @@ pub enum TaxiiCommand {
 pub fn run(client: &ControlClient, command: &TaxiiCommand, output: Output) -> CommandResult {
     match command {
         TaxiiCommand::Status => {
-            let list: SourceList = client.get("/v1/taxii")?;
+            let list = client.call(STATUS, &())?;
             output.print_success(&list, |list| {
                 target::format_connector_list(&list.sources, format_source, "TAXII server", "taxii")
             })
         }
         TaxiiCommand::Poll { name, from_start } => {
-            let path = format!("/v1/taxii/{}/poll", percent_encode(name));
-            let query = QueryStringBuilder::default();
-            let source: SourceStatus =
-                client.upload(&path, query.with_parameter("from_start", Some(from_start)), Vec::new())?;
+            let source = client.call(POLL.at(name), &PollQuery { from_start: *from_start })?;
             output.print(&source, format_source);
             Ok(if source.state.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }

@@ -2,43 +2,42 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params};
+use axum::Router;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::client::{SourceList, SourceStatus};
 use crate::gateway::TaxiiGateway;
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PollQuery {
     #[serde(default)]
-    from_start: bool,
+    pub(crate) from_start: bool,
 }
+
+/// Response: the TAXII collections that this hub polls: position, counts of objects, rejected objects, last error.
+pub(crate) const STATUS: Operation<(), SourceList> = Operation::get("/v1/taxii");
+
+/// Request: `from_start`.
+/// Response: one poll; the state of that collection afterwards.
+pub(crate) const POLL: Operation<PollQuery, SourceStatus> = Operation::post_query("/v1/taxii/{name}/poll");
 
 pub(crate) fn routes(taxii: Arc<TaxiiGateway>) -> Router {
-    Router::new()
-        .route("/v1/taxii", get(list_source_statuses))
-        .route("/v1/taxii/{name}/poll", post(poll_named_source))
-        .with_state(taxii)
+    Routes::new(taxii).blocking(STATUS, list_source_statuses).awaiting(POLL, poll_named_source).finish()
 }
 
-async fn list_source_statuses(State(taxii): State<Arc<TaxiiGateway>>) -> ApiResult<SourceList> {
+fn list_source_statuses(taxii: &Arc<TaxiiGateway>, _: &Call, (): ()) -> Result<SourceList, ServiceError> {
     let sources = taxii.pollers().iter().map(|poller| poller.load_status()).collect::<Result<_, _>>()?;
-    Ok(Json(SourceList { sources }))
+    Ok(SourceList { sources })
 }
 
-async fn poll_named_source(
-    State(taxii): State<Arc<TaxiiGateway>>,
-    Path(name): Path<String>,
-    Params(query): Params<PollQuery>,
-) -> ApiResult<SourceStatus> {
+async fn poll_named_source(taxii: Arc<TaxiiGateway>, call: Call, query: PollQuery) -> Result<SourceStatus, ApiError> {
+    let name = call.id();
     let poller = taxii.pollers().iter().find(|poller| poller.name() == name).ok_or_else(|| {
         ServiceError::not_found_with_message(format!("no [[taxii]] entry is named `{name}`"))
             .with_hint("`cresset connector taxii status` lists them")
     })?;
-    Ok(Json(poller.poll(query.from_start).await?))
+    Ok(poller.poll(query.from_start).await?)
 }

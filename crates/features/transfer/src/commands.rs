@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::output::target;
 use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 
-use crate::control::{ResendRequest, ResumeRequest, TransferKeyResponse};
+use crate::control::{self, ResendRequest, ResumeRequest};
 use crate::export::ExportStatus;
 use crate::import::{ImportStatus, MissingFiles, PartnerLogFork};
 use crate::service::{PartnerStatus, TransferStatus};
@@ -69,20 +69,17 @@ pub enum TransferCommand {
 /// Runs `cresset transfer`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run_transfer_command(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
     match command {
-        TransferCommand::Key { out, replace: false } => write_public_key(client, "/v1/transfers/key", out, output),
-        TransferCommand::Key { out, replace: true } => {
-            write_public_key(client, "/v1/transfers/key/replace", out, output)
-        }
-        TransferCommand::Status => output.print_success(&client.get::<TransferStatus>("/v1/transfers")?, format_status),
+        TransferCommand::Key { out, replace } => write_public_key(client, *replace, out, output),
+        TransferCommand::Status => output.print_success(&client.call(control::STATUS, &())?, format_status),
         TransferCommand::Resend { name, from } => request_resend(client, name, *from, output),
         TransferCommand::Resume { partner, reason } => resume_import(client, partner, reason, output),
         TransferCommand::ImportRoster { partner, file } => import_roster(client, partner, file, output),
     }
 }
 
-/// Writes the key to which senders encrypt their files, as `route` returns it.
-fn write_public_key(client: &ControlClient, route: &str, out: &Path, output: Output) -> CommandResult {
-    let response: TransferKeyResponse = client.post(route, &())?;
+/// Writes the key to which senders encrypt their files.
+fn write_public_key(client: &ControlClient, replaces: bool, out: &Path, output: Output) -> CommandResult {
+    let response = client.call(if replaces { control::REPLACE_KEY } else { control::SHOW_KEY }, &())?;
     files::write(out, response.key.as_bytes())?;
     output.print_success(&response, |response| {
         format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)
@@ -92,7 +89,7 @@ fn write_public_key(client: &ControlClient, route: &str, out: &Path, output: Out
 /// Asks the hub to send the objects of file number `from` and later ones again.
 fn request_resend(client: &ControlClient, name: &str, from: u64, output: Output) -> CommandResult {
     let request = ResendRequest { name: name.to_owned(), from };
-    let response: ExportStatus = client.post("/v1/transfers/resend", &request)?;
+    let response = client.call(control::RESEND, &request)?;
     let name = escape_untrusted(&response.target.name);
     output.print_success(&response, |_| {
         format!("Resending to {name} the current state of all objects from file {from} onwards.")
@@ -102,15 +99,14 @@ fn request_resend(client: &ControlClient, name: &str, from: u64, output: Output)
 /// Resumes an import that a fork of the partner's log has stopped.
 fn resume_import(client: &ControlClient, partner: &str, reason: &str, output: Output) -> CommandResult {
     let request = ResumeRequest { partner: partner.to_owned(), reason: reason.to_owned() };
-    let response: ImportStatus = client.post("/v1/transfers/resume", &request)?;
+    let response = client.call(control::RESUME, &request)?;
     output.print_success(&response, |_| format!("Resumed the import from {}.", escape_untrusted(partner)))
 }
 
 /// Uploads a partner's roster or suspension.
 fn import_roster(client: &ControlClient, partner: &str, file: &Path, output: Output) -> CommandResult {
-    let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
     let content = files::read_file_or_stdin(file, ROSTER_CHAIN_BYTES_MAX)?;
-    let status: ImportStatus = client.upload(&path, QueryStringBuilder::default(), content)?;
+    let status = client.upload(control::IMPORT_ROSTER.at(partner), &(), content)?;
     output.print_success(&status, |status| match &status.paused {
         Some(reason) => format!("Imported. No objects are transferred: {}", escape_untrusted(reason)),
         None => format!("Imported. The hub that sends for {} is not suspended.", escape_untrusted(partner)),

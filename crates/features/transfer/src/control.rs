@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_body_within_limit, read_json, run_blocking};
+use axum::Router;
+use cresset_api::{Operation, Routes};
+use cresset_federation::ReceiverKey;
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
+use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
 
 use crate::export::ExportStatus;
@@ -39,51 +37,46 @@ pub(crate) struct ResumeRequest {
     pub(crate) reason: String,
 }
 
+/// Response: the roster's `partners`; each `incoming` transfer with its totals, missing numbers, files set aside,
+/// skipped objects and forks; each `outgoing` one.
+pub(crate) const STATUS: Operation<(), TransferStatus> = Operation::get("/v1/transfers");
+
+/// Response: the `key` file to which senders encrypt, and its `fingerprint`; the first call makes the key.
+pub(crate) const SHOW_KEY: Operation<(), TransferKeyResponse> = Operation::post_query("/v1/transfers/key");
+
+/// Response: as `POST /v1/transfers/key` for a new key, which takes the place of the former one.
+pub(crate) const REPLACE_KEY: Operation<(), TransferKeyResponse> = Operation::post_query("/v1/transfers/key/replace");
+
+/// Request: `{"name": "...", "from": 412}`; `name` may be the receiver's hub id.
+/// Response: the order is stored; the state of that outgoing transfer.
+pub(crate) const RESEND: Operation<ResendRequest, ExportStatus> =
+    Operation::post("/v1/transfers/resend").naming("name");
+
+/// Request: `{"partner": "...", "reason": "..."}`.
+/// Response: the import goes on after two histories of a log; its state.
+pub(crate) const RESUME: Operation<ResumeRequest, ImportStatus> =
+    Operation::post("/v1/transfers/resume").naming("partner");
+
+/// Request: a roster file or a suspension of that partner.
+/// Response: it is verified and obeyed (18.8); the import's state.
+pub(crate) const IMPORT_ROSTER: Operation<(), ImportStatus> = Operation::post_query("/v1/transfers/{partner}/roster");
+
 pub(crate) fn routes(transfers: Arc<TransferService>) -> Router {
-    Router::new()
-        .route("/v1/transfers", get(handle_status))
-        .route("/v1/transfers/key", post(handle_get_or_generate_key))
-        .route("/v1/transfers/key/replace", post(handle_replace_key))
-        .route("/v1/transfers/resend", post(handle_resend))
-        .route("/v1/transfers/resume", post(handle_resume))
-        .route("/v1/transfers/{partner}/roster", post(handle_import_roster))
-        .with_state(transfers)
+    Routes::new(transfers)
+        .blocking(STATUS, |transfers, _, ()| Ok(transfers.collect_status()))
+        .blocking(SHOW_KEY, |transfers, _, ()| transfers.get_or_generate_public_key().map(describe_key))
+        .blocking(REPLACE_KEY, |transfers, _, ()| transfers.replace_key().map(describe_key))
+        .blocking(RESEND, |transfers, _, request| transfers.schedule_resend(&request.name, request.from))
+        .blocking(RESUME, |transfers, call, request| {
+            transfers.resume_import_after_fork(&request.partner, call.caller.require_uid()?, &request.reason)
+        })
+        .awaiting(IMPORT_ROSTER, async |transfers, mut call, ()| {
+            let file = call.read_body(ROSTER_CHAIN_BYTES_MAX).await?;
+            Ok(block_in_place(|| transfers.import_roster_or_suspension(call.id(), &file))?)
+        })
+        .finish()
 }
 
-async fn handle_status(State(transfers): State<Arc<TransferService>>) -> Json<TransferStatus> {
-    Json(transfers.collect_status())
-}
-
-async fn handle_get_or_generate_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
-    let key = run_blocking(move || transfers.get_or_generate_public_key()).await?;
-    Ok(Json(TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
-}
-
-async fn handle_replace_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
-    let key = run_blocking(move || transfers.replace_key()).await?;
-    Ok(Json(TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
-}
-
-async fn handle_resend(State(transfers): State<Arc<TransferService>>, body: Body) -> ApiResult<ExportStatus> {
-    let request: ResendRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || transfers.schedule_resend(&request.name, request.from)).await?))
-}
-
-async fn handle_resume(
-    State(transfers): State<Arc<TransferService>>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<ImportStatus> {
-    let request: ResumeRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let user = caller.require_uid()?;
-    Ok(Json(run_blocking(move || transfers.resume_import_after_fork(&request.partner, user, &request.reason)).await?))
-}
-
-async fn handle_import_roster(
-    State(transfers): State<Arc<TransferService>>,
-    Path(partner): Path<String>,
-    body: Body,
-) -> ApiResult<ImportStatus> {
-    let file = read_body_within_limit(body, ROSTER_CHAIN_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || transfers.import_roster_or_suspension(&partner, &file)).await?))
+fn describe_key(key: ReceiverKey) -> TransferKeyResponse {
+    TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }
 }

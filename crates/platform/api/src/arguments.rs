@@ -1,6 +1,7 @@
 //! Arguments that several commands share.
 
 use clap::ValueEnum;
+use cresset_hub::publish::request::Lane;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum LaneArgument {
@@ -8,4 +9,13 @@ pub enum LaneArgument {
     Urgent,
     /// Signed within about a second.
     Normal,
+}
+
+impl From<LaneArgument> for Lane {
+    fn from(lane: LaneArgument) -> Self {
+        match lane {
+            LaneArgument::Urgent => Self::Urgent,
+            LaneArgument::Normal => Self::Normal,
+        }
+    }
 }

@@ -2,17 +2,15 @@
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Body, Bytes, Frame, Incoming};
+use axum::body::Body;
+use http_body_util::{BodyExt, Limited};
+use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::handshake;
 use hyper::header::{HOST, RANGE};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -21,6 +19,7 @@ use tokio::runtime::Builder;
 use tokio::time::timeout;
 
 use crate::error::{ApiErrorBody, ErrorCode};
+use crate::operation::{Operation, Route, Shape};
 
 /// Maximum response size. A response can contain a whole object.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
@@ -33,76 +32,54 @@ pub struct ControlClient {
     socket: PathBuf,
 }
 
-/// A query string under construction.
-#[derive(Clone, Debug, Default)]
-pub struct QueryStringBuilder(String);
-
 impl ControlClient {
     pub fn new(socket: &Path) -> Self {
         Self { socket: socket.to_owned() }
     }
 
-    /// `GET` without parameters.
-    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.get_with_query(path, QueryStringBuilder::default())
-    }
-
-    /// `GET`.
-    pub fn get_with_query<T: DeserializeOwned>(&self, path: &str, query: QueryStringBuilder) -> Result<T, ClientError> {
-        parse_json_response(&self.send_and_read_response(Method::GET, format!("{path}{}", query.0), Bytes::new())?)
-    }
-
-    /// `POST` with a JSON body.
-    pub fn post<T: DeserializeOwned>(&self, path: &str, request: &impl Serialize) -> Result<T, ClientError> {
-        self.upload(path, QueryStringBuilder::default(), serde_json::to_vec(request).map_err(ClientError::Json)?)
-    }
-
-    /// `POST` with any body.
-    pub fn upload<T: DeserializeOwned>(
+    pub fn call<Request: Serialize, Response: DeserializeOwned>(
         &self,
-        path: &str,
-        query: QueryStringBuilder,
-        body: Vec<u8>,
-    ) -> Result<T, ClientError> {
-        parse_json_response(&self.send_and_read_response(
-            Method::POST,
-            format!("{path}{}", query.0),
-            Bytes::from(body),
-        )?)
+        operation: Operation<Request, Response>,
+        request: &Request,
+    ) -> Result<Response, ClientError> {
+        let Shape::PostJson { .. } = operation.route.shape else { return self.upload(operation, request, Vec::new()) };
+        let json = serde_json::to_vec(request).map_err(ClientError::Json)?;
+        parse_json_response(&self.exchange(&operation.route, "", json.into())?)
+    }
+
+    /// Calls an operation that takes a file.
+    pub fn upload<Request: Serialize, Response: DeserializeOwned>(
+        &self,
+        operation: Operation<Request, Response>,
+        request: &Request,
+        file: impl Into<Body>,
+    ) -> Result<Response, ClientError> {
+        let query = serde_urlencoded::to_string(request).map_err(ClientError::Query)?;
+        parse_json_response(&self.exchange(&operation.route, &query, file.into())?)
     }
 
     /// Returns the body of a successful response.
-    fn send_and_read_response(&self, method: Method, target: String, body: Bytes) -> Result<Bytes, ClientError> {
-        let request = Request::builder().method(method).uri(target).header(HOST, "cresset").body(Full::new(body));
+    fn exchange(&self, route: &Route, query: &str, body: Body) -> Result<Bytes, ClientError> {
+        let method = if route.shape == Shape::Get { Method::GET } else { Method::POST };
+        let target = if query.is_empty() { route.path.to_string() } else { format!("{}?{query}", route.path) };
+        let request = Request::builder().method(method).uri(target).header(HOST, "cresset").body(body);
         let request = request.map_err(ClientError::Request)?;
-        let response = async { read_whole_body(self.send_request(request).await?).await };
-        block_on(async { timeout(ANSWER_TIMEOUT, response).await })?.map_err(|_| ClientError::Silent)?
-    }
 
-    /// Streams `body` in a `POST`. There is no timeout, because the hub's work grows with the file.
-    pub fn upload_stream<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: QueryStringBuilder,
-        body: impl Read + Send + Unpin + 'static,
-    ) -> Result<T, ClientError> {
-        let request = Request::post(format!("{path}{}", query.0)).header(HOST, "cresset").body(ReaderBody(body));
-        block_on(async {
-            parse_json_response(
-                &read_whole_body(self.send_request(request.map_err(ClientError::Request)?).await?).await?,
-            )
-        })?
+        let patience = if route.has_deadline { ANSWER_TIMEOUT } else { Duration::MAX };
+        let response = async { read_whole_body(self.send_request(request).await?).await };
+        block_on(async { timeout(patience, response).await })?.map_err(|_| ClientError::Silent)?
     }
 
     /// Downloads a file from byte offset `from`, passing each chunk to `take`. The inner error comes from `take`.
     pub fn download(
         &self,
-        path: &str,
+        operation: Operation<(), Body>,
         from: u64,
         mut take: impl FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<io::Result<()>, ClientError> {
-        let request = Request::get(path).header(HOST, "cresset").header(RANGE, format!("bytes={from}-"));
-        let request = request.body(Full::<Bytes>::default()).map_err(ClientError::Request)?;
+        let request =
+            Request::get(&*operation.route.path).header(HOST, "cresset").header(RANGE, format!("bytes={from}-"));
+        let request = request.body(Body::empty()).map_err(ClientError::Request)?;
 
         block_on(async {
             let response =
@@ -119,14 +96,10 @@ impl ControlClient {
     }
 
     /// Sends a request, and returns a successful response with its body unread.
-    async fn send_request<B>(&self, request: Request<B>) -> Result<Response<Incoming>, ClientError>
-    where
-        B: Body<Data = Bytes> + Send + 'static,
-        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-    {
+    async fn send_request(&self, request: Request<Body>) -> Result<Response<Incoming>, ClientError> {
         let unreachable = |source| ClientError::Unreachable { socket: self.socket.clone(), source };
         let stream = UnixStream::connect(&self.socket).await.map_err(unreachable)?;
-        let (mut sender, connection) = handshake::<_, B>(TokioIo::new(stream)).await?;
+        let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
         // The task ends when the runtime is dropped.
         cresset_tasks::spawn(connection);
 
@@ -141,19 +114,15 @@ impl ControlClient {
 const PIECE_BYTES: usize = 1 << 20;
 
 /// A request body that streams from a reader. Blocking is fine, because the runtime serves only this request.
-struct ReaderBody<R>(R);
-
-impl<R: Read + Unpin> Body for ReaderBody<R> {
-    type Data = Bytes;
-    type Error = io::Error;
-
-    fn poll_frame(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+pub fn stream_body(mut reader: impl Read + Send + 'static) -> Body {
+    let pieces = std::iter::from_fn(move || {
         let mut piece = Vec::with_capacity(PIECE_BYTES);
-        Poll::Ready(match self.get_mut().0.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut piece) {
+        match reader.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut piece) {
             Ok(0) => None,
-            read => Some(read.map(|_| Frame::data(Bytes::from(piece)))),
-        })
-    }
+            read => Some(read.map(|_| piece)),
+        }
+    });
+    Body::from_stream(futures::stream::iter(pieces))
 }
 
 async fn read_whole_body(response: Response<Incoming>) -> Result<Bytes, ClientError> {
@@ -166,28 +135,6 @@ fn block_on<F: Future>(work: F) -> Result<F::Output, ClientError> {
 
 fn parse_json_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
     serde_json::from_slice(body).map_err(ClientError::Answer)
-}
-
-impl QueryStringBuilder {
-    /// Starts a query string; see [`Self::with_parameter`].
-    pub fn from_parameter(name: &str, value: Option<impl ToString>) -> Self {
-        Self::default().with_parameter(name, value)
-    }
-
-    /// Adds a parameter if there is a value.
-    pub fn with_parameter(mut self, name: &str, value: Option<impl ToString>) -> Self {
-        if let Some(value) = value {
-            let separator = if self.0.is_empty() { '?' } else { '&' };
-            self.0 += &format!("{separator}{name}={}", percent_encode(&value.to_string()));
-        }
-        self
-    }
-}
-
-/// Percent-encodes all characters except the unreserved ones (RFC 3986 section 2.3).
-pub fn percent_encode(text: &str) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// Why a control API request failed.
@@ -218,6 +165,8 @@ pub enum ClientError {
     /// The request could not be encoded as JSON.
     #[error("cannot encode the request as JSON")]
     Json(#[source] serde_json::Error),
+    #[error("cannot encode the request as a query string")]
+    Query(#[source] serde_urlencoded::ser::Error),
     /// The async runtime could not be created.
     #[error("cannot start the command's async runtime")]
     Runtime(#[source] io::Error),
@@ -253,21 +202,7 @@ impl ClientError {
             ),
             Self::Silent | Self::Http(_) | Self::Cut => Some("see the hub's log: `journalctl -u cresset`".into()),
             Self::Refused(answer) => answer.hint.clone(),
-            Self::Request(_) | Self::Answer(_) | Self::Json(_) | Self::Runtime(_) => None,
+            Self::Request(_) | Self::Answer(_) | Self::Json(_) | Self::Query(_) | Self::Runtime(_) => None,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parameters_survive_the_query_string() {
-        let query = QueryStringBuilder::default()
-            .with_parameter("q", Some("a b&c=ü/?"))
-            .with_parameter("limit", None::<u64>)
-            .with_parameter("from", Some(7));
-        assert_eq!(query.0, "?q=a%20b%26c%3D%C3%BC%2F%3F&from=7");
     }
 }

@@ -1,5 +1,5 @@
-//! What all control routes and commands share (`protocol-spec/11-control-api.md`): the client, errors, request parsing, the record
-//! of operators' actions, and text output. It imports no feature.
+//! What all control routes and commands share (`protocol-spec/11-control-api.md`): the declaration of an
+//! operation, its route and client, errors, the record of operators' actions, and text output. It imports no feature.
 //!
 //! Some request types double as a command's clap arguments, so the docs of their fields are help texts.
 //!
@@ -14,15 +14,22 @@ pub mod command_error;
 pub mod error;
 pub mod exit_code;
 pub mod files;
-pub mod http;
+
 pub mod inputs;
+mod operation;
 pub mod orders;
 pub mod output;
 pub mod plans;
+pub mod publish;
 pub mod reading;
+mod recording;
+pub mod routes;
 mod users;
 
 pub use self::command_error::{CommandError, CommandResult};
+pub use self::error::ApiError;
 pub use self::exit_code::ExitCode;
+pub use self::operation::Operation;
 pub use self::output::Output;
 pub use self::output::table::Table;
+pub use self::routes::{Call, Routes};

@@ -43,7 +43,7 @@ pub struct OperatorAttribution {
     pub at: u64,
 }
 
-/// `POST /v1/brake`: an emergency stop or block. It applies at once, and until it is lifted.
+/// An emergency stop or block. It applies at once, and until it is lifted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum EmergencyStopRequest {
@@ -98,7 +98,7 @@ pub struct BlockedHub {
     pub by: OperatorAttribution,
 }
 
-/// `GET /v1/orders`: the recorded operator actions.
+/// The recorded operator actions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct OperatorActionList {
     /// Oldest first.
@@ -139,7 +139,7 @@ fn to_action_record(record: ActivityRecord) -> Option<OperatorActionRecord> {
     Some(OperatorActionRecord { order, by })
 }
 
-/// Records operators' actions. Every control route can extract it as an `Extension`.
+/// Records operators' actions.
 #[derive(Clone)]
 pub struct OperatorActionLog {
     store: Arc<Store>,

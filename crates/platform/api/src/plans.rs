@@ -47,7 +47,6 @@ pub struct PlanResponse {
     pub outdated: Option<String>,
 }
 
-/// The query of `POST /v1/plans` and `/v1/plans/approve`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlanQuery {

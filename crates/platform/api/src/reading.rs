@@ -9,7 +9,8 @@ use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
-use crate::http::run_blocking;
+use crate::error::ApiError;
+use crate::routes::run_blocking;
 
 /// A request of the HTTPS API, made by an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,22 +25,24 @@ pub struct AccountScopedRequest<T> {
 /// Runs `work` on a blocking thread with a reader for the given account, or else for a person of the hub's own organisation.
 ///
 /// The reader never shows TLP:RED: the operator may not be cleared, and the access log would name somebody else.
-pub async fn read_as_account<T: Send + 'static>(
-    context: &GatewayContext,
-    account: Option<&str>,
+pub async fn read_as_account<Request: Send + 'static, T: Send + 'static>(
+    context: GatewayContext,
+    AccountScopedRequest { account, request }: AccountScopedRequest<Request>,
     output: OutputTarget,
-    work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, ServiceError> {
-    let principal = resolve_principal(context, account)?;
+    work: fn(&GatewayContext, &Reader<'_>, Request) -> Result<T, ServiceError>,
+) -> Result<T, ApiError> {
+    let principal = resolve_principal(&context, account.as_deref())?;
     let permit = context.access.acquire_permit(output.lane()).await.map_err(ServiceError::internal)?;
-    let request = Arc::new(());
-    let context = context.clone();
-    let waiting = Arc::downgrade(&request);
-    run_blocking(move || {
+    let client = Arc::new(());
+    let waiting = Arc::downgrade(&client);
+
+    let reading = run_blocking(move || {
         let _permit = permit;
-        output.lane().run_at_lane_priority(|| work(&context, &context.access.reader(principal, output, waiting)))
-    })
-    .await
+        output
+            .lane()
+            .run_at_lane_priority(|| work(&context, &context.access.reader(principal, output, waiting), request))
+    });
+    Ok(reading.await?)
 }
 
 /// Looks an account up by name or id. With `None`, returns the permissions of a person in the hub's own organisation.

@@ -1,8 +1,7 @@
 //! Whether indicators reach the block lists.
 
 use cresset_api::client::ControlClient;
-use cresset_feeds::BlockListStatus;
-use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, ROUTE, format_growth_warning};
+use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, STATUS, format_growth_warning};
 use cresset_token::TokenCheck as Finding;
 
 use super::daemon::fetch_for_check;
@@ -11,7 +10,7 @@ const CHECK: &str = "blocklist";
 
 /// Reports nothing if the block lists are unused.
 pub(super) fn check_block_lists(client: &ControlClient) -> Vec<Finding> {
-    let status = match fetch_for_check::<BlockListStatus>(client, CHECK, ROUTE) {
+    let status = match fetch_for_check(client, CHECK, STATUS) {
         Ok(status) => status,
         Err(unchecked) => return vec![unchecked],
     };

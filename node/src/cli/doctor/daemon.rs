@@ -1,18 +1,19 @@
 //! Questions to the running hub. One that gets no answer is a failed check, never a silent one.
 
+use cresset_api::Operation;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
 use cresset_control::status::types::StatusResponse;
 use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
 use serde::de::DeserializeOwned;
 
-/// Gets `route` for the named check. The error is the finding to report in its place.
+/// Calls the hub for the named check. The error is the finding to report in its place.
 pub(super) fn fetch_for_check<T: DeserializeOwned>(
     client: &ControlClient,
     check: &'static str,
-    route: &str,
+    operation: Operation<(), T>,
 ) -> Result<T, Finding> {
-    client.get(route).map_err(|error| match error {
+    client.call(operation, &()).map_err(|error| match error {
         ClientError::Refused(refusal) if refusal.code == ErrorCode::NotFound => {
             Finding::warn(check, "not checked: the running hub is of an earlier release", "restart the hub")
         }
@@ -41,7 +42,7 @@ mod tests {
     fn an_unanswered_question_is_a_failed_check() {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("absent.sock");
-        let found = fetch_for_check::<()>(&ControlClient::new(&socket), "peers", "/v1/peers").unwrap_err();
+        let found = fetch_for_check(&ControlClient::new(&socket), "peers", cresset_control::status::PEERS).unwrap_err();
         assert!(found.verdict == TokenCheckStatus::Fail && found.finding.starts_with("not checked"), "{found:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! Checks the process in which documents are parsed.
 
 use cresset_api::client::ControlClient;
+use cresset_control::status::PARSER;
 use cresset_control::status::types::ParserResponse;
 use cresset_token::TokenCheck as Finding;
 
@@ -13,7 +14,7 @@ pub(super) fn check_parser(client: &ControlClient, is_running: bool) -> Finding 
     if !is_running {
         return judge_parser(&ParserResponse::probe());
     }
-    fetch_for_check(client, CHECK, "/v1/parser").map_or_else(|unchecked| unchecked, |response| judge_parser(&response))
+    fetch_for_check(client, CHECK, PARSER).map_or_else(|unchecked| unchecked, |response| judge_parser(&response))
 }
 
 fn judge_parser(response: &ParserResponse) -> Finding {

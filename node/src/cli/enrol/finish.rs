@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandError, Output, Table, files};
 use cresset_cli::FileKind;
+use cresset_control::renewal::IMPORT_WELCOME;
 use cresset_control::roster::commands::upload_rosters;
 use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, WelcomeReport, verify_and_store_rest_of_welcome};
 use cresset_hub::lifecycle::renewal::desk_client::DeskClient;
@@ -63,7 +64,7 @@ pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments
 
     let import = match import {
         Some(import) => import,
-        None => match hub.upload::<WelcomeReport>("/v1/welcome", QueryStringBuilder::default(), bundle.clone()) {
+        None => match hub.upload(IMPORT_WELCOME, &(), bundle.clone()) {
             Err(ClientError::Unreachable { .. }) => begin_import(config)?,
             report => return Ok(output.print_success(&report?, |report| format_report(report, RUNNING))?),
         },

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/accounts/export`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AccountTable {
     /// The constituents' accounts as CSV.

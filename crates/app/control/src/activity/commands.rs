@@ -1,13 +1,13 @@
 //! `cresset account activity` and `cresset audit activity`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, ExitCode, Output};
 use cresset_cli::period;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::text;
-use super::types::{ActivityReport, Verification};
+use super::types::{ActivityQuery, SinceQuery};
 
 #[derive(Debug, Args)]
 pub struct AccountActivityArguments {
@@ -34,10 +34,8 @@ pub(crate) fn show_account_activity(
     output: Output,
 ) -> CommandResult {
     let fetch_page = |after: Option<String>| {
-        let query = QueryStringBuilder::from_parameter("account", Some(&arguments.account))
-            .with_parameter("since", Some(arguments.since.0))
-            .with_parameter("after", after);
-        client.get_with_query::<ActivityReport>("/v1/accounts/activity", query)
+        let since = Some(arguments.since.0);
+        client.call(super::REPORT, &ActivityQuery { account: arguments.account.clone(), since, after, limit: None })
     };
 
     let mut report = fetch_page(None)?;
@@ -51,8 +49,7 @@ pub(crate) fn show_account_activity(
 
 pub fn run_activity_command(client: &ControlClient, command: &ActivityCommand, output: Output) -> CommandResult {
     let ActivityCommand::Verify { since } = command;
-    let query = QueryStringBuilder::from_parameter("since", since.map(|time| time.0));
-    let result: Verification = client.get_with_query("/v1/activity/verify", query)?;
+    let result = client.call(super::VERIFY, &SinceQuery { since: since.map(|time| time.0) })?;
 
     output.print(&result, text::render_verification);
     Ok(if result.findings.is_empty() { ExitCode::Ok } else { ExitCode::Integrity })

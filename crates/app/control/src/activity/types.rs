@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use cresset_hub::activity::GapCause;
 use serde::{Deserialize, Serialize};
 
-/// The query of `GET /v1/accounts/activity`.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ActivityQuery {
     /// The name or id of an account, or `uid:` and a Unix user id.
@@ -19,8 +18,7 @@ pub struct ActivityQuery {
     pub limit: Option<usize>,
 }
 
-/// The query of `GET /v1/orders` and `GET /v1/activity/verify`.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct SinceQuery {
     /// The start of the period.
     pub since: Option<u64>,
@@ -141,7 +139,6 @@ pub struct Gap {
     pub when: Occurrences,
 }
 
-/// `GET /v1/activity/verify`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Verification {
     /// Digests in the log that the stored records match.

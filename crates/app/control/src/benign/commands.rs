@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::format_warning_lines;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files};
@@ -14,8 +14,6 @@ use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
 use super::types::{BenignChange, BenignRequest, BenignResponse};
-
-const ROUTE: &str = "/v1/benign";
 
 #[derive(Debug, Subcommand)]
 pub enum BenignCommand {
@@ -73,10 +71,10 @@ pub fn run_benign_command(client: &ControlClient, command: &BenignCommand, outpu
         BenignCommand::Allow { values, terms } => (BenignChange::Allow, values, &terms.reason, terms.expires),
         BenignCommand::Remove { values, reason } => (BenignChange::Remove, values, reason, None),
         BenignCommand::Import { paths, terms } => return import_lists(client, paths, terms, output),
-        BenignCommand::List => return output.print_success(&client.get(ROUTE)?, render_active_entries),
+        BenignCommand::List => return output.print_success(&client.call(super::LIST, &())?, render_active_entries),
     };
     let request = BenignRequest { order, values: values.clone(), reason: reason.clone(), expires_in_s };
-    let answer: BenignResponse = client.post(ROUTE, &request)?;
+    let answer = client.call(super::CHANGE, &request)?;
     let heading = match order {
         BenignChange::Add => "Kept out of block lists and detection streams:",
         BenignChange::Allow => "Allowed in block lists and detection streams:",
@@ -128,9 +126,8 @@ fn import_list(
     path: &Path,
     options: &BenignEntryArguments,
 ) -> Result<BenignResponse, CommandError> {
-    let query = QueryStringBuilder::from_parameter("reason", Some(&options.reason))
-        .with_parameter("expires_in_s", options.expires);
-    Ok(client.upload("/v1/benign/lists", query, files::read_file_or_stdin(path, LIST_BYTES_MAX)?)?)
+    let query = super::ImportQuery { reason: options.reason.clone(), expires_in_s: options.expires };
+    Ok(client.upload(super::IMPORT, &query, files::read_file_or_stdin(path, LIST_BYTES_MAX)?)?)
 }
 
 /// Replaces each directory with the warning lists in it. A directory without any is an error.

@@ -5,19 +5,16 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, UploadLimiter, read_body_within_limit, read_json};
 use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
 use cresset_api::output::join_abridged;
+use cresset_api::{Call, Operation, Routes};
 use cresset_hub::benign::{BenignEntry, BenignEntryOptions, BenignValueService};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 use cresset_tasks::block_in_place;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use self::types::{BenignChange, BenignRequest, BenignResponse};
 
@@ -27,7 +24,7 @@ pub(crate) const ORDER_BYTES_MAX: usize = 4 << 20;
 pub(crate) const RECORDED_VALUES_MAX: usize = 20;
 
 /// The query of `POST /v1/benign/lists`, whose body is a MISP warning list.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportQuery {
     pub reason: String,
@@ -38,40 +35,36 @@ pub struct ImportQuery {
 #[derive(Clone)]
 pub struct BenignValues {
     pub(super) benign: Arc<BenignValueService>,
-    pub(super) uploads: UploadLimiter,
+
     pub(super) action_log: OperatorActionLog,
 }
 
-pub(crate) fn build_router(benign: BenignValues) -> Router {
-    Router::new()
-        .route("/v1/benign", get(handle_list).post(handle_change_allowlist))
-        .route("/v1/benign/lists", post(handle_import))
-        .with_state(benign)
+/// Response: the operators' `entries` that are in force, and the names of the `configured_lists`.
+const LIST: Operation<(), BenignResponse> = Operation::get("/v1/benign");
+
+/// Request: `{"order": "add", "values": ["..."], "reason": "...", "expires_in_s": null}`; the other orders are `allow`
+/// and `remove`.
+/// Response: the `entries` that were added or removed; all or none.
+const CHANGE: Operation<BenignRequest, BenignResponse> = Operation::post("/v1/benign").up_to(ORDER_BYTES_MAX);
+
+/// Request: a MISP warning list; `reason`, `expires_in_s`.
+/// Response: imports it in place of a list with its name; its entry, and `warnings`.
+const IMPORT: Operation<ImportQuery, BenignResponse> = Operation::post_query("/v1/benign/lists");
+
+pub(crate) fn routes(benign: BenignValues) -> Router {
+    Routes::new(benign)
+        .blocking(LIST, list_entries)
+        .blocking(CHANGE, |benign, call, request| benign.apply_and_record_change(call.caller, request))
+        .awaiting(IMPORT, async |benign, mut call, query| {
+            let json = call.read_upload(LIST_BYTES_MAX).await?;
+            Ok(block_in_place(|| benign.import_list(call.caller, json, query))?)
+        })
+        .finish()
 }
 
-async fn handle_list(State(control): State<BenignValues>) -> Json<BenignResponse> {
+fn list_entries(control: &BenignValues, _: &Call, (): ()) -> Result<BenignResponse, ServiceError> {
     let configured_lists = control.benign.configured_lists().iter().map(|list| list.name.clone()).collect();
-    Json(BenignResponse { entries: control.benign.entries_in_force(), configured_lists, warnings: Vec::new() })
-}
-
-async fn handle_change_allowlist(
-    State(control): State<BenignValues>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<BenignResponse> {
-    let request: BenignRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.apply_and_record_change(caller, request))?))
-}
-
-async fn handle_import(
-    State(control): State<BenignValues>,
-    caller: Caller,
-    Params(query): Params<ImportQuery>,
-    body: Body,
-) -> ApiResult<BenignResponse> {
-    let _permit = control.uploads.try_acquire()?;
-    let json = read_body_within_limit(body, LIST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.import_list(caller, json, query))?))
+    Ok(BenignResponse { entries: control.benign.entries_in_force(), configured_lists, warnings: Vec::new() })
 }
 
 impl BenignValues {

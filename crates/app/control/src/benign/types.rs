@@ -3,7 +3,6 @@
 use cresset_hub::benign::BenignEntry;
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/benign`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BenignRequest {

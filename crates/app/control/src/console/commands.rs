@@ -5,7 +5,7 @@ use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use super::types::{LinkRequest, SignInLink};
+use super::types::{ISSUE_LINK, LinkRequest};
 
 #[derive(Debug, Subcommand)]
 pub enum ConsoleCommand {
@@ -21,7 +21,7 @@ pub fn create_sign_in_link(
     ConsoleCommand::Link { account }: &ConsoleCommand,
     output: Output,
 ) -> CommandResult {
-    let link: SignInLink = client.post("/v1/console/link", &LinkRequest { account: account.clone() })?;
+    let link = client.call(ISSUE_LINK, &LinkRequest { account: account.clone() })?;
     output.print_success(&link, |link| {
         eprintln!(
             "This link signs {} in, once, until {}:",

@@ -1,5 +1,6 @@
 //! One-time links to the web console.
 
+use cresset_api::Operation;
 use serde::{Deserialize, Serialize};
 
 /// A request for a sign-in link.
@@ -21,3 +22,7 @@ pub struct SignInLink {
     /// Expiry time, in POSIX seconds.
     pub expires: u64,
 }
+
+/// Request: `account` (name or id; optional if there is one person).
+/// Response: `url` that signs this person in once, `account`, `name`, `expires`.
+pub const ISSUE_LINK: Operation<LinkRequest, SignInLink> = Operation::post("/v1/console/link");

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use serde::Deserialize;
 
-use super::types::{ContactCopyResponse, ContactEntry, ContactsRequest, ContactsResponse, HubContacts};
+use super::types::{ContactCopyQuery, ContactEntry, ContactsRequest, ContactsResponse, HubContacts};
 
 #[derive(Debug, Args)]
 pub struct ContactsArguments {
@@ -46,13 +46,13 @@ struct ContactsFile {
 }
 
 pub fn run_contacts_command(client: &ControlClient, arguments: &ContactsArguments, output: Output) -> CommandResult {
-    let answer: ContactsResponse = match &arguments.command {
-        None => client.get("/v1/contacts")?,
+    let answer = match &arguments.command {
+        None => client.call(super::LIST, &())?,
         Some(ContactsCommand::State { file }) => {
-            client.post("/v1/contacts", &ContactsRequest::State { contacts: read_contacts_file(file)? })?
+            client.call(super::CHANGE, &ContactsRequest::State { contacts: read_contacts_file(file)? })?
         }
-        Some(ContactsCommand::Renew) => client.post("/v1/contacts", &ContactsRequest::Renew)?,
-        Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsRequest::Erase)?,
+        Some(ContactsCommand::Renew) => client.call(super::CHANGE, &ContactsRequest::Renew)?,
+        Some(ContactsCommand::Erase) => client.call(super::CHANGE, &ContactsRequest::Erase)?,
         Some(ContactsCommand::Copy { to, out }) => return export_for_associate(client, to, out, output),
     };
     output.print_success(&answer, render_contacts)
@@ -66,8 +66,7 @@ fn read_contacts_file(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
 }
 
 fn export_for_associate(client: &ControlClient, to: &str, out: &Path, output: Output) -> CommandResult {
-    let answer: ContactCopyResponse =
-        client.get_with_query("/v1/contacts/copy", QueryStringBuilder::from_parameter("to", Some(to)))?;
+    let answer = client.call(super::COPY, &ContactCopyQuery { to: to.to_owned() })?;
     files::write_decoded_hex(out, &answer.file)?;
     output.print_success(&answer, |answer| {
         format!(

@@ -5,17 +5,15 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, read_body_within_limit};
+use axum::Router;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, contacts};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
+use cresset_protocol::log::events::ActionKind;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::contacts::{Contact, ContactCard, ContactDirectory, SealedContactDirectory};
 use cresset_protocol::suite::Suite;
@@ -35,51 +33,61 @@ pub struct ContactService {
     pub(super) sync: Arc<Replicator>,
 }
 
-type RouteState = State<ContactService>;
+/// Response: whom to call at each hub (5.17), and how many hubs still lack this one's newest contacts.
+const LIST: Operation<(), ContactsResponse> = Operation::get("/v1/contacts");
 
-pub(crate) fn build_router(contacts: ContactService) -> Router {
-    Router::new()
-        .route("/v1/contacts", get(handle_list).post(handle_change_own_contacts))
-        .route("/v1/contacts/copy", get(handle_export_encrypted_contacts))
-        .with_state(contacts)
+/// Request: `{"order": "state", "contacts": [...]}`; `renew`, `erase`.
+/// Response: as `GET /v1/contacts`.
+const CHANGE: Operation<ContactsRequest, ContactsResponse> =
+    Operation::post("/v1/contacts").up_to(CONTACTS_BYTES_MAX).parsed_by(parse_request);
+
+/// Request: `to`, name of an associate.
+/// Response: all contacts, encrypted to it, in hexadecimal.
+const COPY: Operation<ContactCopyQuery, ContactCopyResponse> =
+    Operation::get("/v1/contacts/copy").recorded_as(ActionKind::Export);
+
+pub(crate) fn routes(contacts: ContactService) -> Router {
+    Routes::new(contacts)
+        .blocking(LIST, |contacts, _, ()| contacts.list_contacts())
+        .blocking(CHANGE, change_own_contacts)
+        .blocking(COPY, export_encrypted_contacts)
+        .finish()
 }
 
-async fn handle_list(State(control): RouteState) -> ApiResult<ContactsResponse> {
-    Ok(Json(control.list_contacts()?))
+/// Discards the parser's error, which may quote the personal data in the request.
+fn parse_request(body: &[u8]) -> Result<ContactsRequest, ApiError> {
+    serde_json::from_slice(body).map_err(|_| ServiceError::usage_error("invalid contacts request").into())
 }
 
 /// Replaces, confirms or erases this hub's contacts, and sends the result to the other hubs.
-async fn handle_change_own_contacts(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
-    let body = read_body_within_limit(body, CONTACTS_BYTES_MAX).await?;
-    // Discard the parser's error, which may quote the personal data in the request.
-    let request: ContactsRequest =
-        serde_json::from_slice(&body).map_err(|_| ServiceError::usage_error("invalid contacts request"))?;
-
+fn change_own_contacts(
+    control: &ContactService,
+    _: &Call,
+    request: ContactsRequest,
+) -> Result<ContactsResponse, ServiceError> {
     let contacts = control.resolve_new_contacts(request)?;
     let card = ContactCard { confirmed: control.log.now(), contacts };
     card.check().map_err(ServiceError::usage_error)?;
     contacts::set_own_card(&control.sync, &card.to_bytes())?;
-    Ok(Json(control.list_contacts()?))
+    control.list_contacts()
 }
 
 /// Returns the duty contacts of all hubs as a hex-encoded file that only the associate `to` can decrypt. An
 /// associate is a member without a hub, such as a coordinator. Fails unless the roster (the signed member list)
 /// names it with a role that may read contacts.
-async fn handle_export_encrypted_contacts(
-    State(control): RouteState,
-    Params(query): Params<ContactCopyQuery>,
-) -> ApiResult<ContactCopyResponse> {
-    let ContactCopyQuery { to } = query;
+fn export_encrypted_contacts(
+    control: &ContactService,
+    _: &Call,
+    ContactCopyQuery { to }: ContactCopyQuery,
+) -> Result<ContactCopyResponse, ServiceError> {
     let snapshot = control.log.membership.snapshot();
     let Some(associate) = snapshot.associates.iter().find(|associate| associate.name == to) else {
-        return Err(ServiceError::not_found_with_message(format!("no associate `{to}` in the roster")).into());
+        return Err(ServiceError::not_found_with_message(format!("no associate `{to}` in the roster")));
     };
 
     if !associate.role.may_read(AssociateDataKind::Contacts) {
         let role = associate.role.word();
-        return Err(
-            ServiceError::usage_error(format!("`{to}` is listed as {role}, which may not read contacts")).into()
-        );
+        return Err(ServiceError::usage_error(format!("`{to}` is listed as {role}, which may not read contacts")));
     }
 
     let directory = control.load_directory()?;
@@ -95,7 +103,7 @@ async fn handle_export_encrypted_contacts(
     // Those three travel in the clear, because the recipient needs them to decrypt.
     let copy = SealedContactDirectory { consortium, from, to, sealed };
     let file = HEXLOWER.encode(&copy.to_bytes());
-    Ok(Json(ContactCopyResponse { to: copy.to, hubs: directory.cards.len(), file }))
+    Ok(ContactCopyResponse { to: copy.to, hubs: directory.cards.len(), file })
 }
 
 /// Age at which unconfirmed contacts cause a warning.

@@ -24,7 +24,7 @@ pub struct ContactEntry {
     pub languages: Vec<String>,
 }
 
-/// The response of `GET /v1/contacts`: the duty contacts of all hubs.
+/// The duty contacts of all hubs.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ContactsResponse {
     /// All hubs whose contacts are stored here, including this hub.
@@ -44,7 +44,7 @@ pub struct HubContacts {
     pub contacts: Vec<ContactEntry>,
 }
 
-/// The body of `POST /v1/contacts`: a change to this hub's duty contacts.
+/// A change to this hub's duty contacts.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ContactsRequest {

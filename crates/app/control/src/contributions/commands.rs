@@ -6,11 +6,9 @@ use clap::Subcommand;
 use cresset_api::client::ControlClient;
 use cresset_api::output::publish;
 use cresset_api::{CommandResult, ExitCode, Output, files};
-use cresset_hub::publish::response::PublishResponse;
 use cresset_misp::contributions::{PublishContribution, RefuseContribution};
 
 use super::text;
-use super::types::ContributionResponse;
 
 #[derive(Debug, Subcommand)]
 pub enum ContributionCommand {
@@ -55,9 +53,9 @@ pub fn run_contribution_command(
     output: Output,
 ) -> CommandResult {
     match command {
-        ContributionCommand::List => output.print_success(&client.get("/v1/contributions")?, text::render_list),
+        ContributionCommand::List => output.print_success(&client.call(super::LIST, &())?, text::render_list),
         ContributionCommand::Show { id, out } => {
-            let answer: ContributionResponse = client.get(&format!("/v1/contributions/{id}"))?;
+            let answer = client.call(super::SHOW.at(id), &())?;
             if let Some(path) = out {
                 files::write_private(path, answer.native.as_bytes())?;
             }
@@ -65,13 +63,13 @@ pub fn run_contribution_command(
         }
         ContributionCommand::Approve { id, group, to, dry_run } => {
             let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
-            let answer: PublishResponse = client.post("/v1/contributions/publish", &request)?;
+            let answer = client.call(super::PUBLISH, &request)?;
             output.print(&answer, |answer| publish::PublishText::new(output).format_response(answer));
             Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
         }
         ContributionCommand::Reject { id, reason } => {
             let request = RefuseContribution { id: *id, reason: reason.clone() };
-            output.print_success(&client.post("/v1/contributions/refuse", &request)?, text::render_refusal)
+            output.print_success(&client.call(super::REFUSE, &request)?, text::render_refusal)
         }
     }
 }

@@ -7,13 +7,10 @@ pub mod types;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
+use cresset_api::{Operation, Routes};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::catalog::ownership::Owner;
@@ -45,36 +42,32 @@ pub struct ContributionService {
     pub(super) action_log: OperatorActionLog,
 }
 
-type RouteState = State<(ContributionService, Arc<Accounts>)>;
+/// Response: what accounts of the national side handed in for an operator.
+const LIST: Operation<(), ContributionList> = Operation::get("/v1/contributions");
 
-pub(crate) fn build_router(submissions: ContributionService, accounts: Arc<Accounts>) -> Router {
-    Router::new()
-        .route("/v1/contributions", get(handle_list))
-        .route("/v1/contributions/{id}", get(handle_show))
-        .route("/v1/contributions/publish", post(handle_publish))
-        .route("/v1/contributions/refuse", post(handle_refuse))
-        .with_state((submissions, accounts))
-}
+/// Response: one contribution with its units, its document, and the stored objects and STIX ids that it `replaces`.
+const SHOW: Operation<(), ContributionResponse> = Operation::get("/v1/contributions/{id}");
 
-async fn handle_list(State((control, accounts)): RouteState) -> ApiResult<ContributionList> {
-    Ok(Json(control.list_contributions(&accounts)?))
-}
+/// Request: `{"id": 7}`, `group`, `to`, `dry_run`.
+/// Response: publishes it, as `POST /v1/publish` does.
+const PUBLISH: Operation<PublishContribution, PublishResponse> = Operation::post("/v1/contributions/publish");
 
-async fn handle_show(State((control, accounts)): RouteState, Path(id): Path<u64>) -> ApiResult<ContributionResponse> {
-    Ok(Json(cresset_tasks::block_in_place(|| control.load_contribution(&accounts, id))?))
-}
+/// Request: `{"id": 7, "reason": "..."}`.
+/// Response: refuses it; the author of a MISP event reads the reason, and a document of another format (`media_type` in
+/// the list) is destroyed.
+const REFUSE: Operation<RefuseContribution, ContributionSummary> = Operation::post("/v1/contributions/refuse");
 
-async fn handle_publish(State((control, _)): RouteState, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
-    Ok(Json(control.publish_contribution(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
-}
-
-async fn handle_refuse(
-    State((control, accounts)): RouteState,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<ContributionSummary> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
+pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) -> Router {
+    Routes::new((submissions, accounts))
+        .blocking(LIST, |(submissions, accounts), _, ()| submissions.list_contributions(accounts))
+        .blocking(SHOW, |(submissions, accounts), call, ()| submissions.load_contribution(accounts, call.number()?))
+        .awaiting(PUBLISH, async |(submissions, _), call, request| {
+            Ok(submissions.publish_contribution(call.caller, request).await?)
+        })
+        .blocking(REFUSE, |(submissions, accounts), call, request| {
+            submissions.refuse_contribution(accounts, call.caller, request)
+        })
+        .finish()
 }
 
 impl ContributionService {

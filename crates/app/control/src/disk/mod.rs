@@ -10,17 +10,17 @@ pub mod types;
 use std::path::Path;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, require_absolute_path, run_blocking};
+use axum::Router;
+use cresset_api::routes::{require_absolute_path, run_blocking};
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_attachments::AttachmentService;
 use cresset_hub::catalog::unreadable;
+use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::renewal::update_escrow_if_token_works;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::events::collect_due_events;
+use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{StorageProblem, Store};
 use parking_lot::Mutex;
@@ -39,19 +39,29 @@ pub struct StoreMaintenance {
     pub(super) inspection: Arc<Mutex<FsckState>>,
 }
 
-pub(crate) fn build_router(disk: StoreMaintenance) -> Router {
-    Router::new()
-        .route("/v1/fsck", get(handle_get_fsck_state).post(handle_start_fsck))
-        .route("/v1/backup", post(handle_backup))
-        .with_state(disk)
-}
+/// Response: the progress of a check of the store, and what the last one found.
+pub const FSCK_STATE: Operation<(), FsckState> = Operation::get("/v1/fsck");
 
-async fn handle_get_fsck_state(State(control): State<StoreMaintenance>) -> Json<FsckState> {
-    Json(control.inspection.lock().clone())
+/// Response: starts a check of the store, unless one is running; as `GET /v1/fsck`.
+pub const START_FSCK: Operation<(), FsckState> = Operation::post_query("/v1/fsck");
+
+/// Request: `{"directory": "/absolute/path"}`, and optionally `keep_s`.
+/// Response: a backup is written there and read back (8.11). `faulty` is true if it cannot be relied on. With `keep_s`,
+/// backups older than that many seconds are deleted, and `pruned` has the names `deleted` and `kept`; if it is absent,
+/// `warnings` says why.
+pub const BACK_UP: Operation<BackupRequest, BackupResponse> =
+    Operation::post("/v1/backup").recorded_as(ActionKind::Backup).naming("directory").without_deadline();
+
+pub(crate) fn routes(disk: StoreMaintenance) -> Router {
+    Routes::new(disk)
+        .blocking(FSCK_STATE, |disk, _, ()| Ok(disk.inspection.lock().clone()))
+        .blocking(START_FSCK, start_fsck)
+        .awaiting(BACK_UP, back_up_running_hub)
+        .finish()
 }
 
 /// Starts a store check in the background, unless one is running.
-async fn handle_start_fsck(State(control): State<StoreMaintenance>) -> Json<FsckState> {
+fn start_fsck(control: &StoreMaintenance, _: &Call, (): ()) -> Result<FsckState, ServiceError> {
     let mut state = control.inspection.lock();
     if !state.running {
         *state = FsckState { running: true, ..FsckState::default() };
@@ -67,12 +77,16 @@ async fn handle_start_fsck(State(control): State<StoreMaintenance>) -> Json<Fsck
             }
         });
     }
-    Json(state.clone())
+    Ok(state.clone())
 }
 
-async fn handle_backup(State(control): State<StoreMaintenance>, body: Body) -> ApiResult<BackupResponse> {
+async fn back_up_running_hub(
+    control: StoreMaintenance,
+    _: Call,
+    request: BackupRequest,
+) -> Result<BackupResponse, ApiError> {
     let StoreMaintenance { store, log, lifecycle, attachments, .. } = control;
-    let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+
     let directory = require_absolute_path(&request.directory)?;
     let task = run_blocking(move || {
         update_escrow_if_token_works(&lifecycle);
@@ -81,7 +95,7 @@ async fn handle_backup(State(control): State<StoreMaintenance>, body: Body) -> A
         collect_due_events(&log);
         Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now(), request.keep_s)?)
     });
-    Ok(Json(task.await?))
+    Ok(task.await?)
 }
 
 /// The message and remedy for missing files of this hub's attachments.

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::Args;
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::files::{self, file_intake_error};
-use cresset_api::{CommandError, inputs};
+use cresset_api::{CommandError, Operation, inputs};
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, fill_missing_dates, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
@@ -61,7 +61,16 @@ pub struct FileOptions {
     earlier_columns: Vec<FeedColumn>,
 }
 
-/// The response to `GET /v1/publish/columns`.
+/// Request: `feed` (its name).
+/// Response: `columns`: the `name` and `meaning` of each column that the next edition is read with.
+pub(crate) const FEED_COLUMNS: Operation<FeedColumnsQuery, FeedColumns> = Operation::get("/v1/publish/columns");
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct FeedColumnsQuery {
+    pub(crate) feed: String,
+}
+
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FeedColumns {
     pub(crate) columns: Vec<FeedColumn>,
@@ -74,8 +83,7 @@ impl FileOptions {
         let Some(name) = self.feed.as_ref().filter(|name| FeedOptions::parse(name, None).is_ok()) else {
             return Ok(self.clone());
         };
-        let query = QueryStringBuilder::from_parameter("feed", Some(name));
-        let FeedColumns { columns } = client.get_with_query("/v1/publish/columns", query)?;
+        let FeedColumns { columns } = client.call(FEED_COLUMNS, &FeedColumnsQuery { feed: name.clone() })?;
         Ok(Self { earlier_columns: columns, ..self.clone() })
     }
 }

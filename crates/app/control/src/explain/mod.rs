@@ -6,11 +6,8 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, UploadLimiter, read_body_within_limit};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_hub::log::LocalLog;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
@@ -26,46 +23,40 @@ pub struct PolicyExplainer {
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<PolicyService>,
     pub(super) publisher: Arc<Publisher>,
-    pub(super) uploads: UploadLimiter,
 }
 
-pub(crate) fn build_router(explainer: PolicyExplainer) -> Router {
-    Router::new()
-        .route("/v1/explain", get(handle_explain).post(handle_explain_document))
-        .route("/v1/why-not", get(handle_suggest_object_changes).post(handle_suggest_document_changes))
-        .with_state(explainer)
-}
+/// Request: `hub`, `object` (the UUID of something that this hub published).
+/// Response: from the record of the newest release that gave that hub anything, else of the newest: for each unit
+/// whether that hub got it, by which rules, the inputs that decided, and ways for it to get the rest.
+pub(crate) const EXPLAIN_OBJECT: Operation<ExplainQuery, ExplainResponse> = Operation::get("/v1/explain");
 
-async fn handle_explain(
-    State(control): State<PolicyExplainer>,
-    Params(query): Params<ExplainQuery>,
-) -> ApiResult<ExplainResponse> {
-    Ok(Json(control.explain_release_decisions(query, None).await?))
-}
+/// Request: as `GET /v1/explain`.
+/// Response: what would have to be different for that hub to get the rest.
+pub(crate) const WHY_NOT_OBJECT: Operation<ExplainQuery, ExplainResponse> = Operation::get("/v1/why-not");
 
-async fn handle_explain_document(
-    State(control): State<PolicyExplainer>,
-    Params(query): Params<ExplainQuery>,
-    body: Body,
-) -> ApiResult<ExplainResponse> {
-    let _permit = control.uploads.try_acquire()?;
-    Ok(Json(
-        control.explain_release_decisions(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?,
-    ))
-}
+/// Request: `hub`, and `media_type`, `group`, `to`, `only` as for a publish; body: a document.
+/// Response: as `GET /v1/explain`, for the result of publishing it now; nothing is logged or stored.
+pub(crate) const EXPLAIN_DOCUMENT: Operation<ExplainQuery, ExplainResponse> =
+    Operation::post_query("/v1/explain").reading();
 
-async fn handle_suggest_object_changes(
-    State(control): State<PolicyExplainer>,
-    Params(query): Params<ExplainQuery>,
-) -> ApiResult<ExplainResponse> {
-    Ok(Json(control.suggest_changes(query, None).await?))
-}
+/// Request: as `POST /v1/explain`.
+/// Response: as `GET /v1/why-not`, for the result of publishing it now.
+pub(crate) const WHY_NOT_DOCUMENT: Operation<ExplainQuery, ExplainResponse> =
+    Operation::post_query("/v1/why-not").reading();
 
-async fn handle_suggest_document_changes(
-    State(control): State<PolicyExplainer>,
-    Params(query): Params<ExplainQuery>,
-    body: Body,
-) -> ApiResult<ExplainResponse> {
-    let _permit = control.uploads.try_acquire()?;
-    Ok(Json(control.suggest_changes(query, Some(read_body_within_limit(body, DOCUMENT_BYTES_MAX).await?)).await?))
+pub(crate) fn routes(explainer: PolicyExplainer) -> Router {
+    Routes::new(explainer)
+        .awaiting(EXPLAIN_OBJECT, async |explainer, _, query| {
+            Ok(explainer.explain_release_decisions(query, None).await?)
+        })
+        .awaiting(WHY_NOT_OBJECT, async |explainer, _, query| Ok(explainer.suggest_changes(query, None).await?))
+        .awaiting(EXPLAIN_DOCUMENT, async |explainer, mut call, query| {
+            let document = call.read_upload(DOCUMENT_BYTES_MAX).await?;
+            Ok(explainer.explain_release_decisions(query, Some(document)).await?)
+        })
+        .awaiting(WHY_NOT_DOCUMENT, async |explainer, mut call, query| {
+            let document = call.read_upload(DOCUMENT_BYTES_MAX).await?;
+            Ok(explainer.suggest_changes(query, Some(document)).await?)
+        })
+        .finish()
 }

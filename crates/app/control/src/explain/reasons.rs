@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_api::http::run_blocking;
+use cresset_api::routes::run_blocking;
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::order::PublishParameters;

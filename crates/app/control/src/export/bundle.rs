@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cresset_api::http::require_absolute_path;
+use cresset_api::routes::require_absolute_path;
 use cresset_hub::access::{AccessService, DefaultPap};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
@@ -28,10 +28,10 @@ use cresset_provenance::export::{
 
 use super::confirmation::{ConfirmationSnapshot, LogConfirmation};
 use super::hub_filter::HubRecordFilter;
-use super::readme::BundleReadme;
-use super::titles::TitlesFile;
+use super::readme::{self, BundleReadme};
+use super::titles::{self, TitlesFile};
 use super::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
-use super::{partners, readme, timestamps, titles};
+use super::{partners, timestamps};
 
 const STOPPED: &str =
     "the hub is not running, so the bundle is not signed, and lacks the latest receipts, titles and partners' rosters";

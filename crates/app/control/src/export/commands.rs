@@ -61,8 +61,10 @@ pub fn export_audit_bundle(client: &ControlClient, arguments: &ExportArguments, 
     {
         eprintln!("If the newest leaves are not confirmed yet, this waits up to {wait}. `--wait 0` skips the wait.");
     }
-    output
-        .print_success(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, text::render_export)
+    output.print_success(
+        &client.call(super::EXPORT, &request).map_err(ClientError::with_write_hint)?,
+        text::render_export,
+    )
 }
 
 /// Translates the command's arguments into a request. A path that ends in `.tar` asks for an archive.

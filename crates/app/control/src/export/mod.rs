@@ -18,15 +18,14 @@ mod wait;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, run_blocking};
+use axum::Router;
+use cresset_api::routes::run_blocking;
+use cresset_api::{Operation, Routes};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::policy::PolicyService;
+use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::Store;
 
 use self::bundle::{BundleExporter, RunningHub};
@@ -41,12 +40,21 @@ pub struct AuditExportService {
     pub(super) catalog: Arc<Catalog>,
 }
 
-pub(crate) fn build_router(service: AuditExportService) -> Router {
-    Router::new().route("/v1/export", post(handle_export)).with_state(service)
-}
+/// Request: `{"directory": "/absolute/path", "generation": 1}`; optional: `"archive": true` (the path is a new tar
+/// file), `"since"`, `"until"` (Unix time), `"hubs": ["EE"]`, `"wait_s"` (at most 300: first wait for connected hubs to
+/// confirm the log), `"titles": "without-red"` or `"with-red"`.
+/// Response: an audit bundle is written there (2.13), with the private records of that generation of the own log;
+/// without `generation`, of the current one; the answer's `signed` and `warnings` say what it lacks. `titles` counts
+/// those. `confirmation` has the other Member States (`of`), their `majority` (null below two), `confirmed_size`,
+/// `confirmed_until` (10.6), the `first_unconfirmed` leaf that needs a confirmation, and the states that are `missing`
+/// for it.
+const EXPORT: Operation<ExportRequest, ExportResponse> =
+    Operation::post("/v1/export").recorded_as(ActionKind::Export).naming("directory");
 
-async fn handle_export(State(control): State<AuditExportService>, body: Body) -> ApiResult<ExportResponse> {
-    Ok(Json(control.export_bundle(read_json(body, REQUEST_BYTES_MAX).await?).await?))
+pub(crate) fn routes(exports: AuditExportService) -> Router {
+    Routes::new(exports)
+        .awaiting(EXPORT, async |exports, _, request| Ok(exports.export_bundle(request).await?))
+        .finish()
 }
 
 impl AuditExportService {

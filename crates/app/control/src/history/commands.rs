@@ -3,7 +3,6 @@
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::history::HistoryProgress;
 
 use super::text;
 use super::types::{HistoryApprovalRequest, HistoryRetryRequest};
@@ -33,14 +32,14 @@ enum HistoryCommand {
 }
 
 pub fn run_history_command(client: &ControlClient, arguments: &HistoryArguments, output: Output) -> CommandResult {
-    let (progress, result): (HistoryProgress, &str) = match &arguments.command {
-        None => return output.print_success(&client.get("/v1/history")?, text::render_progress),
+    let (progress, result) = match &arguments.command {
+        None => return output.print_success(&client.call(super::PROGRESS, &())?, text::render_progress),
         Some(HistoryCommand::Approve { group, reason }) => {
             let request = HistoryApprovalRequest { group: group.clone(), reason: reason.clone() };
-            (client.post("/v1/history/approve", &request)?, "Approved")
+            (client.call(super::APPROVE, &request)?, "Approved")
         }
         Some(HistoryCommand::Retry { reason }) => {
-            (client.post("/v1/history/retry", &HistoryRetryRequest { reason: reason.clone() })?, "Started")
+            (client.call(super::RETRY, &HistoryRetryRequest { reason: reason.clone() })?, "Started")
         }
     };
     output.print_success(&progress, |_| format!("{result}. `cresset sharing history` shows the progress.\n"))

@@ -6,60 +6,59 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, read_json};
-use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
+use axum::Router;
+use cresset_api::orders::validate_operator_reason;
+use cresset_api::{Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::{HistoryProgress, HistoryService};
-use cresset_tasks::block_in_place;
 
 use self::types::{HistoryApprovalRequest, HistoryRetryRequest};
-use crate::benign::ORDER_BYTES_MAX;
 
-#[derive(Clone)]
-struct HistoryControl {
-    history: Arc<HistoryService>,
-    action_log: OperatorActionLog,
+/// Response: `outgoing`: for each grant (22) and recipient its `state`, and the objects that are `sent`, `withheld` and
+/// `awaiting_approval`; `incoming`: for each origin the objects `received`; whether the hub is `running`, and its
+/// `obstacle`.
+const PROGRESS: Operation<(), HistoryProgress> = Operation::get("/v1/history");
+
+/// Request: `{"group": "...", "reason": "..."}`.
+/// Response: as `GET /v1/history`; the group's TLP:AMBER is released in the background.
+const APPROVE: Operation<HistoryApprovalRequest, HistoryProgress> = Operation::post("/v1/history/approve");
+
+/// Request: `{"reason": "..."}`.
+/// Response: as `GET /v1/history`; what was withheld is decided again.
+const RETRY: Operation<HistoryRetryRequest, HistoryProgress> = Operation::post("/v1/history/retry");
+
+pub(crate) fn routes(history: Arc<HistoryService>) -> Router {
+    Routes::new(history)
+        .blocking(PROGRESS, |history, _, ()| Ok(history.progress()?))
+        .blocking(APPROVE, approve_amber_history)
+        .blocking(RETRY, retry_withheld_history)
+        .finish()
 }
 
-pub(crate) fn build_router(history: Arc<HistoryService>, orders: OperatorActionLog) -> Router {
-    Router::new()
-        .route("/v1/history", get(handle_get_progress))
-        .route("/v1/history/approve", post(handle_approve_amber_history))
-        .route("/v1/history/retry", post(handle_retry_withheld_history))
-        .with_state(HistoryControl { history, action_log: orders })
-}
-
-async fn handle_get_progress(State(control): State<HistoryControl>) -> ApiResult<HistoryProgress> {
-    Ok(Json(block_in_place(|| control.history.progress()).map_err(ServiceError::from)?))
-}
-
-async fn handle_approve_amber_history(
-    State(control): State<HistoryControl>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<HistoryProgress> {
-    let request: HistoryApprovalRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    let user = caller.require_uid()?;
+fn approve_amber_history(
+    history: &Arc<HistoryService>,
+    call: &Call,
+    request: HistoryApprovalRequest,
+) -> Result<HistoryProgress, ServiceError> {
+    let user = call.caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;
-    block_in_place(|| control.history.approve_amber_history(&request.group, user))?;
-    control.action_log.record_action(user, format!("approve the TLP:AMBER history of group {}", request.group), reason);
-    handle_get_progress(State(control)).await
+    history.approve_amber_history(&request.group, user)?;
+    call.context.action_log.record_action(
+        user,
+        format!("approve the TLP:AMBER history of group {}", request.group),
+        reason,
+    );
+    Ok(history.progress()?)
 }
 
-async fn handle_retry_withheld_history(
-    State(control): State<HistoryControl>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<HistoryProgress> {
-    let request: HistoryRetryRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    let user = caller.require_uid()?;
+fn retry_withheld_history(
+    history: &Arc<HistoryService>,
+    call: &Call,
+    request: HistoryRetryRequest,
+) -> Result<HistoryProgress, ServiceError> {
+    let user = call.caller.require_uid()?;
     let reason = validate_operator_reason(request.reason)?;
-    block_in_place(|| control.history.restart_all_history_jobs())?;
-    control.action_log.record_action(user, "decide again on withheld history".to_owned(), reason);
-    handle_get_progress(State(control)).await
+    history.restart_all_history_jobs()?;
+    call.context.action_log.record_action(user, "decide again on withheld history".to_owned(), reason);
+    Ok(history.progress()?)
 }

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/history/approve`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryApprovalRequest {
@@ -12,7 +11,6 @@ pub struct HistoryApprovalRequest {
     pub reason: String,
 }
 
-/// `POST /v1/history/retry`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryRetryRequest {

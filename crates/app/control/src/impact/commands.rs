@@ -1,13 +1,13 @@
 //! `cresset peer impact`.
 
 use clap::Args;
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table};
 use cresset_cli::period;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::types::{ImpactClass, ImpactRelease, ImpactResponse};
+use super::types::{ImpactClass, ImpactQuery, ImpactRelease, ImpactResponse};
 
 /// Maximum number of releases in the text output; `--json` lists all.
 const RELEASES_SHOWN: usize = 20;
@@ -30,9 +30,8 @@ pub fn fetch_releases_made_to_hub(
     client: &ControlClient,
     arguments: &ImpactArguments,
 ) -> Result<ImpactResponse, CommandError> {
-    let query = QueryStringBuilder::from_parameter("hub", Some(&arguments.hub))
-        .with_parameter("since", arguments.since.map(|time| time.0));
-    Ok(client.get_with_query("/v1/impact", query)?)
+    let query = ImpactQuery { hub: arguments.hub.clone(), since: arguments.since.map_or(0, |time| time.0) };
+    Ok(client.call(super::IMPACT, &query)?)
 }
 
 /// Renders what was released to a hub: the totals by marking, the newest releases, and what the list may lack.

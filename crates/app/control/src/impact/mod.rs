@@ -6,10 +6,8 @@ pub mod types;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, run_blocking};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_policy::release::ReleaseAudit;
@@ -24,17 +22,25 @@ use self::types::{ImpactClass, ImpactQuery, ImpactRelease, ImpactResponse};
 use crate::limits::COUNTED_MAX;
 use crate::log::LogQueryService;
 
-pub(crate) fn build_router(logs: LogQueryService, withdrawals: Arc<Withdrawals>) -> Router {
-    Router::new().route("/v1/impact", get(handle_report_releases_to_hub)).with_state((logs, withdrawals))
+/// Request: `hub`, `since`.
+/// Response: what this hub released to another, by marking and personal-data class; in `held`, `held_releases` and
+/// `held_unreadable` the same for earlier releases that it may still have held at `since`.
+const IMPACT: Operation<ImpactQuery, ImpactResponse> = Operation::get("/v1/impact");
+
+pub(crate) fn routes(logs: LogQueryService, withdrawals: Arc<Withdrawals>) -> Router {
+    Routes::new((logs, withdrawals))
+        .blocking(IMPACT, |(logs, withdrawals), _, query| report_releases_to_hub(logs, withdrawals.clone(), query))
+        .finish()
 }
 
 /// Reports what this hub has released to another hub since a given time, for example to assess the damage if that
 /// hub was compromised. The answer comes from the records in this hub's log, including earlier logs (generations)
 /// that were replaced after a loss or fork.
-async fn handle_report_releases_to_hub(
-    State((logs, withdrawals)): State<(LogQueryService, Arc<Withdrawals>)>,
-    Params(query): Params<ImpactQuery>,
-) -> ApiResult<ImpactResponse> {
+fn report_releases_to_hub(
+    logs: &LogQueryService,
+    withdrawals: Arc<Withdrawals>,
+    query: ImpactQuery,
+) -> Result<ImpactResponse, ServiceError> {
     let LogQueryService { log: local, store } = logs;
 
     // Look up the other hub, and our own logs, in the consortium's member list.
@@ -42,26 +48,22 @@ async fn handle_report_releases_to_hub(
     let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_with_message)?.clone();
     let own_logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
     let since = UnixSeconds(query.since);
-    let hub_id = hub.id;
 
     // Add up the releases in each of this hub's logs, and count the deliveries that are still queued.
-    let (ImpactScan { released, held, .. }, waiting) = run_blocking(move || {
-        let mut impact = ImpactScan {
-            withdrawals,
-            hub: hub_id,
-            since,
-            released: ImpactTotals::default(),
-            held: ImpactTotals::default(),
-        };
-        for log in &own_logs {
-            impact.add_releases_from_log(&store, log)?;
-        }
-        let waiting = store.queues.deliveries_to(&hub_id, COUNTED_MAX)?.len() as u64;
-        Ok((impact, waiting))
-    })
-    .await?;
+    let mut impact = ImpactScan {
+        withdrawals,
+        hub: hub.id,
+        since,
+        released: ImpactTotals::default(),
+        held: ImpactTotals::default(),
+    };
+    for log in &own_logs {
+        impact.add_releases_from_log(store, log)?;
+    }
+    let ImpactScan { released, held, .. } = impact;
+    let waiting = store.queues.deliveries_to(&hub.id, COUNTED_MAX)?.len() as u64;
 
-    Ok(Json(ImpactResponse {
+    Ok(ImpactResponse {
         country: hub.country.to_string(),
         domain: hub.domain,
         since: since.0,
@@ -74,7 +76,7 @@ async fn handle_report_releases_to_hub(
         held_releases: held.releases,
         held_unreadable: held.unreadable,
         waiting,
-    }))
+    })
 }
 
 const ENTRIES_PER_READ: usize = 1_024;

@@ -1,13 +1,13 @@
 //! `cresset inbox`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, Output};
 use cresset_gateway::work::WorkState;
 use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
 
-use super::types::{Inbox, InboxChange, InboxEntry, ShiftNote};
+use super::types::{Inbox, InboxChange, InboxEntry, InboxQuery, ShiftNote};
 
 #[derive(Debug, Args)]
 pub struct InboxArguments {
@@ -46,15 +46,14 @@ struct ItemArgument {
 }
 
 pub fn run_inbox_command(client: &ControlClient, arguments: &InboxArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::from_parameter("account", arguments.account.as_ref());
-    let route = |item: &ItemArgument| format!("/v1/inbox/{}", percent_encode(&item.id));
+    let query = InboxQuery { account: arguments.account.clone() };
 
     let (item, change, result) = match &arguments.command {
         None | Some(InboxCommand::List) => {
-            return output.print_success(&client.get_with_query("/v1/inbox", query)?, render_inbox);
+            return output.print_success(&client.call(super::LIST, &query)?, render_inbox);
         }
         Some(InboxCommand::Show(item)) => {
-            let entry: InboxEntry = client.get_with_query(&route(item), query)?;
+            let entry = client.call(super::SHOW.at(&item.id), &query)?;
             return output.print_success(&entry, |entry| render_entry(entry, &entry.notes));
         }
         Some(InboxCommand::Take(item)) => (item, InboxChange::Take, "The item has a new owner."),
@@ -64,7 +63,7 @@ pub fn run_inbox_command(client: &ControlClient, arguments: &InboxArguments, out
     };
 
     let request = AccountScopedRequest { account: arguments.account.clone(), request: change };
-    let entry: InboxEntry = client.post(&route(item), &request)?;
+    let entry = client.call(super::CHANGE.at(&item.id), &request)?;
     output.print_success(&entry, |entry| format!("{result}\n\n{}", render_entry(entry, &entry.notes)))
 }
 

@@ -9,13 +9,9 @@ pub mod types;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, run_blocking};
+use axum::Router;
 use cresset_api::reading::{AccountScopedRequest, find_account_principal};
+use cresset_api::{Call, Operation, Routes};
 use cresset_gateway::HubFeature;
 use cresset_hub::access::Principal;
 use cresset_hub::error::ServiceError;
@@ -27,22 +23,31 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use self::queue::item_not_found_error;
+use self::types::{Inbox, InboxChange, InboxEntry, InboxQuery};
+
 pub(crate) use self::queue::operator_principal;
 pub use self::queue::{NOTE_CHARS_MAX, WorkQueue, find_user_name};
 pub use self::store::HandoverStore;
 pub use self::tally::UnreadPage;
-use self::types::{Inbox, InboxChange, InboxEntry, InboxQuery};
 
 const SWEEP_PERIOD: Duration = Duration::from_secs(600);
 
-type Queue = State<Arc<WorkQueue>>;
+/// Request: `account`.
+/// Response: the open and owned work `items`, and how many are `omitted`. Nothing of it is TLP:RED content.
+const LIST: Operation<InboxQuery, Inbox> = Operation::get("/v1/inbox");
+
+/// Request: `account`.
+/// Response: one item: `id`, `kind`, `state` (`waiting`, `unread`, `in-hand`, `closed`), `title`, `summary`, `details`,
+/// `tlp`, `severity`, `exercise`, `since`, `due`, `overdue`, `path`, `command`, `owner`, `notes` and `closed_notes`.
+const SHOW: Operation<InboxQuery, InboxEntry> = Operation::get("/v1/inbox/{id}");
+
+/// Request: `account`; `request`: `take`, `give-back`, `read`, `done`, or an object with `note`.
+/// Response: the changed item.
+const CHANGE: Operation<AccountScopedRequest<InboxChange>, InboxEntry> = Operation::post("/v1/inbox/{id}");
 
 impl HubFeature for WorkQueue {
     fn control_routes(self: Arc<Self>) -> Router {
-        Router::new()
-            .route("/v1/inbox", get(handle_list))
-            .route("/v1/inbox/{id}", get(handle_show).post(handle_change))
-            .with_state(self)
+        Routes::new(self).blocking(LIST, list_items).blocking(SHOW, show_item).blocking(CHANGE, change_item).finish()
     }
 
     fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
@@ -54,37 +59,28 @@ async fn sweep_periodically(queue: Arc<WorkQueue>) {
     queue.context.hub.create_job("notes of finished work").repeat(Next::After(SWEEP_PERIOD), || queue.sweep()).await;
 }
 
-async fn handle_list(State(queue): Queue, Params(query): Params<InboxQuery>) -> ApiResult<Inbox> {
-    let principal = resolve_person(&queue, query.account.as_deref())?;
-    Ok(Json(run_blocking(move || queue.read_as(principal, |reader| queue.list(reader))).await?))
+fn list_items(queue: &Arc<WorkQueue>, _: &Call, query: InboxQuery) -> Result<Inbox, ServiceError> {
+    queue.read_as(resolve_person(queue, query.account.as_deref())?, |reader| queue.list(reader))
 }
 
-async fn handle_show(
-    State(queue): Queue,
-    Path(id): Path<String>,
-    Params(query): Params<InboxQuery>,
-) -> ApiResult<InboxEntry> {
-    let principal = resolve_person(&queue, query.account.as_deref())?;
-    let found = run_blocking(move || queue.read_as(principal, |reader| queue.find(reader, &id))).await?;
-    Ok(Json(found.ok_or_else(item_not_found_error)?))
+fn show_item(queue: &Arc<WorkQueue>, call: &Call, query: InboxQuery) -> Result<InboxEntry, ServiceError> {
+    let principal = resolve_person(queue, query.account.as_deref())?;
+    queue.read_as(principal, |reader| queue.find(reader, call.id()))?.ok_or_else(item_not_found_error)
 }
 
-async fn handle_change(
-    State(queue): Queue,
-    caller: Caller,
-    Path(id): Path<String>,
-    body: Body,
-) -> ApiResult<InboxEntry> {
-    let AccountScopedRequest::<InboxChange> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let principal = resolve_person(&queue, account.as_deref())?;
+fn change_item(
+    queue: &Arc<WorkQueue>,
+    call: &Call,
+    AccountScopedRequest { account, request }: AccountScopedRequest<InboxChange>,
+) -> Result<InboxEntry, ServiceError> {
+    let principal = resolve_person(queue, account.as_deref())?;
 
     // An operator may give an item to an account, but never writes in its name.
-    let uid = caller.require_uid()?;
+    let uid = call.caller.require_uid()?;
     let is_assignment = account.is_some() && request == InboxChange::Take;
     let user = if is_assignment { derive_user_number(&principal.account) } else { uid };
 
-    let change = move || queue.read_as(principal, |reader| queue.change(reader, user, &id, request));
-    Ok(Json(run_blocking(change).await?))
+    queue.read_as(principal, |reader| queue.change(reader, user, call.id(), request))
 }
 
 fn resolve_person(queue: &WorkQueue, account: Option<&str>) -> Result<Principal, ServiceError> {

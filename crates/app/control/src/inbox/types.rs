@@ -3,7 +3,6 @@
 use cresset_gateway::work::WorkItem;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/inbox`
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Inbox {
     /// The open items by deadline, then those that somebody has in hand.
@@ -58,7 +57,6 @@ pub enum InboxChange {
     Done,
 }
 
-/// The query of `GET /v1/inbox` and `GET /v1/inbox/{id}`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct InboxQuery {

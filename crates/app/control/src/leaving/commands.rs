@@ -41,7 +41,7 @@ pub fn run_leave_command(client: &ControlClient, arguments: &LeaveArguments, out
     let confirm = match &arguments.confirm {
         Some(domain) if !arguments.dry_run => domain,
         _ => {
-            let answer: LeavingResponse = client.get("/v1/leaving")?;
+            let answer = client.call(super::PROGRESS, &())?;
             return output.print_success(&answer, |answer| render_dry_run(answer, &arguments.hold));
         }
     };
@@ -60,7 +60,7 @@ pub fn run_leave_command(client: &ControlClient, arguments: &LeaveArguments, out
 
 /// Sends the request and waits for completion. If interrupted, the hub carries on, and the same command resumes waiting.
 fn leave_and_wait(client: &ControlClient, request: &LeavingRequest) -> Result<LeavingResponse, ClientError> {
-    let mut answer: LeavingResponse = client.post("/v1/leaving", request)?;
+    let mut answer = client.call(super::LEAVE, request)?;
     let mut last_progress = String::new();
     while answer.closed.is_none() {
         let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
@@ -73,7 +73,7 @@ fn leave_and_wait(client: &ControlClient, request: &LeavingRequest) -> Result<Le
             last_progress = progress;
         }
         std::thread::sleep(LOOK_PERIOD);
-        answer = client.get("/v1/leaving")?;
+        answer = client.call(super::PROGRESS, &())?;
     }
     Ok(answer)
 }

@@ -5,13 +5,10 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, read_json, run_blocking};
+use axum::Router;
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, to_operator_attribution, validate_operator_reason};
+use cresset_api::routes::run_blocking;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::leaving::{find_signed_close_leaf, own_logs};
@@ -42,26 +39,28 @@ pub struct DepartureService {
     pub(super) logs: LogQueryService,
 }
 
-pub(crate) fn build_router(service: DepartureService) -> Router {
-    Router::new().route("/v1/leaving", get(handle_get_progress).post(handle_leave)).with_state(service)
-}
+/// Response: what the hub holds of others, and, once it leaves, how far it is; at the end `closed` with the departure
+/// in hexadecimal.
+const PROGRESS: Operation<(), LeavingResponse> = Operation::get("/v1/leaving");
 
-async fn handle_get_progress(State(control): State<DepartureService>) -> ApiResult<LeavingResponse> {
-    Ok(Json(control.report_progress().await?))
+/// Request: `{"confirm": "hub.example", "reason": "...", "holds": [{"object": UUID, "ground": "..."}]}`.
+/// Response: the hub leaves (5.18); repeating it changes nothing.
+const LEAVE: Operation<LeavingRequest, LeavingResponse> = Operation::post("/v1/leaving").up_to(ORDER_BYTES_MAX);
+
+pub(crate) fn routes(departure: DepartureService) -> Router {
+    Routes::new(departure)
+        .awaiting(PROGRESS, async |departure, _, ()| Ok(departure.report_progress().await?))
+        .awaiting(LEAVE, leave)
+        .finish()
 }
 
 /// Starts this hub's permanent departure from the consortium at an operator's request, and reports the progress.
 /// Idempotent: once leaving has begun, a repeated request only gets the progress report.
-async fn handle_leave(
-    State(control): State<DepartureService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<LeavingResponse> {
-    let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    let uid = caller.uid.ok_or_else(|| ServiceError::usage_error("cannot determine the caller's user id"))?;
+async fn leave(control: DepartureService, call: Call, request: LeavingRequest) -> Result<LeavingResponse, ApiError> {
+    let uid = call.caller.require_uid()?;
 
     if control.log.leaving.is_requested() {
-        return Ok(Json(control.report_progress().await?));
+        return Ok(control.report_progress().await?);
     }
 
     // Leaving cannot be undone, so the operator must confirm it with the hub's domain.
@@ -79,7 +78,7 @@ async fn handle_leave(
 
     let order = OperatorDecision { uid, at: control.log.now(), reason };
     control.begin_leaving(order, holds)?;
-    Ok(Json(control.report_progress().await?))
+    Ok(control.report_progress().await?)
 }
 
 impl DepartureService {

@@ -3,7 +3,7 @@
 use cresset_api::orders::OperatorAttribution;
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/leaving`: the request to leave, which cannot be undone.
+/// The request to leave, which cannot be undone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeavingRequest {
@@ -26,7 +26,7 @@ pub struct RetainedObject {
     pub ground: String,
 }
 
-/// The response of `/v1/leaving`: the progress of leaving, and how much data of other hubs is still stored.
+/// The progress of leaving, and how much data of other hubs is still stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeavingResponse {
     /// Domain of this hub.

@@ -7,8 +7,6 @@ use cresset_hub::text::format_utc_time;
 
 use super::types::{LegalHoldRequest, LegalHoldsResponse};
 
-const ROUTE: &str = "/v1/legal-holds";
-
 #[derive(Debug, Subcommand)]
 pub enum LegalHoldCommand {
     #[command(flatten)]
@@ -18,9 +16,9 @@ pub enum LegalHoldCommand {
 }
 
 pub fn run_legal_hold_command(client: &ControlClient, command: &LegalHoldCommand, output: Output) -> CommandResult {
-    let answer: LegalHoldsResponse = match command {
-        LegalHoldCommand::Order(order) => client.post(ROUTE, order)?,
-        LegalHoldCommand::List => client.get(ROUTE)?,
+    let answer = match command {
+        LegalHoldCommand::Order(order) => client.call(super::ORDER, order)?,
+        LegalHoldCommand::List => client.call(super::LIST, &())?,
     };
     output.print_success(&answer, |answer| match command {
         LegalHoldCommand::Order(LegalHoldRequest::Add { .. }) => {

@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/legal-holds`.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum LegalHoldRequest {

@@ -1,19 +1,19 @@
 //! `cresset list`: what arrived and what this hub published.
 
 use clap::Args;
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output};
 use cresset_cli::period;
 use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
 use jiff::Timestamp;
 
 use super::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
+use super::{LIST, ListQuery};
 
 /// How long each `--follow` request waits for a change. Short, because a hub waits for open requests when it shuts down.
 const FOLLOW_WAIT_S: u64 = 2;
-const ROUTE: &str = "/v1/objects";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct ListArguments {
     /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "WHEN", value_parser = parse_since)]
@@ -45,8 +45,7 @@ pub fn list_or_follow_objects(client: &ControlClient, arguments: &ListArguments,
     if arguments.follow {
         return follow_changes(client, arguments, output);
     }
-    let page: ListResponse =
-        client.get_with_query(ROUTE, arguments.to_query().with_parameter("cursor", arguments.cursor.as_ref()))?;
+    let page = client.call(LIST, &ListQuery { cursor: arguments.cursor.clone(), ..arguments.to_query() })?;
     output.print_success(&page, |page| render_page(page, arguments))
 }
 
@@ -60,8 +59,8 @@ fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Out
     // The first request does not wait, so that an invalid cursor fails before anything is printed.
     let mut wait_s = 0;
     loop {
-        let query = arguments.to_query().with_parameter("after", Some(&after)).with_parameter("wait_s", Some(wait_s));
-        let page: ListResponse = client.get_with_query(ROUTE, query)?;
+        let page =
+            client.call(LIST, &ListQuery { after: Some(after), wait_s: Some(wait_s), ..arguments.to_query() })?;
         objects.extend(page.objects);
 
         // In the first round, this also covers the objects from the starting point.
@@ -91,7 +90,7 @@ fn fetch_initial_objects_and_cursor(
         return Ok((Vec::new(), cursor.clone()));
     }
 
-    let page: ListResponse = client.get_with_query(ROUTE, arguments.to_query())?;
+    let page = client.call(LIST, &arguments.to_query())?;
     if page.next.is_some() {
         eprintln!("Older objects are left out; `cresset list` pages through them.");
     }
@@ -110,9 +109,9 @@ fn format_line(object: &ListedObject, output: Output) -> Result<String, CommandE
 }
 
 impl ListArguments {
-    fn to_query(&self) -> QueryStringBuilder {
-        let query = QueryStringBuilder::from_parameter("since", self.since).with_parameter("limit", Some(self.limit));
-        self.filter_parameters().into_iter().fold(query, |query, (name, value)| query.with_parameter(name, value))
+    fn to_query(&self) -> ListQuery {
+        let Self { since, from, tlp, tag, format, limit, .. } = self.clone();
+        ListQuery { since, from, tlp, tag, format, limit: Some(limit as usize), ..ListQuery::default() }
     }
 
     fn filter_parameters(&self) -> [(&'static str, Option<&String>); 4] {

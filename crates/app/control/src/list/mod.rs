@@ -7,10 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_hub::activity::ActivityLog;
 use cresset_hub::catalog::{Catalog, CatalogSummary, Change, ChangeKind, CurrentVersion, Cursor, SearchTerm};
 use cresset_hub::error::ServiceError;
@@ -22,17 +20,16 @@ use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use self::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
 
 const WAIT_S_MAX: u64 = 300;
 const FEED_PAGE: usize = 256;
 
-/// The parameters of `GET /v1/objects`.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct ListQuery {
+struct ListQuery {
     /// Only objects stored since this time, in POSIX seconds.
     since: Option<u64>,
     from: Option<String>,
@@ -91,15 +88,17 @@ impl TagCandidates {
     }
 }
 
-pub(crate) fn build_router(service: ObjectListService) -> Router {
-    Router::new().route("/v1/objects", get(handle_list)).with_state(service)
-}
+/// Request: `since` (POSIX seconds), `from` (comma-separated: country, domain or id of a hub, `self`, `others`), `tlp`
+/// (comma-separated; the strictest label of an object), `tag`, `format` (short name or media type), `limit` (50; at
+/// most 1,000); `cursor`, or `after` with `wait_s` (at most 300).
+/// Response: `objects`: the current version of each, newest first, with title, tags and origin, and `imported_from` if
+/// it came by transfer; `next`, the `cursor` of the next page or null; `latest`. With `after` (a `latest`, or an
+/// object's `cursor`): the changes since, oldest first, each with `change` `stored`, `withdrawn` or `erased`; `tlp` and
+/// `tag` do not filter removals. Cursors are opaque.
+const LIST: Operation<ListQuery, ListResponse> = Operation::get("/v1/objects");
 
-async fn handle_list(
-    State(list): State<ObjectListService>,
-    Params(query): Params<ListQuery>,
-) -> ApiResult<ListResponse> {
-    Ok(Json(list.load_page(query).await?))
+pub(crate) fn routes(list: ObjectListService) -> Router {
+    Routes::new(list).awaiting(LIST, async |list, _, query| Ok(list.load_page(query).await?)).finish()
 }
 
 impl ObjectListService {

@@ -1,11 +1,12 @@
 //! `cresset log`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};
 
 use super::static_log::{ExportTilesArguments, ProveArguments};
 use super::text;
+use super::types::LogQuery;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -35,10 +36,8 @@ pub enum LogCommand {
 }
 
 pub fn show_log(client: &ControlClient, arguments: &LogArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::from_parameter("origin", arguments.origin.as_ref())
-        .with_parameter("from", arguments.from)
-        .with_parameter("limit", arguments.limit);
-    output.print_success(&client.get_with_query("/v1/log", query)?, text::render_log)
+    let query = LogQuery { origin: arguments.origin.clone(), from: arguments.from, limit: arguments.limit };
+    output.print_success(&client.call(super::READ, &query)?, text::render_log)
 }
 
 #[derive(Debug, Args)]

@@ -8,7 +8,7 @@ use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use data_encoding::BASE64;
 
 use super::text;
-use super::types::{EvidenceItem, EvidenceResponse};
+use super::types::EvidenceItem;
 
 #[derive(Debug, Args)]
 pub struct EvidenceArguments {
@@ -18,7 +18,7 @@ pub struct EvidenceArguments {
 }
 
 pub fn show_and_save_evidence(client: &ControlClient, arguments: &EvidenceArguments, output: Output) -> CommandResult {
-    let answer: EvidenceResponse = client.get("/v1/evidence")?;
+    let answer = client.call(super::EVIDENCE, &())?;
     output.print(&answer, text::render_evidence);
     if let Some(directory) = &arguments.out {
         std::fs::create_dir_all(directory).map_err(|source| CommandError::file_error(directory, source))?;

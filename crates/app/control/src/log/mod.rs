@@ -8,11 +8,9 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, require_absolute_path, run_blocking};
+use axum::Router;
+use cresset_api::routes::require_absolute_path;
+use cresset_api::{Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::LogConfirmations;
@@ -21,6 +19,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::events::ActionKind;
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
@@ -45,28 +44,34 @@ pub struct LogQueryService {
     pub(super) log: Arc<LocalLog>,
 }
 
-pub(crate) fn build_router(logs: LogQueryService) -> Router {
-    Router::new()
-        .route("/v1/log", get(handle_list_entries))
-        .route("/v1/evidence", get(handle_list_fork_evidence))
-        .route("/v1/tiles", post(handle_export_tiles))
-        .route("/v1/proof", get(handle_get_inclusion_proof))
-        .with_state(logs)
+/// Request: `origin`, `from`, `limit`.
+/// Response: a range of one log: size, root, note, leaves.
+const READ: Operation<LogQuery, LogEntriesResponse> = Operation::get("/v1/log");
+
+/// Response: logs that signed two histories, each with the proof as a file.
+const EVIDENCE: Operation<(), EvidenceResponse> = Operation::get("/v1/evidence");
+
+/// Request: `{"directory": "/absolute/path", "origin": "..."}`.
+/// Response: a log is written there as C2SP tlog-tiles.
+const EXPORT_TILES: Operation<TilesRequest, TilesResponse> =
+    Operation::post("/v1/tiles").recorded_as(ActionKind::Export).naming("directory");
+
+/// Request: `index`, `origin`.
+/// Response: a C2SP tlog-proof file for one leaf.
+const PROVE: Operation<ProofQuery, ProofResponse> = Operation::get("/v1/proof");
+
+pub(crate) fn routes(logs: LogQueryService) -> Router {
+    Routes::new(logs)
+        .blocking(READ, |logs, _, LogQuery { origin, from, limit }| {
+            logs.read_entries(&logs.resolve_log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))
+        })
+        .blocking(EVIDENCE, list_fork_evidence)
+        .blocking(EXPORT_TILES, export_tiles)
+        .blocking(PROVE, |logs, _, query| logs.build_inclusion_proof(query))
+        .finish()
 }
 
-async fn handle_list_entries(
-    State(control): State<LogQueryService>,
-    Params(query): Params<LogQuery>,
-) -> ApiResult<LogEntriesResponse> {
-    let LogQuery { origin, from, limit } = query;
-    Ok(Json(control.read_entries(
-        &control.resolve_log_or_own(origin.as_deref())?,
-        from,
-        limit.unwrap_or(LOG_LEAVES),
-    )?))
-}
-
-async fn handle_list_fork_evidence(State(control): State<LogQueryService>) -> ApiResult<EvidenceResponse> {
+fn list_fork_evidence(control: &LogQueryService, _: &Call, (): ()) -> Result<EvidenceResponse, ServiceError> {
     let directory = control.log.membership.snapshot().directory.clone();
     let mut evidence = Vec::new();
     for (log, _, bytes) in control.store.logs.all_evidence()? {
@@ -80,30 +85,21 @@ async fn handle_list_fork_evidence(State(control): State<LogQueryService>) -> Ap
             file: BASE64.encode(&bytes),
         });
     }
-    Ok(Json(EvidenceResponse { evidence }))
+    Ok(EvidenceResponse { evidence })
 }
 
 /// Writes a log in the layout of C2SP tlog-tiles.
-async fn handle_export_tiles(State(control): State<LogQueryService>, body: Body) -> ApiResult<TilesResponse> {
-    let request: TilesRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+fn export_tiles(control: &LogQueryService, _: &Call, request: TilesRequest) -> Result<TilesResponse, ServiceError> {
     let directory = require_absolute_path(&request.directory)?;
     let log = control.resolve_log_or_own(request.origin.as_deref())?;
-    let store = control.store.clone();
-    let export = run_blocking(move || Ok(store.write_tiles(&log, &directory)?)).await?;
-    Ok(Json(TilesResponse {
+    let export = control.store.write_tiles(&log, &directory)?;
+    Ok(TilesResponse {
         directory: request.directory,
         origin: control.store.logs.log(&log)?.origin,
         size: export.size.0,
         written: export.written,
         kept: export.kept,
-    }))
-}
-
-async fn handle_get_inclusion_proof(
-    State(control): State<LogQueryService>,
-    Params(query): Params<ProofQuery>,
-) -> ApiResult<ProofResponse> {
-    Ok(Json(control.build_inclusion_proof(query)?))
+    })
 }
 
 impl LogQueryService {

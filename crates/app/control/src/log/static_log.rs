@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 
 use super::text;
-use super::types::{ProofResponse, TilesRequest};
+use super::types::{ProofQuery, TilesRequest};
 
 #[derive(Debug, Args)]
 pub struct ExportTilesArguments {
@@ -34,7 +34,7 @@ pub fn export_tiles(client: &ControlClient, arguments: &ExportTilesArguments, ou
     let directory = files::to_absolute_path(&arguments.directory)?;
     let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
     output.print_success(
-        &client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?,
+        &client.call(super::EXPORT_TILES, &request).map_err(ClientError::with_write_hint)?,
         text::render_tile_export,
     )
 }
@@ -50,7 +50,5 @@ pub fn write_proof(client: &ControlClient, arguments: &ProveArguments) -> Comman
 }
 
 pub(crate) fn fetch_proof(client: &ControlClient, log: Option<&str>, index: u64) -> Result<String, CommandError> {
-    let query = QueryStringBuilder::from_parameter("index", Some(index)).with_parameter("origin", log);
-    let answer: ProofResponse = client.get_with_query("/v1/proof", query)?;
-    Ok(answer.proof)
+    Ok(client.call(super::PROVE, &ProofQuery { index, origin: log.map(String::from) })?.proof)
 }

@@ -13,7 +13,6 @@ pub struct Anchoring {
     pub of: usize,
 }
 
-/// `GET /v1/log?origin=&from=&limit=`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LogQuery {
@@ -57,7 +56,7 @@ pub struct LeafResponse {
     pub summary: Option<String>,
 }
 
-/// `GET /v1/evidence`: logs that signed two histories.
+/// Logs that signed two histories.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EvidenceResponse {
     /// The fork proofs, sorted by log and size.
@@ -103,7 +102,6 @@ pub struct TilesResponse {
     pub kept: u64,
 }
 
-/// `GET /v1/proof?index=&origin=`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProofQuery {

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_hub::text::escape_untrusted;
 
 use super::text;
-use super::types::{Conversion, ObjectResponse};
+use super::types::{Conversion, ObjectQuery, ObjectResponse};
 use crate::log::static_log;
 
 #[derive(Debug, Args)]
@@ -34,9 +34,8 @@ pub struct ShowArguments {
 /// proof that it is in its publisher's log, or converts it to another format. The exit code is `Integrity` if the
 /// check of that proof failed.
 pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
-    let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
-    let answer: ObjectResponse =
-        client.get_with_query(&path, QueryStringBuilder::from_parameter("wait_s", arguments.wait))?;
+    let answer =
+        client.call(super::SHOW.at(&arguments.uuid), &ObjectQuery { wait_s: arguments.wait, version: None })?;
 
     if let Some(file) = &arguments.proof {
         fetch_and_write_proof(client, &answer, file)?;
@@ -48,8 +47,7 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
 
     // A conversion takes the place of the usual output.
     if let Some(format) = &arguments.convert_to {
-        let conversion: Conversion =
-            client.get(&format!("/v1/objects/{}/as/{format}", percent_encode(&answer.summary.uuid)))?;
+        let conversion = client.call(super::CONVERT.at(&answer.summary.uuid).at(format), &())?;
         write_conversion(&conversion, arguments.out.as_deref(), output)?;
         return Ok(exit_code);
     }

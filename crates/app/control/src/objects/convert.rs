@@ -1,12 +1,7 @@
 //! One stored object in another format, with its loss report.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use axum::extract::{Path, State};
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::http::ApiResult;
 use cresset_hub::activity::ActivityLog;
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::ServiceError;
@@ -20,20 +15,7 @@ use serde_json::{Value, json};
 
 use super::types::Conversion;
 
-type RouteState = State<(Arc<Catalog>, Arc<ActivityLog>)>;
-
-pub(crate) fn build_router(catalog: Arc<Catalog>, activity: Arc<ActivityLog>) -> Router {
-    Router::new().route("/v1/objects/{uuid}/as/{format}", get(handle_convert)).with_state((catalog, activity))
-}
-
-async fn handle_convert(
-    State((catalog, activity)): RouteState,
-    Path((uuid, format)): Path<(String, String)>,
-) -> ApiResult<Conversion> {
-    Ok(Json(cresset_tasks::block_in_place(|| convert_stored_object(&catalog, &activity, &uuid, &format))?))
-}
-
-fn convert_stored_object(
+pub(super) fn convert_stored_object(
     catalog: &Catalog,
     activity: &ActivityLog,
     uuid: &str,

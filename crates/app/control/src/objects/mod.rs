@@ -10,10 +10,8 @@ pub mod types;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Path, State};
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_hub::catalog::{Catalog, stored_view};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
@@ -26,7 +24,7 @@ use cresset_protocol::object::marking::Marking;
 use cresset_provenance::Store;
 use cresset_provenance::objects::ObjectRecord;
 
-use self::types::{ObjectInput, ObjectQuery, ObjectResponse, ObjectSummary};
+use self::types::{Conversion, ObjectInput, ObjectQuery, ObjectResponse, ObjectSummary};
 use crate::log::LogQueryService;
 
 const WAIT_S_MAX: u64 = 300;
@@ -41,16 +39,27 @@ pub struct ObjectQueryService {
     pub(super) logs: LogQueryService,
 }
 
-pub(crate) fn build_router(objects: ObjectQueryService) -> Router {
-    Router::new().route("/v1/objects/{uuid}", get(handle_show)).with_state(objects)
-}
+/// Request: `wait_s` (at most 300), `version`. The first four or more digits of a UUID name the one served object that
+/// has them, and are not waited for.
+/// Response: newest version held: `overview`, with its `title`, `tags`, first 200 `values` and the count of
+/// `more_values`; units, rebuilt document, anchoring of its leaf, inclusion; `derived_from`, its known inputs as `uuid`
+/// and `version`; `queued`, the hubs that have not acknowledged its direct delivery, with the `reason` `not-connected`,
+/// `sending` or `not-accepted`.
+const SHOW: Operation<ObjectQuery, ObjectResponse> = Operation::get("/v1/objects/{uuid}");
 
-async fn handle_show(
-    State(control): State<ObjectQueryService>,
-    Path(uuid): Path<String>,
-    Params(query): Params<ObjectQuery>,
-) -> ApiResult<ObjectResponse> {
-    Ok(Json(control.wait_for_and_load_object(&uuid, query).await?))
+/// Response: the newest version as a `stix` bundle or a `misp` event in `native`, and what that lacks in `losses`.
+const CONVERT: Operation<(), Conversion> = Operation::get("/v1/objects/{uuid}/as/{format}");
+
+pub(crate) fn routes(objects: ObjectQueryService) -> Router {
+    Routes::new(objects)
+        .awaiting(SHOW, async |objects, call, query| {
+            let uuid = call.id().to_owned();
+            Ok(objects.wait_for_and_load_object(&uuid, query).await?)
+        })
+        .blocking(CONVERT, |objects, call, ()| {
+            convert::convert_stored_object(&objects.catalog, &objects.log.activity, call.id(), call.second_id())
+        })
+        .finish()
 }
 
 impl ObjectQueryService {

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use crate::log::types::Anchoring;
 
-/// `GET /v1/objects/{uuid}/as/{format}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Conversion {
     /// A STIX bundle or a MISP event, with the labels that apply to each part.
@@ -39,7 +38,6 @@ pub struct ObjectSummary {
     pub leaf: LeafPosition,
 }
 
-/// `GET /v1/objects/{uuid}?wait_s=&version=`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectQuery {

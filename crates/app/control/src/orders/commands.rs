@@ -1,13 +1,14 @@
 //! `cresset peer`, `cresset sharing` and `cresset audit orders`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
-use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorActionList, OperatorAttribution};
+use cresset_api::client::ControlClient;
+use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorAttribution};
 use cresset_api::{CommandResult, Output, Table};
 use cresset_cli::period;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::ids::UnixSeconds;
 
+use crate::activity::types::SinceQuery;
 use crate::quarantine::commands::{QuarantineArguments, run_quarantine_command};
 
 #[derive(Debug, Subcommand)]
@@ -61,7 +62,7 @@ pub fn run_peer_command(client: &ControlClient, command: &PeerCommand, output: O
             EmergencyStopRequest::Unblock { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
         }
     };
-    output.print_success(&client.post("/v1/brake", &request)?, render_emergency_stop)
+    output.print_success(&client.call(super::BRAKE, &request)?, render_emergency_stop)
 }
 
 pub fn run_release_command(client: &ControlClient, command: &ReleaseCommand, output: Output) -> CommandResult {
@@ -69,12 +70,11 @@ pub fn run_release_command(client: &ControlClient, command: &ReleaseCommand, out
         ReleaseCommand::Stop(arguments) => EmergencyStopRequest::Stop { reason: arguments.reason.clone() },
         ReleaseCommand::Start(arguments) => EmergencyStopRequest::Start { reason: arguments.reason.clone() },
     };
-    output.print_success(&client.post("/v1/brake", &request)?, render_emergency_stop)
+    output.print_success(&client.call(super::BRAKE, &request)?, render_emergency_stop)
 }
 
 pub fn list_operator_actions(client: &ControlClient, arguments: &OrdersArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::from_parameter("since", arguments.since.map(|time| time.0));
-    let answer: OperatorActionList = client.get_with_query("/v1/orders", query)?;
+    let answer = client.call(super::LIST, &SinceQuery { since: arguments.since.map(|time| time.0) })?;
     output.print_success(&answer, |answer| {
         let mut table = Table::with_heading(0, &["when", "user", "order", "why"]);
         for record in &answer.orders {

@@ -2,40 +2,28 @@
 
 pub mod commands;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, run_blocking};
-use cresset_api::orders::{EmergencyStopResponse, OperatorActionList, OperatorActionLog};
+use axum::Router;
+use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorActionList, OperatorActionLog};
+use cresset_api::{Operation, Routes};
 
 use crate::activity::types::SinceQuery;
 
-type RouteState = State<OperatorActionLog>;
+/// Request: `{"order": "block", "hub": "EE", "reason": "..."}`; `unblock` likewise, `stop` and `start` with a reason.
+/// Response: what is stopped now: blocked hubs, releases, and the domains that are `quarantined`; after `unblock` and
+/// `start` also `missed`, as in the status.
+const BRAKE: Operation<EmergencyStopRequest, EmergencyStopResponse> = Operation::post("/v1/brake");
 
-pub(crate) fn build_router(service: OperatorActionLog) -> Router {
-    Router::new()
-        .route("/v1/brake", post(handle_emergency_stop))
-        .route("/v1/orders", get(handle_list_actions))
-        .with_state(service)
-}
+/// Request: `since`.
+/// Response: the `orders` of 11.5, with Unix user, time and reason: the newest 10,000, or the first since that time;
+/// `truncated` if there are more.
+const LIST: Operation<SinceQuery, OperatorActionList> = Operation::get("/v1/orders");
 
-async fn handle_emergency_stop(
-    State(control): RouteState,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<EmergencyStopResponse> {
-    Ok(Json(control.apply_emergency_request(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
-}
-
-async fn handle_list_actions(
-    State(control): RouteState,
-    Params(query): Params<SinceQuery>,
-) -> ApiResult<OperatorActionList> {
-    let list = move || match query.since {
-        Some(since) => control.list_actions_since(since),
-        None => control.list_actions(),
-    };
-    Ok(Json(run_blocking(list).await?))
+pub(crate) fn routes(actions: OperatorActionLog) -> Router {
+    Routes::new(actions)
+        .blocking(BRAKE, |actions, call, request| actions.apply_emergency_request(call.caller, request))
+        .blocking(LIST, |actions, _, query| match query.since {
+            Some(since) => actions.list_actions_since(since),
+            None => actions.list_actions(),
+        })
+        .finish()
 }

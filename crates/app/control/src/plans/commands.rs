@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::output::plans;
+use cresset_api::plans::PlanQuery;
 use cresset_api::{CommandResult, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
@@ -37,21 +38,18 @@ pub enum PlanCommand {
 }
 
 pub fn show_or_approve_plan(client: &ControlClient, command: &PlanCommand, output: Output) -> CommandResult {
-    let (route, plan, documents, options, reason) = match command {
-        PlanCommand::Show { plan, file, options } => ("/v1/plans", plan, file, options, None),
-        PlanCommand::Approve { plan, file, options, reason } => {
-            ("/v1/plans/approve", plan, file, options, reason.as_ref())
-        }
+    let (operation, plan, documents, options, reason) = match command {
+        PlanCommand::Show { plan, file, options } => (super::SHOW, plan, file, options, None),
+        PlanCommand::Approve { plan, file, options, reason } => (super::APPROVE, plan, file, options, reason.clone()),
     };
     // The body is the plan followed by the documents, and `plan_bytes` says where the plan ends.
     let mut body = files::read_file_or_stdin(plan, PLAN_FILE_BYTES_MAX)?;
-    let query = QueryStringBuilder::from_parameter("plan_bytes", (!documents.is_empty()).then_some(body.len()));
+    let plan_bytes = (!documents.is_empty()).then_some(body.len() as u64);
     if !documents.is_empty() {
         let mut documents = ValidatedFiles::read_and_validate(documents, &options.fetch_earlier_columns(client)?)?;
         let all = documents.require_single_batch()?;
         body = documents.append_batch(body, all)?;
     }
-    output.print_success(&client.upload(route, query.with_parameter("reason", reason), body)?, |plan| {
-        plans::format_plan_response(plan, output)
-    })
+    let query = PlanQuery { plan_bytes, reason: reason.unwrap_or_default() };
+    output.print_success(&client.upload(operation, &query, body)?, |plan| plans::format_plan_response(plan, output))
 }

@@ -2,42 +2,32 @@
 
 pub mod commands;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, UploadLimiter, read_body_within_limit};
+use axum::Router;
 use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
+use cresset_api::{Operation, Routes};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
+use cresset_tasks::block_in_place;
 
-pub(crate) fn build_router(plans: PlanApprovalService, uploads: UploadLimiter) -> Router {
-    Router::new()
-        .route("/v1/plans", post(handle_show))
-        .route("/v1/plans/approve", post(handle_approve))
-        .with_state((plans, uploads))
-}
+/// Request: `plan_bytes`; body: a plan file, and the document behind it if `plan_bytes` says where it begins.
+/// Response: what the plan would release, who approved it, whether the document fits, why it is outdated.
+const SHOW: Operation<PlanQuery, PlanResponse> = Operation::post_query("/v1/plans").reading();
 
-async fn handle_show(
-    State((plans, uploads)): State<(PlanApprovalService, UploadLimiter)>,
-    Params(query): Params<PlanQuery>,
-    body: Body,
-) -> ApiResult<PlanResponse> {
-    let _permit = uploads.try_acquire()?;
-    let body = read_body_within_limit(body, max_body_bytes(&query)).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| plans.report_plan_status(&query, &body))?))
-}
+/// Request: `plan_bytes`, `reason`; body: a plan file, then its document.
+/// Response: as `POST /v1/plans`, with the caller's approval, by Unix user.
+const APPROVE: Operation<PlanQuery, PlanResponse> = Operation::post_query("/v1/plans/approve");
 
-async fn handle_approve(
-    State((plans, uploads)): State<(PlanApprovalService, UploadLimiter)>,
-    caller: Caller,
-    Params(query): Params<PlanQuery>,
-    body: Body,
-) -> ApiResult<PlanResponse> {
-    let _permit = uploads.try_acquire()?;
-    let body = read_body_within_limit(body, max_body_bytes(&query)).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| plans.approve_plan(caller, query, &body))?))
+pub(crate) fn routes(plans: PlanApprovalService) -> Router {
+    Routes::new(plans)
+        .awaiting(SHOW, async |plans, mut call, query| {
+            let body = call.read_upload(max_body_bytes(&query)).await?;
+            Ok(block_in_place(|| plans.report_plan_status(&query, &body))?)
+        })
+        .awaiting(APPROVE, async |plans, mut call, query| {
+            let body = call.read_upload(max_body_bytes(&query)).await?;
+            Ok(block_in_place(|| plans.approve_plan(call.caller, query, &body))?)
+        })
+        .finish()
 }
 
 fn max_body_bytes(query: &PlanQuery) -> usize {

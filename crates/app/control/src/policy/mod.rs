@@ -6,13 +6,11 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, run_blocking};
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, validate_operator_reason};
+use cresset_api::routes::run_blocking;
+use cresset_api::{Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
@@ -44,47 +42,46 @@ pub struct PolicyAdminService {
     pub(super) history: Arc<Mutex<Option<PolicyChangeCache>>>,
 }
 
-pub(crate) fn build_router(policies: PolicyAdminService) -> Router {
-    Router::new()
-        .route("/v1/policy", get(handle_get_active_policy).post(handle_adopt))
-        .route("/v1/policy/history", get(handle_get_policy_history))
-        .route("/v1/policy/rollback", post(handle_rollback))
-        .with_state(policies)
+/// Allows for JSON escaping.
+const ESCAPED_BUNDLE_BYTES_MAX: usize = 2 * BUNDLE_BYTES_MAX;
+
+/// Response: the bundles in force with their text.
+const SHOW: Operation<(), PolicyResponse> = Operation::get("/v1/policy");
+
+/// Response: every change, and who ordered it.
+const HISTORY: Operation<(), PolicyHistoryResponse> = Operation::get("/v1/policy/history");
+
+/// Request: `{"name": "national", "policies": "...", "reason": "..."}`, `version`.
+/// Response: puts a national bundle in force. If that lifts a rule that requires a second person, only once a second
+/// user has ordered the same within ten minutes (`second_word_until`).
+const ADOPT: Operation<AdoptPolicyRequest, PolicyResponse> =
+    Operation::post("/v1/policy").up_to(ESCAPED_BUNDLE_BYTES_MAX);
+
+/// Request: `{"reason": "..."}`.
+/// Response: goes back to the national bundle before, as `POST /v1/policy` would.
+const ROLL_BACK: Operation<RollbackRequest, PolicyResponse> = Operation::post("/v1/policy/rollback");
+
+pub(crate) fn routes(policies: PolicyAdminService) -> Router {
+    Routes::new(policies)
+        .blocking(SHOW, |policies, _, ()| policies.load_active_policy())
+        .blocking(HISTORY, load_history)
+        .awaiting(ADOPT, async |policies, call, request| Ok(policies.adopt_policy(call.caller, request).await?))
+        .awaiting(ROLL_BACK, async |policies, call, request| {
+            Ok(policies.roll_back_policy(call.caller, request).await?)
+        })
+        .finish()
 }
 
-async fn handle_get_active_policy(State(control): State<PolicyAdminService>) -> ApiResult<PolicyResponse> {
-    Ok(Json(control.load_active_policy()?))
-}
-
-async fn handle_get_policy_history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyHistoryResponse> {
-    let action_log = control.action_log.clone();
-    let mut changes = run_blocking(move || control.list_changes()).await?;
+fn load_history(control: &PolicyAdminService, _: &Call, (): ()) -> Result<PolicyHistoryResponse, ServiceError> {
+    let mut changes = control.list_changes()?;
     let times = Vec::from_iter(changes.iter().map(|change| change.at));
-    let orders = run_blocking(move || action_log.find_actions_at(&times)).await?;
+    let orders = control.action_log.find_actions_at(&times)?;
 
     for change in &mut changes {
         let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
         change.by = order.map(|record| record.by.clone());
     }
-    Ok(Json(PolicyHistoryResponse { changes }))
-}
-
-async fn handle_adopt(
-    State(control): State<PolicyAdminService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<PolicyResponse> {
-    // Allow for JSON escaping.
-    let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
-    Ok(Json(control.adopt_policy(caller, request).await?))
-}
-
-async fn handle_rollback(
-    State(control): State<PolicyAdminService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<PolicyResponse> {
-    Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
+    Ok(PolicyHistoryResponse { changes })
 }
 
 /// The prefix of recorded operator actions that change the policy.

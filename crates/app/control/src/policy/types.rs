@@ -14,7 +14,7 @@ pub struct ImportedPolicy {
     pub agreed: bool,
 }
 
-/// `GET /v1/policy`: the active policy.
+/// The active policy.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PolicyResponse {
     /// The version of the policy engine.
@@ -56,7 +56,7 @@ pub struct BundleTitle {
     pub version: u64,
 }
 
-/// `GET /v1/policy/history`: every change, as the hub's own log has it.
+/// Every change, as the hub's own log has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PolicyHistoryResponse {
     /// Oldest first.
@@ -78,7 +78,7 @@ pub struct PolicyChange {
     pub by: Option<OperatorAttribution>,
 }
 
-/// `POST /v1/policy`: puts a national bundle in force.
+/// Puts a national bundle in force.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptPolicyRequest {
@@ -92,7 +92,7 @@ pub struct AdoptPolicyRequest {
     pub reason: String,
 }
 
-/// `POST /v1/policy/rollback`: restores the previous national bundle.
+/// Restores the previous national bundle.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {

@@ -3,23 +3,25 @@
 use std::ops::Range;
 use std::path::Path;
 
-use clap::ValueEnum;
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::publish::{FileOutcome, PublishText, choose_pending_or_ok_code, exit_code};
+use cresset_api::publish::PUBLISH;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
 use cresset_hub::inputs::DerivationInputs;
-use cresset_hub::publish::response::{HoldResponse, PublishResponse, PublishedObject, Reassessment};
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::response::{HoldResponse, PublishResponse, PublishedObject};
 use cresset_policy::PolicySourceText;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-pub use super::arguments::{PublishArguments, PublishCommand};
 use super::suggestion::complete_suggested_command;
-use super::{text, unread};
+use super::{holds, text, unread};
 use crate::documents::{ValidatedFile, ValidatedFiles};
 use crate::policy::commands::check;
+
+pub use super::arguments::{PublishArguments, PublishCommand};
 
 /// A minimal valid document. If the hub rejects it too, the error lies in the options and not in a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -27,13 +29,13 @@ const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timesta
 pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments, output: Output) -> CommandResult {
     match &arguments.command {
         Some(PublishCommand::Undo(request)) => {
-            output.print_success(&client.post("/v1/holds/undo", request)?, text::render_cancellation)
+            output.print_success(&client.call(holds::UNDO, request)?, text::render_cancellation)
         }
         Some(PublishCommand::Confirm(request)) => {
-            output.print_success(&client.post("/v1/publish/confirm", request)?, text::render_confirmed_withdrawals)
+            output.print_success(&client.call(super::CONFIRM, request)?, text::render_confirmed_withdrawals)
         }
         Some(PublishCommand::Reassess(request)) => {
-            let result: Reassessment = client.post("/v1/publish/reassess", request)?;
+            let result = client.call(super::REASSESS, request)?;
             output.print(&result, text::render_reassessment);
             Ok(if result.failed.is_empty() { ExitCode::Ok } else { ExitCode::Failure })
         }
@@ -42,7 +44,7 @@ pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments,
 }
 
 pub fn list_waiting_publishes(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.get("/v1/holds")?, text::render_holds)
+    output.print_success(&client.call(holds::LIST, &())?, text::render_holds)
 }
 
 /// The combined responses to all requests of one command.
@@ -256,17 +258,17 @@ impl BatchSender<'_> {
     fn send_batch(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
         let inputs = self.collect_derivation_inputs(batch.start).map(String::from);
-        let query = self
-            .build_query(dry_run)
-            .with_parameter("derived_from_bytes", inputs.as_ref().map(String::len))
-            .with_parameter("media_type", self.documents.media_type(batch.start))
-            .with_parameter("hold_s", self.arguments.hold)
-            .with_parameter("policy_bytes", self.policies.as_ref().map(|policies| policies.text().len()))
-            .with_parameter("plan_out", Some(self.arguments.plan_out.is_some()))
-            .with_parameter("plan_bytes", self.plan.as_ref().map(Vec::len));
+        let query = PublishQuery {
+            derived_from_bytes: inputs.as_ref().map(|inputs| inputs.len() as u64),
+            hold_s: self.arguments.hold,
+            policy_bytes: self.policies.as_ref().map(|policies| policies.text().len() as u64),
+            plan_out: self.arguments.plan_out.is_some(),
+            plan_bytes: self.plan.as_ref().map(|plan| plan.len() as u64),
+            ..self.build_query(self.documents.media_type(batch.start), dry_run)
+        };
         let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
         let body = self.documents.append_batch(front, batch)?;
-        let sent = self.client.upload("/v1/publish", query, body).map_err(CommandError::from);
+        let sent = self.client.upload(PUBLISH, &query, body).map_err(CommandError::from);
         sent.inspect_err(|_| self.policies.iter().for_each(|source| check::print_policy_errors(self.client, source)))
     }
 
@@ -310,7 +312,7 @@ impl BatchSender<'_> {
     }
 
     fn send_dry_run(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishResponse, CommandError> {
-        Ok(self.client.upload("/v1/publish", self.build_query(true).with_parameter("media_type", media_type), body)?)
+        Ok(self.client.upload(PUBLISH, &self.build_query(media_type, true), body)?)
     }
 
     fn probe_whether_file_caused_error(&self, error: &CommandError) -> bool {
@@ -325,21 +327,25 @@ impl BatchSender<'_> {
         CommandError::Input { path: self.documents.path(file).to_owned(), cause: refusal.error, hint: refusal.hint }
     }
 
-    fn build_query(&self, dry_run: bool) -> QueryStringBuilder {
+    fn build_query(&self, media_type: Option<&str>, dry_run: bool) -> PublishQuery {
         let arguments = self.arguments;
-        QueryStringBuilder::from_parameter("group", arguments.group.as_ref())
-            .with_parameter("to", arguments.to.as_ref())
-            .with_parameter("only", Some(arguments.only))
-            .with_parameter("label", arguments.label.as_ref())
-            .with_parameter("distribution", arguments.distribution.as_ref())
-            .with_parameter("destroy_by", arguments.destroy_by.as_ref())
-            .with_parameter("retention", arguments.retention.as_ref())
-            .with_parameter("matchable", arguments.matchable.then_some(true))
-            .with_parameter("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()))
-            .with_parameter("confirm_withdrawals", arguments.confirm_withdrawals.then_some(true))
-            .with_parameter("max_drop", arguments.max_drop)
-            .with_parameter("confirm_edition", arguments.confirm_edition.then_some(true))
-            .with_parameter("dry_run", Some(dry_run))
+        PublishQuery {
+            media_type: media_type.map(String::from),
+            group: arguments.group.clone(),
+            to: arguments.to.clone(),
+            only: arguments.only,
+            label: arguments.label.clone(),
+            distribution: arguments.distribution.clone(),
+            destroy_by: arguments.destroy_by.clone(),
+            retention: arguments.retention.clone(),
+            matchable: arguments.matchable,
+            lane: arguments.lane.into(),
+            confirm_withdrawals: arguments.confirm_withdrawals,
+            max_drop: arguments.max_drop,
+            confirm_edition: arguments.confirm_edition,
+            dry_run,
+            ..PublishQuery::default()
+        }
     }
 }
 

@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
+use cresset_api::{Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::report::describe_held_publish;
 use cresset_hub::publish::response::HoldResponse;
@@ -24,20 +21,18 @@ pub struct HeldPublishService {
     pub(crate) action_log: OperatorActionLog,
 }
 
-pub(crate) fn build_router(service: HeldPublishService) -> Router {
-    Router::new().route("/v1/holds", get(handle_list)).route("/v1/holds/undo", post(handle_cancel)).with_state(service)
-}
+/// Response: publishes in their hold window.
+pub(crate) const LIST: Operation<(), HeldPublishList> = Operation::get("/v1/holds");
 
-async fn handle_list(State(control): State<HeldPublishService>) -> ApiResult<HeldPublishList> {
-    Ok(Json(control.list_holds()?))
-}
+/// Request: `{"id": 7, "reason": "..."}`.
+/// Response: cancels a publish in its hold window.
+pub(crate) const UNDO: Operation<CancelPublishRequest, HoldResponse> = Operation::post("/v1/holds/undo");
 
-async fn handle_cancel(
-    State(control): State<HeldPublishService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<HoldResponse> {
-    Ok(Json(control.cancel_publish(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
+pub(crate) fn routes(holds: HeldPublishService) -> Router {
+    Routes::new(holds)
+        .blocking(LIST, |holds, _, ()| holds.list_holds())
+        .blocking(UNDO, |holds, call, request| holds.cancel_publish(call.caller, request))
+        .finish()
 }
 
 /// Maximum number of objects listed in the record of an operator action.

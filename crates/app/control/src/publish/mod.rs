@@ -10,13 +10,10 @@ pub(crate) mod unread;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, UploadLimiter, read_body_within_limit, read_json};
-use cresset_api::orders::OperatorActionLog;
+use cresset_api::publish::PUBLISH;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::Publisher;
@@ -28,91 +25,90 @@ use cresset_interop::feed::FeedOptions;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_tasks::block_in_place;
 
-use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, FeedColumnsQuery, ReassessRequest};
-use crate::documents::FeedColumns;
+use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
+use crate::documents::{FEED_COLUMNS, FeedColumns, FeedColumnsQuery};
 use crate::withdrawals::parse_uuid;
 
 /// Publishes documents for callers of the control API.
 #[derive(Clone)]
 pub struct PublishService {
     pub(super) publisher: Arc<Publisher>,
-    pub(super) uploads: UploadLimiter,
+
     pub(super) withdrawals: Arc<Withdrawals>,
-    pub(super) action_log: OperatorActionLog,
 }
 
-type RouteState = State<PublishService>;
+/// Request: `{"dry_run": false}`.
+/// Response: carries out the deferred withdrawals; `objects`.
+const CONFIRM: Operation<ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse> =
+    Operation::post("/v1/publish/confirm");
 
-pub(crate) fn build_router(publishing: PublishService) -> Router {
-    Router::new()
-        .route("/v1/publish", post(handle_publish))
-        .route("/v1/publish/columns", get(handle_feed_columns))
-        .route("/v1/publish/confirm", post(handle_confirm_withdrawals))
-        .route("/v1/publish/reassess", post(handle_reassess))
-        .with_state(publishing)
+/// Request: `{"objects": ["UUID"], "dry_run": false}`, or `"all": true`.
+/// Response: publishes own STIX documents again without restrictions that no stored object explains; `examined`,
+/// `affected`, `failed`.
+const REASSESS: Operation<ReassessRequest, Reassessment> = Operation::post("/v1/publish/reassess");
+
+pub(crate) fn routes(publishing: PublishService) -> Router {
+    Routes::new(publishing)
+        .awaiting(PUBLISH, publish_upload)
+        .blocking(FEED_COLUMNS, load_feed_columns)
+        .blocking(CONFIRM, confirm_withdrawals)
+        .blocking(REASSESS, reassess)
+        .finish()
 }
 
-async fn handle_publish(
-    State(control): RouteState,
-    caller: Caller,
-    Params(query): Params<PublishQuery>,
-    body: Body,
-) -> ApiResult<PublishResponse> {
-    let _permit = control.uploads.try_acquire()?;
+async fn publish_upload(
+    control: PublishService,
+    mut call: Call,
+    query: PublishQuery,
+) -> Result<PublishResponse, ApiError> {
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
     let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
     let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
-    let body =
-        read_body_within_limit(body, DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
-    Ok(Json(control.publish(caller, body, query).await?))
+    let body = call.read_upload(DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
+    Ok(control.publish(call.caller, body, query).await?)
 }
 
 /// The command line reads a list itself, and needs the columns of its earlier editions for that.
-async fn handle_feed_columns(
-    State(control): RouteState,
-    Params(query): Params<FeedColumnsQuery>,
-) -> ApiResult<FeedColumns> {
+fn load_feed_columns(control: &PublishService, _: &Call, query: FeedColumnsQuery) -> Result<FeedColumns, ServiceError> {
     let feed = FeedOptions::parse(&query.feed, None).map_err(|error| ServiceError::usage_error(error.cause))?;
-    Ok(Json(FeedColumns { columns: block_in_place(|| control.publisher.load_feed_columns(&feed, None))? }))
+    Ok(FeedColumns { columns: control.publisher.load_feed_columns(&feed, None)? })
 }
 
 /// Confirms the withdrawals that are pending because a single publish caused many of them.
-async fn handle_confirm_withdrawals(
-    State(control): RouteState,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<ConfirmWithdrawalsResponse> {
-    let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.require_uid()?;
+fn confirm_withdrawals(
+    control: &PublishService,
+    call: &Call,
+    ConfirmWithdrawalsRequest { dry_run }: ConfirmWithdrawalsRequest,
+) -> Result<ConfirmWithdrawalsResponse, ServiceError> {
+    let uid = call.caller.require_uid()?;
     let withdrawals = &control.withdrawals;
-    let objects = block_in_place(|| {
-        if dry_run { withdrawals.list_unconfirmed() } else { withdrawals.confirm_overshare_withdrawals() }
-    })?;
+    let objects =
+        if dry_run { withdrawals.list_unconfirmed()? } else { withdrawals.confirm_overshare_withdrawals()? };
     if !dry_run && !objects.is_empty() {
         let action = format!("confirm the withdrawal of earlier versions of {} objects", objects.len());
-        block_in_place(|| control.action_log.record_action(uid, action, String::new()));
+        call.context.action_log.record_action(uid, action, String::new());
     }
-    Ok(Json(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() }))
+    Ok(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() })
 }
 
 /// Republishes STIX documents that were restricted because of another stored object, if that restriction no longer applies.
-async fn handle_reassess(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<Reassessment> {
-    let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.require_uid()?;
+fn reassess(
+    control: &PublishService,
+    call: &Call,
+    ReassessRequest { objects, all, dry_run }: ReassessRequest,
+) -> Result<Reassessment, ServiceError> {
+    let uid = call.caller.require_uid()?;
     if all != objects.is_empty() {
-        return Err(ServiceError::usage_error("give either `objects` or `all`").into());
+        return Err(ServiceError::usage_error("give either `objects` or `all`"));
     }
     let uuids = objects.iter().map(|text| parse_uuid(text)).collect::<Result<Vec<_>, _>>()?;
-    let result = block_in_place(|| {
-        if !dry_run {
-            let named = if all { "all STIX objects".to_owned() } else { format!("{} STIX objects", uuids.len()) };
-            control.action_log.record_action(uid, format!("reassess {named}"), String::new());
-        }
-        control.publisher.reassess_markings_and_republish(uid, (!all).then_some(uuids), dry_run)
-    });
-    Ok(Json(result?))
+
+    if !dry_run {
+        let named = if all { "all STIX objects".to_owned() } else { format!("{} STIX objects", uuids.len()) };
+        call.context.action_log.record_action(uid, format!("reassess {named}"), String::new());
+    }
+    Ok(control.publisher.reassess_markings_and_republish(uid, (!all).then_some(uuids), dry_run)?)
 }
 
 impl PublishService {

@@ -3,7 +3,6 @@
 use cresset_hub::publish::response::HoldResponse;
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/publish/confirm`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct ConfirmWithdrawalsRequest {
@@ -12,7 +11,6 @@ pub struct ConfirmWithdrawalsRequest {
     pub dry_run: bool,
 }
 
-/// The response of `POST /v1/publish/confirm`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConfirmWithdrawalsResponse {
     pub dry_run: bool,
@@ -20,7 +18,6 @@ pub struct ConfirmWithdrawalsResponse {
     pub objects: Vec<String>,
 }
 
-/// `POST /v1/publish/reassess`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReassessRequest {
@@ -35,21 +32,13 @@ pub struct ReassessRequest {
     pub dry_run: bool,
 }
 
-/// `GET /v1/publish/columns?feed=`.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct FeedColumnsQuery {
-    pub(super) feed: String,
-}
-
-/// `GET /v1/holds`: delayed publishes that can still be cancelled.
+/// Delayed publishes that can still be cancelled.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldPublishList {
     /// Oldest first.
     pub holds: Vec<HoldResponse>,
 }
 
-/// `POST /v1/holds/undo`.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct CancelPublishRequest {

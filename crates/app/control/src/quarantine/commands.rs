@@ -39,7 +39,7 @@ pub(crate) fn run_quarantine_command(
         lift: arguments.lift,
         reason: arguments.reason.clone(),
     };
-    let answer: QuarantineResponse = client.post("/v1/quarantine", &request)?;
+    let answer = client.call(super::ORDER, &request)?;
     output.print_success(&answer, |answer| if answer.lifted { render_lifted(answer) } else { render_imposed(answer) })
 }
 

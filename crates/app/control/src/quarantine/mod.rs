@@ -5,13 +5,10 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{OperatorActionLog, to_operator_attribution, validate_operator_reason};
+use cresset_api::{Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::MembershipSnapshot;
@@ -32,17 +29,14 @@ pub struct QuarantineOrders {
     action_log: OperatorActionLog,
 }
 
-pub(crate) fn build_router(orders: QuarantineOrders) -> Router {
-    Router::new().route("/v1/quarantine", post(handle_order)).with_state(orders)
-}
+/// Request: `hub`, `reason`, and either `since` or `"lift": true`.
+/// Response: what is or was set aside (13.9): the counts `objects`, `formats`, `versions`, `reverted` and
+/// `awaiting_confirmation`; the UUIDs `not_reverted` and `derived`; `since`, `replaced_since`, `lifted`, and whether
+/// the hub still `receives`.
+const ORDER: Operation<QuarantineRequest, QuarantineResponse> = Operation::post("/v1/quarantine");
 
-async fn handle_order(
-    State(orders): State<QuarantineOrders>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<QuarantineResponse> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| orders.apply_request(caller, request))?))
+pub(crate) fn routes(orders: QuarantineOrders) -> Router {
+    Routes::new(orders).blocking(ORDER, |orders, call, request| orders.apply_request(call.caller, request)).finish()
 }
 
 impl QuarantineOrders {

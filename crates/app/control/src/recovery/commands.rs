@@ -17,7 +17,7 @@ pub enum GateCommand {
 }
 
 pub fn approve_signing_override(client: &ControlClient, request: &GateRequest, output: Output) -> CommandResult {
-    let answer: GateResponse = client.post("/v1/gate", request)?;
+    let answer = client.call(super::OPEN_GATE, request)?;
     output.print(&answer, render_override_approvals);
     Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
 }
@@ -55,7 +55,7 @@ pub fn request_next_generation(
     output: Output,
 ) -> CommandResult {
     let request = GenerationRequest { reason: arguments.reason };
-    let answer: GenerationResponse = client.post("/v1/generation", &request)?;
+    let answer = client.call(super::NEXT_GENERATION, &request)?;
     files::write_decoded_hex(&arguments.out, &answer.request)?;
     output.print_success(&answer, |answer| render_generation_request(answer, arguments))
 }

@@ -5,13 +5,9 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use axum::Router;
 use cresset_api::orders::{GateResponse, OperatorActionRecord, OperatorAttribution, validate_operator_reason};
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{LifecycleService, succession};
 use cresset_hub::log::LocalLog;
@@ -21,39 +17,44 @@ use cresset_protocol::log::manifest::{EndReason, LogManifest};
 use data_encoding::HEXLOWER;
 
 use self::types::{GateRequest, GenerationReason, GenerationRequest, GenerationResponse};
-use crate::log::LogQueryService;
 
-pub(crate) fn build_router(logs: LogQueryService, lifecycle: Arc<LifecycleService>) -> Router {
-    Router::new()
-        .route("/v1/gate", post(handle_approve_signing_override))
-        .with_state(logs)
-        .route("/v1/generation", post(handle_request_next_generation))
-        .with_state(lifecycle)
+/// Request: `{"reason": "..."}`.
+/// Response: the caller's confirmation, by Unix user, that the log may be signed (8.5); open once a second user has
+/// confirmed within ten minutes.
+const OPEN_GATE: Operation<GateRequest, GateResponse> = Operation::post("/v1/gate");
+
+/// Request: `{"reason": "lost"}`, or `forked`, `key-compromise`, `planned`.
+/// Response: request for the next generation of the log (5.12), in hexadecimal.
+const NEXT_GENERATION: Operation<GenerationRequest, GenerationResponse> = Operation::post("/v1/generation");
+
+pub(crate) fn routes(lifecycle: Arc<LifecycleService>) -> Router {
+    Routes::new(lifecycle)
+        .blocking(OPEN_GATE, |lifecycle, call, request| approve_signing_override(&lifecycle.log, call, request))
+        .awaiting(NEXT_GENERATION, request_next_generation)
+        .finish()
 }
 
 /// Records one operator's approval to override the start-up check. Signing starts after two approvals.
-async fn handle_approve_signing_override(
-    State(logs): State<LogQueryService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<GateResponse> {
-    let LogQueryService { log, .. } = logs;
-    let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.require_uid()?;
-    check_signing_override_allowed(&log)?;
+fn approve_signing_override(
+    log: &Arc<LocalLog>,
+    call: &Call,
+    request: GateRequest,
+) -> Result<GateResponse, ServiceError> {
+    let uid = call.caller.require_uid()?;
+    check_signing_override_allowed(log)?;
 
     let reason = validate_operator_reason(request.reason)?;
     let by = OperatorAttribution { uid, reason: reason.clone(), at: log.now().0 };
     let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
-    let answer = record_override_approval(&log, approval);
+    let answer = record_override_approval(log, approval);
 
     // Store the approvals first, so that the gate never opens without a record.
-    OperatorActionRecord { order: "open the gate".to_owned(), by }.write_or_fail(&log)?;
+    OperatorActionRecord { order: "open the gate".to_owned(), by }.write_or_fail(log)?;
     if answer.open {
         tracing::warn!(words = ?answer.words, "two operators overrode the start-up check: the hub signs its log from now on");
         log.writer.override_gate();
     }
-    Ok(Json(answer))
+    Ok(answer)
 }
 
 /// Refuses an override that would fork the log, or that is not needed.
@@ -86,11 +87,11 @@ fn to_attribution(approval: &OperatorApproval) -> OperatorAttribution {
     OperatorAttribution { uid: approval.uid, reason: approval.reason.clone(), at: approval.at.0 }
 }
 
-async fn handle_request_next_generation(
-    State(lifecycle): State<Arc<LifecycleService>>,
-    body: Body,
-) -> ApiResult<GenerationResponse> {
-    let request: GenerationRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+async fn request_next_generation(
+    lifecycle: Arc<LifecycleService>,
+    _: Call,
+    request: GenerationRequest,
+) -> Result<GenerationResponse, ApiError> {
     let reason = match request.reason {
         GenerationReason::Lost => EndReason::Lost,
         GenerationReason::Forked => EndReason::Forked,
@@ -100,12 +101,12 @@ async fn handle_request_next_generation(
     let next = succession::request_next_generation(&lifecycle, &*lifecycle.keys, reason)
         .await
         .map_err(ServiceError::internal)?;
-    Ok(Json(GenerationResponse {
+    Ok(GenerationResponse {
         origin: next.manifest.value().origin.to_string(),
         log_id: LogManifest::log_id(&next.manifest).to_string(),
         continues: next.before.origin.to_string(),
         size: next.before.size.0,
         dropped: lifecycle.log.logs().log_size(&lifecycle.log.id)?.0.saturating_sub(next.before.size.0),
         request: HEXLOWER.encode(&next.request),
-    }))
+    })
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/gate`: an operator's approval to sign even though too few hubs have confirmed the log's latest checkpoint.
+/// An operator's approval to sign even though too few hubs have confirmed the log's latest checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct GateRequest {

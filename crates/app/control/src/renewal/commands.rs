@@ -3,12 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
-use serde::de::IgnoredAny;
 
 use super::recovery_file::NewRecoveryFile;
 use super::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
@@ -81,7 +80,7 @@ pub fn request_key_renewal(client: &ControlClient, arguments: &RenewArguments, o
         after_leak: arguments.after_leak,
         discard_waiting_keys: arguments.discard_waiting_keys,
     };
-    let answer: KeyRenewalResponse = client.post("/v1/renewal", &renewal)?;
+    let answer = client.call(super::RENEW, &renewal)?;
 
     if let Err(error) = store_and_send_request(client, arguments, recovery_file.as_ref(), &answer) {
         if answer.transfer_key.is_some() {
@@ -117,7 +116,7 @@ fn store_and_send_request(
         files::write_decoded_hex(path, &answer.request)?;
     } else {
         let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
-        client.upload::<IgnoredAny>("/v1/proposals/renewal", QueryStringBuilder::default(), request)?;
+        client.upload(cresset_proposals::SUBMIT_RENEWAL, &(), request)?;
     }
     Ok(())
 }
@@ -125,7 +124,7 @@ fn store_and_send_request(
 /// `cresset roster crl import`.
 pub fn import_revocation_list(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read_file_or_stdin(file, REVOCATION_LIST_BYTES_MAX)?;
-    let answer: RevocationResponse = client.upload("/v1/crl", QueryStringBuilder::default(), bytes)?;
+    let answer = client.upload(super::IMPORT_CRL, &(), bytes)?;
     output.print_success(&answer, |answer| {
         let RevocationResponse { entries, counting, roster, next_update } = answer;
         let overruled = match entries.saturating_sub(*counting) {

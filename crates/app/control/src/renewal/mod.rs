@@ -6,17 +6,14 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_body_within_limit, read_json, run_blocking};
+use axum::Router;
+use cresset_api::routes::run_blocking;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::enrol::finish::{self, WelcomeReport};
 use cresset_hub::lifecycle::renewal::RenewalError;
 use cresset_hub::lifecycle::renewal::request::{RenewalOptions, prepare_renewal};
-use cresset_hub::log::LocalLog;
 use cresset_hub::membership::revocation;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
@@ -35,40 +32,55 @@ struct KeyHolders {
     csaf: Arc<CsafKeyMonitor>,
 }
 
-pub(crate) fn build_router(lifecycle: Arc<LifecycleService>, status: &StatusService) -> Router {
-    Router::new()
-        .route("/v1/crl", post(handle_import_crl))
-        .with_state(lifecycle.log.clone())
-        .route("/v1/welcome", post(handle_import_welcome_bundle))
-        .with_state(lifecycle.clone())
-        .route("/v1/renewal", post(handle_prepare_renewal))
-        .with_state(KeyHolders { lifecycle, transfers: status.transfers.clone(), csaf: status.csaf_key.clone() })
+/// Request: body: the issuing CA's revocation list (5.10), DER or PEM.
+/// Response: how many certificates it names, how many of them count under the roster in force and its version, and when
+/// the next list is due.
+const IMPORT_CRL: Operation<(), RevocationResponse> = Operation::post_query("/v1/crl");
+
+/// Request: body: a welcome bundle (5.9), or a packet with one for this hub.
+/// Response: the consortium id, version and expiry of the roster now in force, its active hubs, the fingerprint of the
+/// listed recovery key, and warnings.
+pub const IMPORT_WELCOME: Operation<(), WelcomeReport> = Operation::post_query("/v1/welcome");
+
+/// Request: `{"keys": ["log", "encryption"], "at_once": false}`, both optional; also `tls`, `authentication`, or none
+/// for a certificate alone; `recovery` needs `recovery_key`, the new public key in hexadecimal; `after_leak` generates
+/// all four anew, and is refused while keys of an earlier request wait, unless `discard_waiting_keys` is set.
+/// Response: request for new keys and a certificate (5.13) with its digest, and the new encryption keys under the
+/// recovery key; with `recovery`, under the new one, and the log's `manifest`; in hexadecimal; after a leak, the
+/// fingerprints of the replaced `transfer_key` and `csaf_key`.
+const RENEW: Operation<KeyRenewalRequest, KeyRenewalResponse> = Operation::post("/v1/renewal");
+
+pub(crate) fn routes(lifecycle: Arc<LifecycleService>, status: &StatusService) -> Router {
+    Routes::new(KeyHolders { lifecycle, transfers: status.transfers.clone(), csaf: status.csaf_key.clone() })
+        .awaiting(IMPORT_CRL, import_revocation_list)
+        .awaiting(IMPORT_WELCOME, async |holders, mut call, ()| {
+            let bundle = call.read_body(PACKET_BYTES_MAX).await?;
+            Ok(run_blocking(move || finish::adopt_welcome(&holders.lifecycle, &bundle)).await?)
+        })
+        .blocking(RENEW, prepare_renewal)
+        .finish()
 }
 
-async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
-    let list = read_body_within_limit(body, REVOCATION_LIST_BYTES_MAX).await?;
+async fn import_revocation_list(holders: KeyHolders, mut call: Call, (): ()) -> Result<RevocationResponse, ApiError> {
+    let log = holders.lifecycle.log.clone();
+    let list = call.read_body(REVOCATION_LIST_BYTES_MAX).await?;
     let work =
         move || revocation::import_list(&log.membership, &list, log.now()).map_err(ServiceError::integrity_error);
     let imported = run_blocking(work).await?;
-    Ok(Json(RevocationResponse {
+    Ok(RevocationResponse {
         entries: imported.list.entries.len(),
         counting: imported.entries_in_force,
         roster: imported.roster.0,
         next_update: imported.list.next_update.0,
-    }))
-}
-
-async fn handle_import_welcome_bundle(
-    State(lifecycle): State<Arc<LifecycleService>>,
-    body: Body,
-) -> ApiResult<WelcomeReport> {
-    let bundle = read_body_within_limit(body, PACKET_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || finish::adopt_welcome(&lifecycle, &bundle)).await?))
+    })
 }
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
-async fn handle_prepare_renewal(State(holders): State<KeyHolders>, body: Body) -> ApiResult<KeyRenewalResponse> {
-    let request: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
+fn prepare_renewal(
+    holders: &KeyHolders,
+    _: &Call,
+    request: KeyRenewalRequest,
+) -> Result<KeyRenewalResponse, ServiceError> {
     let wants = |kind: KeyKind| request.after_leak || request.keys.contains(&kind);
     let options = RenewalOptions {
         log: wants(KeyKind::Log),
@@ -81,7 +93,7 @@ async fn handle_prepare_renewal(State(holders): State<KeyHolders>, body: Body) -
         discard_waiting_keys: request.discard_waiting_keys,
     };
 
-    Ok(Json(run_blocking(move || build_renewal_response(&holders, &options)).await?))
+    build_renewal_response(holders, &options)
 }
 
 fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPublicKey>, ServiceError> {

@@ -8,7 +8,7 @@ use cresset_api::output::publish::PublishText;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 
 use super::text;
-use super::types::{AnsweredCase, CaseSummary, ReviewAnswerRequest, ReviewDecisionRequest};
+use super::types::{ReviewAnswerRequest, ReviewDecisionRequest};
 
 #[derive(Debug, Subcommand)]
 pub enum ReviewCommand {
@@ -37,9 +37,9 @@ pub struct ReviewAnswerArguments {
 
 pub fn run_review_command(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
     let (request, consequence) = match command {
-        ReviewCommand::List => return output.print_success(&client.get("/v1/review")?, text::render_list),
+        ReviewCommand::List => return output.print_success(&client.call(super::LIST, &())?, text::render_list),
         ReviewCommand::Show { id } => {
-            return output.print_success(&client.get(&format!("/v1/review/{id}"))?, text::render_case);
+            return output.print_success(&client.call(super::SHOW.at(id), &())?, text::render_case);
         }
         ReviewCommand::Answer(arguments) => return answer_case(client, arguments, output),
         ReviewCommand::Order(request @ ReviewDecisionRequest::Release { .. }) => {
@@ -49,17 +49,17 @@ pub fn run_review_command(client: &ControlClient, command: &ReviewCommand, outpu
             (request, "It is removed from the review queue.")
         }
     };
-    let case: CaseSummary = client.post("/v1/review", request)?;
+    let case = client.call(super::DECIDE, request)?;
     output.print_success(&case, |case| text::render_decision(case, consequence))
 }
 
 pub fn show_held_content(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.get("/v1/held")?, text::render_held_content)
+    output.print_success(&client.call(super::HELD, &())?, text::render_held_content)
 }
 
 fn answer_case(client: &ControlClient, arguments: &ReviewAnswerArguments, output: Output) -> CommandResult {
     let request = ReviewAnswerRequest { document: arguments.out.is_some(), ..arguments.request.clone() };
-    let answer: AnsweredCase = client.post("/v1/review/answer", &request)?;
+    let answer = client.call(super::ANSWER, &request)?;
     if let Some(path) = &arguments.out {
         let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;
         files::write_private(path, document.as_bytes())?;

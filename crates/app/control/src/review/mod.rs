@@ -8,13 +8,9 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
+use axum::Router;
 use cresset_api::orders::OperatorActionLog;
+use cresset_api::{Operation, Routes};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::ingest::IngestService;
 use cresset_hub::log::LocalLog;
@@ -22,7 +18,10 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
 use cresset_provenance::Store;
 
-use self::types::{AnsweredCase, CaseSummary, HeldContentResponse, ReviewCaseResponse, ReviewListResponse};
+use self::types::{
+    AnsweredCase, CaseSummary, HeldContentResponse, ReviewAnswerRequest, ReviewCaseResponse, ReviewDecisionRequest,
+    ReviewListResponse,
+};
 
 /// Lists and resolves review cases.
 #[derive(Clone)]
@@ -36,36 +35,29 @@ pub struct ReviewService {
     pub(super) action_log: OperatorActionLog,
 }
 
-pub(crate) fn build_router(reviews: ReviewService) -> Router {
-    Router::new()
-        .route("/v1/review", get(handle_list).post(handle_decide_case))
-        .route("/v1/review/{id}", get(handle_show))
-        .route("/v1/review/answer", post(handle_answer))
-        .route("/v1/held", get(handle_summarise_held_content))
-        .with_state(reviews)
-}
+/// Response: what waits for a person, with its clock.
+const LIST: Operation<(), ReviewListResponse> = Operation::get("/v1/review");
 
-async fn handle_list(State(control): State<ReviewService>) -> ApiResult<ReviewListResponse> {
-    Ok(Json(control.list_cases()?))
-}
+/// Response: one case with its units and document.
+const SHOW: Operation<(), ReviewCaseResponse> = Operation::get("/v1/review/{id}");
 
-async fn handle_show(State(control): State<ReviewService>, Path(id): Path<u64>) -> ApiResult<ReviewCaseResponse> {
-    Ok(Json(control.load_case(id)?))
-}
+/// Request: `{"order": "release", "id": 4, "reason": "..."}`, or `drop`.
+/// Response: takes another hub's object, or destroys it; its owner is told.
+const DECIDE: Operation<ReviewDecisionRequest, CaseSummary> = Operation::post("/v1/review");
 
-async fn handle_decide_case(
-    State(control): State<ReviewService>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<CaseSummary> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| control.decide_case(caller, request))?))
-}
+/// Request: `{"id": 4, "label": "green", "reason": "..."}`, or `role` and `units`; `distribution`; `document`.
+/// Response: the next version of an own object, published or given back.
+const ANSWER: Operation<ReviewAnswerRequest, AnsweredCase> = Operation::post("/v1/review/answer");
 
-async fn handle_answer(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<AnsweredCase> {
-    Ok(Json(control.answer_case(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
-}
+/// Response: what is held only because it is unlabelled or unclear, by source, with the text of a request.
+const HELD: Operation<(), HeldContentResponse> = Operation::get("/v1/held");
 
-async fn handle_summarise_held_content(State(control): State<ReviewService>) -> ApiResult<HeldContentResponse> {
-    Ok(Json(control.summarise_held_content()?))
+pub(crate) fn routes(reviews: ReviewService) -> Router {
+    Routes::new(reviews)
+        .blocking(LIST, |reviews, _, ()| reviews.list_cases())
+        .blocking(SHOW, |reviews, call, ()| reviews.load_case(call.number()?))
+        .blocking(DECIDE, |reviews, call, request| reviews.decide_case(call.caller, request))
+        .awaiting(ANSWER, async |reviews, call, request| Ok(reviews.answer_case(call.caller, request).await?))
+        .blocking(HELD, |reviews, _, ()| reviews.summarise_held_content())
+        .finish()
 }

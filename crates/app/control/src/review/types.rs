@@ -4,7 +4,7 @@ use cresset_hub::publish::response::{PublishResponse, UnitLabel};
 use cresset_hub::review::SourceBacklog;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/review`: all open review cases.
+/// All open review cases.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReviewListResponse {
     /// Oldest first.
@@ -39,7 +39,7 @@ pub struct CaseSummary {
     pub overdue: bool,
 }
 
-/// `GET /v1/review/{id}`: one case with all that a person needs to decide.
+/// One case with all that a person needs to decide.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReviewCaseResponse {
     pub summary: CaseSummary,
@@ -61,7 +61,7 @@ pub struct CaseUnit {
     pub rule: String,
 }
 
-/// `POST /v1/review`: a reviewer's decision.
+/// A reviewer's decision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Subcommand)]
 #[serde(tag = "order", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ReviewDecisionRequest {
@@ -85,7 +85,7 @@ pub enum ReviewDecisionRequest {
     },
 }
 
-/// `POST /v1/review/answer`: a reviewer's answer about one of this hub's objects. It becomes a tag in the next version, which is
+/// A reviewer's answer about one of this hub's objects. It becomes a tag in the next version, which is
 /// published with the same addressing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
@@ -134,7 +134,7 @@ pub struct AnsweredCase {
     pub published: Option<PublishResponse>,
 }
 
-/// `GET /v1/held`: this hub's content that is held for a missing or unclear label.
+/// This hub's content that is held for a missing or unclear label.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HeldContentResponse {
     /// By organisation, the one with most units first.

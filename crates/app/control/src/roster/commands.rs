@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandResult, ExitCode, Output, files};
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
@@ -11,7 +11,7 @@ use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::roster::SignedRoster;
 
 use super::text;
-use super::types::{ConsentResponse, RosterImportResponse, SwitchResponse};
+use super::types::ConsentQuery;
 
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {
@@ -28,13 +28,13 @@ pub enum RosterCommand {
 
 pub fn import_officer_file(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read_file_with_rosters(file, |rosters| upload_rosters(client, rosters))??;
-    output.print_success(&client.upload("/v1/roster", QueryStringBuilder::default(), bytes)?, text::render_import)
+    output.print_success(&client.upload(super::IMPORT, &(), bytes)?, text::render_import)
 }
 
 /// Hands a portion of a long chain to the running hub.
 pub fn upload_rosters(client: &ControlClient, rosters: Vec<SignedRoster>) -> Result<(), ClientError> {
     let file = RosterFile { rosters }.to_bytes();
-    client.upload::<RosterImportResponse>("/v1/roster", QueryStringBuilder::default(), file).map(drop)
+    client.upload(super::IMPORT, &(), file).map(drop)
 }
 
 #[derive(Debug, Args)]
@@ -49,8 +49,8 @@ pub struct RosterSwitchArguments {
 /// Submits this user's approval of another chain. The hub switches to it once two users have approved.
 pub fn switch_chain(client: &ControlClient, arguments: &RosterSwitchArguments, output: Output) -> CommandResult {
     let file = files::read_file_or_stdin(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
-    let query = QueryStringBuilder::from_parameter("digest", Some(&arguments.digest));
-    let answer: SwitchResponse = client.upload("/v1/roster/switch", query, file)?;
+    let query = ConsentQuery { digest: arguments.digest.clone() };
+    let answer = client.upload(super::switch::SWITCH, &query, file)?;
 
     if answer.until.is_some() {
         output.print(&answer, |answer| render_first_approval(&answer.users, answer.version, answer.until));
@@ -82,8 +82,8 @@ pub struct RosterConsentArguments {
 /// officers.
 pub fn consent_to_roster(client: &ControlClient, arguments: &RosterConsentArguments, output: Output) -> CommandResult {
     let body = files::read_file_or_stdin(&arguments.body, ROSTER_BYTES_MAX)?;
-    let query = QueryStringBuilder::from_parameter("digest", Some(&arguments.digest));
-    let answer: ConsentResponse = client.upload("/v1/roster/consent", query, body)?;
+    let query = ConsentQuery { digest: arguments.digest.clone() };
+    let answer = client.upload(super::consent::CONSENT, &query, body)?;
 
     let Some(logged) = &answer.logged else {
         output.print(&answer, |answer| render_first_approval(&answer.users, answer.version, answer.until));

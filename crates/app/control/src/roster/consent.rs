@@ -1,12 +1,9 @@
 //! This hub's consent to a rescue roster: a member list that the hubs approve because too few officers are left to sign it.
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, read_body_within_limit, run_blocking};
+use axum::Router;
 use cresset_api::orders::{OperatorActionRecord, OperatorAttribution};
+use cresset_api::routes::run_blocking;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -28,22 +25,22 @@ use data_encoding::HEXLOWER;
 use super::types::{ConsentQuery, ConsentResponse, LoggedConsent};
 use crate::log::LogQueryService;
 
-pub(crate) fn build_router(logs: LogQueryService) -> Router {
-    Router::new().route("/v1/roster/consent", post(handle_consent)).with_state(logs)
+/// Request: `digest`; body: an unsigned roster body with this digest.
+/// Response: the caller's confirmation, by Unix user, that this hub agrees to it without the old quorum (5.4); once a
+/// second user has confirmed within ten minutes, the leaf that says it, and the consent in hexadecimal.
+pub(crate) const CONSENT: Operation<ConsentQuery, ConsentResponse> = Operation::post_query("/v1/roster/consent");
+
+pub(crate) fn routes(logs: LogQueryService) -> Router {
+    Routes::new(logs).awaiting(CONSENT, consent).finish()
 }
 
 /// Handles an operator's approval of an emergency roster (member list). Normally a quorum of officers signs each
 /// roster; if too few are left, the hubs must consent instead. Once two operators have approved, appends this hub's
 /// consent to its log and returns the proof of that. Idempotent.
-async fn handle_consent(
-    State(logs): State<LogQueryService>,
-    caller: Caller,
-    Params(query): Params<ConsentQuery>,
-    body: Body,
-) -> ApiResult<ConsentResponse> {
+async fn consent(logs: LogQueryService, mut call: Call, query: ConsentQuery) -> Result<ConsentResponse, ApiError> {
     let log = &logs.log;
-    let body = read_body_within_limit(body, ROSTER_BYTES_MAX).await?;
-    let uid = caller.require_uid()?;
+    let body = call.read_body(ROSTER_BYTES_MAX).await?;
+    let uid = call.caller.require_uid()?;
 
     // The upload must match the digest that the operator gave. From here on, `successor` identifies the roster.
     let (version, successor) = validate_proposed_roster(log, &query.digest, &body)?;
@@ -56,7 +53,7 @@ async fn handle_consent(
 
     // A deadline means that the second approval is still missing.
     if answer.until.is_some() {
-        return Ok(Json(answer));
+        return Ok(answer);
     }
 
     // Both have approved. Log the consent, so that others can verify it.
@@ -64,7 +61,7 @@ async fn handle_consent(
     let index = run_blocking(move || append_consent_leaf(&local, successor)).await?;
 
     let logged = prove_consent(&logs, index, &successor)?;
-    Ok(Json(ConsentResponse { logged: Some(logged), ..answer }))
+    Ok(ConsentResponse { logged: Some(logged), ..answer })
 }
 
 /// Builds the proof that the consent is logged at `index`, and verifies it before it is handed to the officers.

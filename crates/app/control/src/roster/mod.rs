@@ -8,11 +8,8 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::http::{ApiResult, UploadLimiter, read_body_within_limit};
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
@@ -29,18 +26,21 @@ use crate::policy::PolicyAdminService;
 #[derive(Clone)]
 pub struct RosterImportService {
     pub(super) log: Arc<LocalLog>,
-    pub(super) uploads: UploadLimiter,
+
     pub(super) policies: PolicyAdminService,
 }
 
-pub(crate) fn build_router(rosters: RosterImportService) -> Router {
-    Router::new().route("/v1/roster", post(handle_import)).with_state(rosters)
-}
+/// Request: body: a roster file (5.11) or a suspension (5.7).
+/// Response: version now in force, and who is suspended.
+const IMPORT: Operation<(), RosterImportResponse> = Operation::post_query("/v1/roster");
 
-async fn handle_import(State(control): State<RosterImportService>, body: Body) -> ApiResult<RosterImportResponse> {
-    let _permit = control.uploads.try_acquire()?;
-    let bytes = read_body_within_limit(body, ROSTER_CHAIN_BYTES_MAX).await?;
-    Ok(Json(control.import_roster_suspension_or_policy(bytes).await?))
+pub(crate) fn routes(rosters: RosterImportService) -> Router {
+    Routes::new(rosters)
+        .awaiting(IMPORT, async |rosters, mut call, ()| {
+            let file = call.read_upload(ROSTER_CHAIN_BYTES_MAX).await?;
+            Ok(rosters.import_roster_suspension_or_policy(file).await?)
+        })
+        .finish()
 }
 
 impl RosterImportService {

@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, UploadLimiter, read_body_within_limit, run_blocking};
+use axum::Router;
 use cresset_api::orders::{OperatorActionRecord, OperatorAttribution};
+use cresset_api::routes::run_blocking;
+use cresset_api::{Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::renewal::listing::find_key_mismatches_in;
@@ -18,20 +15,19 @@ use cresset_protocol::membership::RosterFile;
 
 use super::types::{ConsentQuery, SwitchResponse};
 
-pub(crate) fn build_router(lifecycle: Arc<LifecycleService>, uploads: UploadLimiter) -> Router {
-    Router::new().route("/v1/roster/switch", post(handle_switch)).with_state((lifecycle, uploads))
-}
+/// Request: `digest`; body: a roster file from version 0 whose newest version has this digest.
+/// Response: the caller's confirmation, by Unix user, that this hub is to follow that chain (5.5): `version`, `digest`,
+/// `users`, and `until` while a second user has to confirm.
+pub(crate) const SWITCH: Operation<ConsentQuery, SwitchResponse> = Operation::post_query("/v1/roster/switch");
 
-async fn handle_switch(
-    State((lifecycle, uploads)): State<(Arc<LifecycleService>, UploadLimiter)>,
-    caller: Caller,
-    Params(query): Params<ConsentQuery>,
-    body: Body,
-) -> ApiResult<SwitchResponse> {
-    let uid = caller.require_uid()?;
-    let _permit = uploads.try_acquire()?;
-    let bytes = read_body_within_limit(body, ROSTER_CHAIN_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || approve_and_switch(&lifecycle, uid, &query.digest, &bytes)).await?))
+pub(crate) fn routes(lifecycle: Arc<LifecycleService>) -> Router {
+    Routes::new(lifecycle)
+        .awaiting(SWITCH, async |lifecycle, mut call, query| {
+            let uid = call.caller.require_uid()?;
+            let file = call.read_upload(ROSTER_CHAIN_BYTES_MAX).await?;
+            Ok(run_blocking(move || approve_and_switch(&lifecycle, uid, &query.digest, &file)).await?)
+        })
+        .finish()
 }
 
 /// Records one operator's approval of the chain in `bytes`, and switches to it if this is the second.

@@ -3,13 +3,10 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
+use axum::Router;
 use cresset_analysis::resolve::decide_blocking;
-use cresset_api::http::{ApiResult, read_json};
 use cresset_api::reading::{find_account_principal, internal_principal};
+use cresset_api::{Operation, Routes};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::benign::parse_value;
@@ -36,13 +33,14 @@ pub struct BlockListExplainer {
     pub context: GatewayContext,
 }
 
-pub(crate) fn build_router(listing: BlockListExplainer) -> Router {
-    Router::new().route("/v1/search/explain", post(handle_explain)).with_state(listing)
-}
+/// Request: as `POST /v1/search`, and optionally `account` (name or id) and `min_score`.
+/// Response: `explanations`: for each value whether it is `listed` in that account's block lists, by which other
+/// `entry` if any, what the `guard` says, and its `reports`, each with `listed`, `score` and `reason`.
+pub(crate) const EXPLAIN: Operation<BlockListExplainRequest, BlockListExplainResponse> =
+    Operation::post("/v1/search/explain").up_to(ORDER_BYTES_MAX).reading();
 
-async fn handle_explain(State(control): State<BlockListExplainer>, body: Body) -> ApiResult<BlockListExplainResponse> {
-    let request: BlockListExplainRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| control.explain_listing_of_values(request))?))
+pub(crate) fn routes(listing: BlockListExplainer) -> Router {
+    Routes::new(listing).blocking(EXPLAIN, |listing, _, request| listing.explain_listing_of_values(request)).finish()
 }
 
 /// A stored object's indicators, and which of them an account's block lists may include.

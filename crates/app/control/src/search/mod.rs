@@ -8,13 +8,10 @@ pub mod types;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
+use axum::Router;
 use cresset_analysis::pasted::read_value;
 use cresset_analysis::{MESSAGE_TITLE, ObservedPeriod};
-use cresset_api::http::{ApiResult, Params, read_json};
+use cresset_api::{Operation, Routes};
 use cresset_hub::access::{AccessService, ObjectTimes};
 use cresset_hub::catalog::{
     CandidateOrder, Catalog, PartialView, SearchTerm, TermMatcher, ValueMatches, extract_short_title,
@@ -48,28 +45,29 @@ pub struct ValueSearchService {
     pub(super) disk: StoreMaintenance,
 }
 
-type RouteState = State<ValueSearchService>;
+/// Request: `q` a value in any spelling, `limit`.
+/// Response: objects that hold it in their newest version, with the units, their title and anchoring, and
+/// `imported_from` if they came by transfer; newest first. `reported_by` has the country of each hub that published
+/// one. `unreadable_objects` counts those that could not be searched.
+const SEARCH_ONE: Operation<SearchQuery, SearchResponse> = Operation::get("/v1/search");
 
-pub(crate) fn build_router(service: ValueSearchService) -> Router {
-    Router::new()
-        .route("/v1/search", get(handle_single_value_search).post(handle_multi_value_search))
-        .with_state(service)
+/// Request: `{"values": ["...", "..."], "limit": 50}`, 1,000 values at most.
+/// Response: as `GET /v1/search`, for each value.
+const SEARCH: Operation<ValueSearchRequest, SearchResponse> =
+    Operation::post("/v1/search").up_to(ORDER_BYTES_MAX).reading();
+
+pub(crate) fn routes(service: ValueSearchService) -> Router {
+    Routes::new(service)
+        .blocking(SEARCH_ONE, |service, _, query| {
+            search(service, ValueSearchRequest { values: vec![query.q], limit: query.limit })
+        })
+        .blocking(SEARCH, |service, _, request| search(service, request))
+        .finish()
 }
 
-async fn handle_single_value_search(
-    State(control): RouteState,
-    Params(query): Params<SearchQuery>,
-) -> ApiResult<SearchResponse> {
-    search(&control, ValueSearchRequest { values: vec![query.q], limit: query.limit })
-}
-
-async fn handle_multi_value_search(State(control): RouteState, body: Body) -> ApiResult<SearchResponse> {
-    search(&control, read_json(body, ORDER_BYTES_MAX).await?)
-}
-
-fn search(control: &ValueSearchService, request: ValueSearchRequest) -> ApiResult<SearchResponse> {
+fn search(control: &ValueSearchService, request: ValueSearchRequest) -> Result<SearchResponse, ServiceError> {
     let found = control.search(request)?;
-    Ok(Json(SearchResponse { found, unreadable_objects: control.disk.count_unreadable().objects }))
+    Ok(SearchResponse { found, unreadable_objects: control.disk.count_unreadable().objects })
 }
 
 /// The default and maximum number of objects per value.

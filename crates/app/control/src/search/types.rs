@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::log::types::Anchoring;
 use crate::objects::types::ObjectSummary;
 
-/// `GET /v1/search?q=&limit=`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SearchQuery {
@@ -18,7 +17,7 @@ pub struct SearchQuery {
     pub limit: Option<usize>,
 }
 
-/// `POST /v1/search`: many values at once.
+/// Many values at once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ValueSearchRequest {
@@ -108,7 +107,6 @@ pub struct SearchResponse {
 /// Maximum number of values per request.
 pub const VALUES_MAX: usize = 1_000;
 
-/// `POST /v1/search/explain`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BlockListExplainRequest {

@@ -1,14 +1,12 @@
 //! `cresset blocklist sites`: national domains and networks that a hub asks all hubs never to block.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::benign::HubSites;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use super::types::{SitesAction, SitesRequest, SitesResponse};
-
-const ROUTE: &str = "/v1/sites";
+use super::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
 
 #[derive(Debug, Subcommand)]
 pub enum SitesCommand {
@@ -56,14 +54,12 @@ pub fn run_sites_command(client: &ControlClient, command: &SitesCommand, output:
         SitesCommand::Reject(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::Approve(peer) => (SitesAction::Accept, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::List { hub } => {
-            return output.print_success(
-                &client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("hub", hub.as_ref()))?,
-                render_declared_sites,
-            );
+            return output
+                .print_success(&client.call(super::LIST, &SitesQuery { hub: hub.clone() })?, render_declared_sites);
         }
     };
     let request = SitesRequest { order: action, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };
-    output.print_success(&client.post(ROUTE, &request)?, render_declared_sites)
+    output.print_success(&client.call(super::CHANGE, &request)?, render_declared_sites)
 }
 
 fn render_declared_sites(response: &SitesResponse) -> String {

@@ -5,20 +5,16 @@ pub mod types;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_api::orders::OperatorActionLog;
 use cresset_api::output::join_abridged;
+use cresset_api::{Call, Operation, Routes};
 use cresset_hub::benign::{BenignValueService, HubSites};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sites::SiteDeclarationService;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_tasks::block_in_place;
 
 use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
 use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, resolve_uid_and_entry_options};
@@ -32,25 +28,26 @@ pub struct DeclaredSites {
     pub(super) action_log: OperatorActionLog,
 }
 
-pub(crate) fn build_router(sites: DeclaredSites) -> Router {
-    Router::new().route("/v1/sites", get(handle_list).post(handle_change_sites)).with_state(sites)
+/// Request: `hub`.
+/// Response: `hubs`: for each the `object` of its declaration (21), its `status`, the sites that are `guarded` and
+/// `not_guarded`, the number of `invalid` ones, and this hub's `refusals`.
+const LIST: Operation<SitesQuery, SitesResponse> = Operation::get("/v1/sites");
+
+/// Request: `{"order": "declare", "sites": ["..."], "reason": "..."}`, or `retract`; `refuse` and `accept` also take
+/// `hub`.
+/// Response: as `GET /v1/sites` for the hub concerned, and the number of `recipients` of a declaration.
+const CHANGE: Operation<SitesRequest, SitesResponse> = Operation::post("/v1/sites").up_to(ORDER_BYTES_MAX);
+
+pub(crate) fn routes(sites: DeclaredSites) -> Router {
+    Routes::new(sites)
+        .blocking(LIST, list_sites)
+        .blocking(CHANGE, |sites, call, request| sites.apply_and_record_change(call.caller, request))
+        .finish()
 }
 
-async fn handle_list(
-    State(control): State<DeclaredSites>,
-    Params(query): Params<SitesQuery>,
-) -> ApiResult<SitesResponse> {
+fn list_sites(control: &DeclaredSites, _: &Call, query: SitesQuery) -> Result<SitesResponse, ServiceError> {
     let hub = query.hub.map(|hub| control.find_hub(&hub)).transpose()?;
-    Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
-}
-
-async fn handle_change_sites(
-    State(control): State<DeclaredSites>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<SitesResponse> {
-    let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.apply_and_record_change(caller, request))?))
+    Ok(SitesResponse { hubs: control.list(hub.as_ref()), recipients: None })
 }
 
 impl DeclaredSites {

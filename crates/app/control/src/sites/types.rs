@@ -3,7 +3,6 @@
 use cresset_hub::benign::HubSites;
 use serde::{Deserialize, Serialize};
 
-/// The query of `GET /v1/sites`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SitesQuery {
@@ -11,7 +10,6 @@ pub struct SitesQuery {
     pub hub: Option<String>,
 }
 
-/// `POST /v1/sites`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SitesRequest {

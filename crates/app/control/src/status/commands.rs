@@ -6,9 +6,9 @@ use cresset_api::{CommandResult, Output};
 use super::text;
 
 pub fn show_peers(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.get("/v1/peers")?, text::render_peers)
+    output.print_success(&client.call(super::PEERS, &())?, text::render_peers)
 }
 
 pub fn show_status(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.get("/v1/status")?, text::render_status)
+    output.print_success(&client.call(super::STATUS, &())?, text::render_status)
 }

@@ -24,10 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
-use axum::extract::State;
-use axum::routing::get;
-use axum::{Json, Router};
-use cresset_api::http::ApiResult;
+use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_cli::deadlines::Deadline;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::catalog::Catalog;
@@ -42,9 +40,8 @@ use cresset_hub::missed::MissedUpdateService;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
-use cresset_hub::sync::ReplicationStatus;
-use cresset_hub::sync::Replicator;
 use cresset_hub::sync::evidence::{self, MirroredLogStatus};
+use cresset_hub::sync::{ReplicationStatus, Replicator};
 use cresset_misp::contributions::Contributions;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
@@ -108,24 +105,32 @@ pub struct StatusService {
     pub(super) withdrawals: WithdrawalService,
 }
 
-pub(crate) fn build_router(service: StatusService) -> Router {
-    Router::new()
-        .route("/v1/status", get(handle_status))
-        .route("/v1/peers", get(handle_list_peers))
-        .route("/v1/parser", get(handle_check_parser))
-        .with_state(service)
-}
+/// Response: the hub's own state, with its delivery `targets` and warnings for people. `clock_unconfirmed_s` is how far
+/// the clock is ahead of the confirmed time. `gate` begins with `failing` from a failed signature until the next signed
+/// checkpoint. `last_backup` is the time of the last good backup, and `listening` has the addresses bound for other
+/// hubs and the metrics. `quarantines` has `country`, `domain`, `since` and `by`. `lower_bounds` names those of
+/// `objects`, `outbox`, `holds` and `deferred` whose count has stopped at 10,000. `deadlines` has `kind`, `subject`,
+/// `at`, `warn_from` and, for a failing issuing service, `cause`. `failing_jobs` has the `name`, `reason`, `cause` and
+/// `failing_s` of each background job whose last step failed. `queued` has the `count` of objects that wait for each
+/// hub, and up to five `objects`. `missed` has the same for updates that a hub is owed, with its `country`, `domain`
+/// and the `state` `waiting` or `sending`.
+pub const STATUS: Operation<(), StatusResponse> = Operation::get("/v1/status");
 
-async fn handle_status(State(control): State<StatusService>) -> ApiResult<StatusResponse> {
-    Ok(Json(control.collect_status().await?))
-}
+/// Response: every other hub: standing, connection, mirrored size, lag, whether its log grows, is stale or frozen;
+/// where known, `last_dial` (`address`, `time`, `failure`), `carrier`, `away_since`, `quarantined_since` and
+/// `clock_offset_s`. `clock_warning` says whose clock is wrong.
+pub const PEERS: Operation<(), PeersResponse> = Operation::get("/v1/peers");
 
-async fn handle_list_peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
-    Ok(Json(control.list_peers()))
-}
+/// Response: starts the parser process once: its `fault`, if any, and the protections that are `missing` (`Landlock`,
+/// `seccomp`).
+pub const PARSER: Operation<(), types::ParserResponse> = Operation::get("/v1/parser");
 
-async fn handle_check_parser() -> ApiResult<types::ParserResponse> {
-    Ok(Json(cresset_tasks::block_in_place(types::ParserResponse::probe)))
+pub(crate) fn routes(status: StatusService) -> Router {
+    Routes::new(status)
+        .awaiting(STATUS, async |status, _, ()| Ok(status.collect_status().await?))
+        .blocking(PEERS, |status, _, ()| Ok(status.list_peers()))
+        .blocking(PARSER, |_, _, ()| Ok(types::ParserResponse::probe()))
+        .finish()
 }
 
 impl StatusService {

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use crate::disk::types::DiskState;
 use crate::quarantine::types::QuarantinedHub;
 
-/// `GET /v1/parser`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ParserResponse {
     /// Why the parser process does not work.
@@ -38,7 +37,6 @@ impl ParserResponse {
     }
 }
 
-/// `GET /v1/peers`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PeersResponse {
     /// Every other hub of the roster.
@@ -124,7 +122,6 @@ pub struct WireVersions {
     pub not_ready: Vec<String>,
 }
 
-/// `GET /v1/status`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StatusResponse {
     /// Country and domain of this hub.

@@ -4,7 +4,6 @@ use std::io::{self, BufRead};
 
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
-use cresset_api::orders::OperatorActionRecord;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output};
 use cresset_hub::subject::{
     ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem, SubjectEraseRequest, SubjectFindRequest,
@@ -97,7 +96,7 @@ pub fn run_subject_command(client: &ControlClient, command: &SubjectCommand, out
         }
         SubjectCommand::Allow { value, reason } => {
             let request = SubjectAllowRequest { value: value.read_from_argument_or_stdin(), reason: reason.clone() };
-            let record: OperatorActionRecord = client.post("/v1/subject/allow", &request)?;
+            let record = client.call(super::ALLOW, &request)?;
             output.print_success(&record, |_| "The value can be published and received again.".to_owned())
         }
     }
@@ -131,7 +130,7 @@ fn find_value(
 
     loop {
         let request = SubjectFindRequest { value: value.to_owned(), rest: rest.clone(), from: results.next.take() };
-        let step: SubjectSearchResults = client.post("/v1/subject/find", &request)?;
+        let step = client.call(super::FIND, &request)?;
 
         results = merge_results(results, step);
 
@@ -260,7 +259,7 @@ fn send_erase_requests(
     let mut report = ErasureReport::default();
     for request in build_erase_requests(template, items, objects) {
         // What was erased before an error cannot be found again, so print it now.
-        let step: ErasureReport = client.post("/v1/subject/erase", &request).inspect_err(|_| {
+        let step = client.call(super::ERASE, &request).inspect_err(|_| {
             eprintln!(
                 "{}Keep the list above, and run the command again for the remainder.",
                 text::render_erasure(&report)

@@ -6,13 +6,10 @@ pub mod text;
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::post;
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, read_json, run_blocking};
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, validate_operator_reason};
+use cresset_api::{Operation, Routes};
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::{AccessService, AccountId};
@@ -34,31 +31,27 @@ pub struct SubjectRequests {
     action_log: OperatorActionLog,
 }
 
-pub(crate) fn build_router(requests: SubjectRequests) -> Router {
-    Router::new()
-        .route("/v1/subject/find", post(handle_find))
-        .route("/v1/subject/erase", post(handle_erase))
-        .route("/v1/subject/allow", post(handle_unsuppress_value))
-        .with_state(requests)
-}
+/// Request: `{"value": "..."}`, `rest` (`"withdraw"`, `"republish"` or `{"replace": "..."}`), `from`.
+/// Response: one step of a search: objects with the value in any version, each with the hubs and accounts that got it;
+/// `next` to continue; in the last step, other `items` with the value and what is `unseen`.
+const FIND: Operation<SubjectFindRequest, SubjectSearchResults> = Operation::post("/v1/subject/find").reading();
 
-async fn handle_find(State(control): State<SubjectRequests>, body: Body) -> ApiResult<SubjectSearchResults> {
-    let request: SubjectFindRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || control.run_search_step(&request)).await?))
-}
+/// Request: `{"value": "...", "reason": "..."}`, `rest`, `objects` (UUIDs), `items` (as found).
+/// Response: an own object is published again as `rest` says, then withdrawn for personal data and destroyed up to its
+/// last version with the value; another hub's copies and the items lose the value if they have `keeps_rest`, and are
+/// destroyed otherwise, unless `rest` replaces; a legal hold wins; the value goes on the suppression list.
+const ERASE: Operation<SubjectEraseRequest, ErasureReport> = Operation::post("/v1/subject/erase");
 
-async fn handle_erase(State(control): State<SubjectRequests>, caller: Caller, body: Body) -> ApiResult<ErasureReport> {
-    let request: SubjectEraseRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || control.run_erasure_step(caller, request)).await?))
-}
+/// Request: `{"value": "...", "reason": "..."}`.
+/// Response: takes the value off the suppression list; the recorded order.
+const ALLOW: Operation<SubjectAllowRequest, OperatorActionRecord> = Operation::post("/v1/subject/allow");
 
-async fn handle_unsuppress_value(
-    State(control): State<SubjectRequests>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<OperatorActionRecord> {
-    let request: SubjectAllowRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_blocking(move || control.remove_value_from_suppression_list(caller, &request)).await?))
+pub(crate) fn routes(requests: SubjectRequests) -> Router {
+    Routes::new(requests)
+        .blocking(FIND, |requests, _, request| requests.run_search_step(&request))
+        .blocking(ERASE, |requests, call, request| requests.run_erasure_step(call.caller, request))
+        .blocking(ALLOW, |requests, call, request| requests.remove_value_from_suppression_list(call.caller, &request))
+        .finish()
 }
 
 impl SubjectRequests {

@@ -1,14 +1,11 @@
 //! `cresset withdraw` and `cresset object withdrawals`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
-use cresset_api::orders::OperatorActionRecord;
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, ExitCode, Output};
 
 use super::text;
-use super::types::{
-    AllowContentRequest, ConfirmDestructionRequest, WithdrawRequest, WithdrawResponse, WithdrawalsResponse,
-};
+use super::types::{AllowContentRequest, ConfirmDestructionRequest, WithdrawRequest};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -31,7 +28,7 @@ enum WithdrawalsCommand {
 }
 
 pub fn withdraw(client: &ControlClient, request: &WithdrawRequest, output: Output) -> CommandResult {
-    let answer: WithdrawResponse = client.post("/v1/withdraw", request)?;
+    let answer = client.call(super::WITHDRAW, request)?;
     output.print(&answer, text::render_withdrawal);
     Ok(if answer.signed || answer.dry_run { ExitCode::Ok } else { ExitCode::Pending })
 }
@@ -43,18 +40,17 @@ pub fn run_withdrawals_command(
 ) -> CommandResult {
     match &arguments.command {
         Some(WithdrawalsCommand::Confirm(request)) => {
-            output.print_success(&client.post("/v1/withdrawals/confirm", request)?, text::render_confirmed_destruction)
+            output.print_success(&client.call(super::CONFIRM, request)?, text::render_confirmed_destruction)
         }
         Some(WithdrawalsCommand::Allow(request)) => {
-            let record: OperatorActionRecord = client.post("/v1/withdrawals/allow", request)?;
+            let record = client.call(super::ALLOW, request)?;
             output.print_success(&record, |_| {
                 format!("The content of {} can be published again, as a new version.", request.object)
             })
         }
         None => {
-            let query = QueryStringBuilder::from_parameter("object", arguments.uuid.as_ref())
-                .with_parameter("limit", arguments.limit);
-            let answer: WithdrawalsResponse = client.get_with_query("/v1/withdrawals", query)?;
+            let query = super::WithdrawalListQuery { object: arguments.uuid.clone(), limit: arguments.limit };
+            let answer = client.call(super::LIST, &query)?;
             output
                 .print_success(&answer, if arguments.uuid.is_some() { text::render_details } else { text::render_list })
         }

@@ -7,13 +7,10 @@ pub mod types;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::State;
-use axum::routing::{get, post};
-use axum::{Json, Router};
+use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json};
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, validate_operator_reason};
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
@@ -25,7 +22,7 @@ use cresset_misp::MispGateway;
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_tasks::block_in_place;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use self::types::{
     AllowContentRequest, ConfirmDestructionRequest, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal,
@@ -36,9 +33,9 @@ use self::types::{
 const LISTED: usize = 50;
 const LISTED_MAX: usize = 10_000;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WithdrawalListQuery {
+struct WithdrawalListQuery {
     object: Option<String>,
     limit: Option<usize>,
 }
@@ -61,62 +58,65 @@ pub struct WithdrawalService {
     pub(super) action_log: OperatorActionLog,
 }
 
-type RouteState = State<WithdrawalService>;
+/// Request: `{"object": UUID, "class": "error", "reason": "..."}`; `now` also destroys the own copy.
+/// Response: withdraws every version (13.1): `recipients`, those of them that are not sent it (`undelivered`, each with
+/// a `reason`), whether it is `signed`, and the own copy's state in `here`.
+const WITHDRAW: Operation<WithdrawRequest, WithdrawResponse> = Operation::post("/v1/withdraw");
 
-pub(crate) fn build_router(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Router {
-    Router::new()
-        .route("/v1/withdrawals", get(handle_list))
-        .with_state((recalls.clone(), misp))
-        .route("/v1/withdraw", post(handle_withdraw))
-        .route("/v1/withdrawals/confirm", post(handle_confirm_destruction))
-        .route("/v1/withdrawals/allow", post(handle_unsuppress_object))
-        .with_state(recalls)
+/// Request: `object`, `limit` (50; at most 10,000).
+/// Response: asks the connected hubs for receipts (13.5), then `own` withdrawals with each hub's `state`, `received`
+/// ones, `kept_envelopes` (if any: how many unopened ones await confirmation, by domain), and `unseen_channels`. A
+/// state is `destroyed`, `no-copy`, `revoked`, `scheduled`, `awaits-person`, `held` (with `ground`), `pending`,
+/// `overdue`, `unreachable` or `unsupported`. A hub that is not sent the withdrawal has `undelivered`: `blocked`,
+/// `suspended`, `removed` or `left`.
+const LIST: Operation<WithdrawalListQuery, WithdrawalsResponse> = Operation::get("/v1/withdrawals");
+
+/// Request: `{"object": UUID}` or `{"from": "EE"}`; `reason`.
+/// Response: destroys those withdrawn copies now, unless they have a legal hold; their states in `received`.
+const CONFIRM: Operation<ConfirmDestructionRequest, WithdrawalsResponse> = Operation::post("/v1/withdrawals/confirm");
+
+/// Request: `{"object": UUID, "reason": "..."}`.
+/// Response: takes its withdrawn versions off the suppression list; the recorded order.
+const ALLOW: Operation<AllowContentRequest, OperatorActionRecord> = Operation::post("/v1/withdrawals/allow");
+
+pub(crate) fn routes(withdrawals: WithdrawalService, misp: Arc<MispGateway>) -> Router {
+    Routes::new(withdrawals)
+        .blocking(WITHDRAW, |withdrawals, call, request| withdrawals.withdraw(call.caller, request))
+        .awaiting(LIST, move |withdrawals, _, query| list_withdrawals(withdrawals, misp.clone(), query))
+        .blocking(CONFIRM, |withdrawals, call, request| withdrawals.confirm_destruction(call.caller, request))
+        .blocking(ALLOW, allow_republishing)
+        .finish()
 }
 
-async fn handle_withdraw(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawResponse> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
-}
-
-async fn handle_list(
-    State((control, misp)): State<(WithdrawalService, Arc<MispGateway>)>,
-    Params(query): Params<WithdrawalListQuery>,
-) -> ApiResult<WithdrawalsResponse> {
+async fn list_withdrawals(
+    control: WithdrawalService,
+    misp: Arc<MispGateway>,
+    query: WithdrawalListQuery,
+) -> Result<WithdrawalsResponse, ApiError> {
     let object = query.object.as_deref().map(parse_uuid).transpose()?;
     let mut answer = control.refresh_receipts_and_list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
     for object in answer.own.iter().map(|own| &own.object).chain(answer.received.iter().map(|one| &one.object)) {
         answer.misp_servers.extend(block_in_place(|| misp.list_server_copies(&parse_uuid(object)?))?);
     }
-    Ok(Json(answer))
-}
-
-async fn handle_confirm_destruction(
-    State(control): RouteState,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<WithdrawalsResponse> {
-    let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.confirm_destruction(caller, request))?))
+    Ok(answer)
 }
 
 /// Removes a withdrawn object from the suppression list, and records the operator.
-async fn handle_unsuppress_object(
-    State(control): RouteState,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<OperatorActionRecord> {
-    let request: AllowContentRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.require_uid()?;
+fn allow_republishing(
+    control: &WithdrawalService,
+    call: &Call,
+    request: AllowContentRequest,
+) -> Result<OperatorActionRecord, ServiceError> {
+    let uid = call.caller.require_uid()?;
     let uuid = parse_uuid(&request.object)?;
     let reason = validate_operator_reason(request.reason)?;
-    if !block_in_place(|| control.withdrawals.allow_republishing(&uuid))? {
+    if !control.withdrawals.allow_republishing(&uuid)? {
         let message = format!("this hub has no record of withdrawn content of object {}", uuid.hyphenated());
         return Err(ServiceError::not_found_with_message(message)
-            .with_hint("give the UUID from the error message of the rejected publish")
-            .into());
+            .with_hint("give the UUID from the error message of the rejected publish"));
     }
     let action = format!("allow the content of {} again", uuid.hyphenated());
-    Ok(Json(block_in_place(|| control.action_log.record_action(uid, action, reason))))
+    Ok(control.action_log.record_action(uid, action, reason))
 }
 
 pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {

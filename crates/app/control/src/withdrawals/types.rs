@@ -8,7 +8,6 @@ use cresset_misp::ServerCopy;
 use cresset_network::Receipt;
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/withdraw`.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct WithdrawRequest {
@@ -32,7 +31,7 @@ pub struct WithdrawRequest {
     pub dry_run: bool,
 }
 
-/// `POST /v1/withdrawals/confirm`: one object, or all of one hub.
+/// One object, or all of one hub.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct ConfirmDestructionRequest {
@@ -47,7 +46,6 @@ pub struct ConfirmDestructionRequest {
     pub reason: Option<String>,
 }
 
-/// `POST /v1/withdrawals/allow`.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct AllowContentRequest {
@@ -68,7 +66,6 @@ pub const UNSEEN_CHANNELS: [&str; 5] = [
     "other consortia and isolated networks: a transfer passes the withdrawal on, and no receipt comes back",
 ];
 
-/// `POST /v1/withdraw`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WithdrawResponse {
     pub object: String,
@@ -96,7 +93,6 @@ pub struct WithdrawResponse {
     pub here: Option<CopyStatus>,
 }
 
-/// `GET /v1/withdrawals`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WithdrawalsResponse {
     /// This hub's withdrawals: overdue ones first, then the newest.

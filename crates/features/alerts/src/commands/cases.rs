@@ -1,18 +1,15 @@
 //! `cresset case` and `cresset object note`.
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
-use cresset_api::output::publish;
+use cresset_api::client::ControlClient;
+use cresset_api::publish::print_published;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::text::{format_utc_time, title_with_exercise_marker};
-use serde::Serialize;
 
 use super::text::{country_or_placeholder, escape_and_wrap_paragraph};
-use crate::cases::{CaseDetail, CaseEntry, CaseForm, CaseList, NoteForm, NoteList, TimelineEntry};
+use crate::cases::{CaseDetail, CaseEntry, CaseFilter, CaseForm, CaseList, NoteForm, TimelineEntry};
+use crate::control;
 
-const CASES: &str = "/v1/cases";
-const NOTES: &str = "/v1/notes";
 const OLDER: &str = "Older entries are left out.\n";
 
 /// The subcommands of `cresset case`.
@@ -104,12 +101,11 @@ pub struct NoteArguments {
 /// Runs `cresset case`.
 pub fn run_case_command(client: &ControlClient, command: &CaseCommand, output: Output) -> CommandResult {
     match command {
-        CaseCommand::List { open, limit } => {
-            let query = QueryStringBuilder::from_parameter("open", Some(open)).with_parameter("limit", Some(limit));
-            output.print_success(&client.get_with_query(CASES, query)?, format_case_list)
+        &CaseCommand::List { open, limit } => {
+            output.print_success(&client.call(control::LIST_CASES, &CaseFilter { open, limit })?, format_case_list)
         }
         CaseCommand::Show { id } => {
-            output.print_success(&client.get(&format!("{CASES}/{}", percent_encode(id)))?, format_case_detail)
+            output.print_success(&client.call(control::SHOW_CASE.at(id), &())?, format_case_detail)
         }
         CaseCommand::Open { title, description, label, to, exercise, dry_run } => {
             let form = CaseForm {
@@ -119,7 +115,7 @@ pub fn run_case_command(client: &ControlClient, command: &CaseCommand, output: O
                 to: to.clone(),
                 exercise: *exercise,
             };
-            submit_form_and_print_result(client, &format!("{CASES}?dry_run={dry_run}"), &form, output)
+            print_published(&client.call(control::OPEN_CASE.with_parameter("dry_run", dry_run), &form)?, output)
         }
         CaseCommand::Add { case, object, note } => note.submit(client, case, object.as_deref(), output),
     }
@@ -129,7 +125,7 @@ pub fn run_case_command(client: &ControlClient, command: &CaseCommand, output: O
 pub fn run_note_command(client: &ControlClient, command: &NoteCommand, output: Output) -> CommandResult {
     match command {
         NoteCommand::List { object } => {
-            let list: NoteList = client.get(&format!("{NOTES}/{}", percent_encode(object)))?;
+            let list = client.call(control::LIST_NOTES.at(object), &())?;
             output.print_success(&list, |list| format_timeline(&list.notes, list.more.then_some(OLDER), "No notes.\n"))
         }
         NoteCommand::Add { object, note } => note.submit(client, object, None, output),
@@ -145,19 +141,8 @@ impl NoteArguments {
             label: self.label.clone().unwrap_or_default(),
             replaces: self.replaces.clone().unwrap_or_default(),
         };
-        submit_form_and_print_result(client, &format!("{NOTES}?dry_run={}", self.dry_run), &form, output)
+        print_published(&client.call(control::ADD_NOTE.with_parameter("dry_run", self.dry_run), &form)?, output)
     }
-}
-
-fn submit_form_and_print_result(
-    client: &ControlClient,
-    path: &str,
-    form: &impl Serialize,
-    output: Output,
-) -> CommandResult {
-    let response: PublishResponse = client.post(path, form)?;
-    output.print(&response, |response| publish::PublishText::new(output).format_response(response));
-    Ok(publish::exit_code(&response))
 }
 
 fn format_case_list(list: &CaseList) -> String {

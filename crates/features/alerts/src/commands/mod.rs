@@ -4,19 +4,18 @@ mod arguments;
 mod cases;
 mod text;
 
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_interop::alert::MessageKind;
 use serde_json::Value;
 
 use self::arguments::{AlertDetailArguments, MessageArguments, SendArguments, UpdateArguments};
+use crate::control;
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm};
+use crate::views::AlertFilter;
 
 pub use self::arguments::AlertCommand;
 pub use self::cases::{CaseCommand, NoteCommand, run_case_command, run_note_command};
-
-const ALERTS: &str = "/v1/alerts";
-const MESSAGES: &str = "/v1/messages";
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[
@@ -46,26 +45,27 @@ pub const EXAMPLES: &[&str] = &[
 pub fn run_alert_command(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
     match command {
         AlertCommand::Send(arguments) => {
-            let sent = client.post(ALERTS, &build_alert_form(arguments)?)?;
+            let sent = client.call(control::SEND_ALERT, &build_alert_form(arguments)?)?;
             output.print_success(&sent, |sent| text::format_send_result("Alert", sent))
         }
         AlertCommand::List { open, limit } => {
-            let alerts = client.get_with_query(ALERTS, build_filter_query(*open, *limit))?;
+            let alerts = client.call(control::LIST_ALERTS, &AlertFilter { open: *open, since: None, limit: *limit })?;
             output.print_success(&alerts, text::format_alert_list)
         }
         AlertCommand::Show { id } => {
-            output.print_success(&client.get(&build_alert_path(id, ""))?, text::format_alert_detail)
+            output.print_success(&client.call(control::SHOW_ALERT.at(id), &())?, text::format_alert_detail)
         }
-        AlertCommand::Ack { id } => output
-            .print_success(&client.post(&build_alert_path(id, "/acknowledge"), &())?, text::format_acknowledgement),
+        AlertCommand::Ack { id } => {
+            output.print_success(&client.call(control::ACKNOWLEDGE.at(id), &())?, text::format_acknowledgement)
+        }
 
         // An update and the closing all-clear are later versions of an alert that this hub has sent.
         AlertCommand::Update(arguments) => {
-            let sent = client.post(&build_alert_path(&arguments.id, "/update"), &build_update_form(arguments)?)?;
+            let sent = client.call(control::UPDATE_ALERT.at(&arguments.id), &build_update_form(arguments)?)?;
             output.print_success(&sent, |sent| text::format_send_result("Update of alert", sent))
         }
         AlertCommand::Clear { id, note } => {
-            let sent = client.post(&build_alert_path(id, "/clear"), &ClearForm { note: text_or_empty(note) })?;
+            let sent = client.call(control::CLEAR_ALERT.at(id), &ClearForm { note: text_or_empty(note) })?;
             output.print_success(&sent, |sent| text::format_send_result("All-clear for alert", sent))
         }
 
@@ -96,7 +96,13 @@ pub fn run_alert_command(client: &ControlClient, command: &AlertCommand, output:
             send_message(client, MessageKind::FalsePositive, &form, output)
         }
         AlertCommand::Messages { about, open, limit } => {
-            fetch_and_print_messages(client, about.as_deref(), build_filter_query(*open, *limit), output)
+            let messages = match about {
+                Some(about) => client.call(control::SHOW_THREAD.at(about), &())?,
+                None => {
+                    client.call(control::LIST_MESSAGES, &AlertFilter { open: *open, since: None, limit: *limit })?
+                }
+            };
+            output.print_success(&messages, text::format_message_list)
         }
     }
 }
@@ -110,39 +116,17 @@ fn send_or_preview_early_warning(
     output: Output,
 ) -> CommandResult {
     if send {
-        let sent = client.post(&build_alert_path(id, "/early-warning"), form)?;
+        let sent = client.call(control::SEND_EARLY_WARNING.at(id), form)?;
         output.print_success(&sent, text::format_early_warning_result)
     } else {
-        let draft = client.post(&build_alert_path(id, "/early-warning/draft"), form)?;
+        let draft = client.call(control::DRAFT_EARLY_WARNING.at(id), form)?;
         output.print_success(&draft, text::format_early_warning_draft)
     }
 }
 
-/// Prints the messages about one object, or else all that pass `filter`.
-fn fetch_and_print_messages(
-    client: &ControlClient,
-    about: Option<&str>,
-    filter: QueryStringBuilder,
-    output: Output,
-) -> CommandResult {
-    let (path, query) = match about {
-        Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), QueryStringBuilder::default()),
-        None => (MESSAGES.to_owned(), filter),
-    };
-    output.print_success(&client.get_with_query(&path, query)?, text::format_message_list)
-}
-
-fn build_filter_query(open: bool, limit: usize) -> QueryStringBuilder {
-    QueryStringBuilder::default().with_parameter("open", Some(open)).with_parameter("limit", Some(limit))
-}
-
 fn send_message(client: &ControlClient, kind: MessageKind, form: &MessageForm, output: Output) -> CommandResult {
-    let sent = client.post(MESSAGES, form)?;
+    let sent = client.call(control::SEND_MESSAGE, form)?;
     output.print_success(&sent, |sent| text::format_send_result(text::message_kind_label(kind), sent))
-}
-
-fn build_alert_path(id: &str, action: &str) -> String {
-    format!("{ALERTS}/{}{action}", percent_encode(id))
 }
 
 fn text_or_empty(text: &Option<String>) -> String {

@@ -13,7 +13,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
 
 use super::related::format_reporter;
-use crate::control::{SIGHTINGS_ROUTE, VALUES_ROUTE};
+use crate::control::{LOOK_UP_VALUES, REPORT_SIGHTINGS};
 use crate::groups::{ReportGroup, group_by_report};
 use crate::logs::{LogReport, check_log};
 use crate::lookup::RED_NOT_SEARCHED;
@@ -40,7 +40,7 @@ pub(super) fn check_log_file(
 ) -> CommandResult {
     let mut failure: Option<ClientError> = None;
     let report = check_log(open_with_progress(path)?, &mut |request| {
-        let response = client.post(VALUES_ROUTE, &AccountScopedRequest { account: account.clone(), request });
+        let response = client.call(LOOK_UP_VALUES, &AccountScopedRequest { account: account.clone(), request });
         response.map_err(|error| failure.insert(error).to_string())
     });
 
@@ -48,7 +48,7 @@ pub(super) fn check_log_file(
     let has_hits = !hits.is_empty();
     let mut result = LogOutput { report, sightings: None };
     if reports_sightings && has_hits && result.report.error.is_none() {
-        match client.post(SIGHTINGS_ROUTE, &SightingRequest { values: hits }) {
+        match client.call(REPORT_SIGHTINGS, &SightingRequest { values: hits }) {
             Ok(response) => result.sightings = Some(response),
             Err(error) => failure = Some(error),
         }

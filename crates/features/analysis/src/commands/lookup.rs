@@ -12,7 +12,7 @@ use cresset_interop::topic::TopicKind;
 
 use super::log::check_log_file;
 use super::related::{format_object_title, format_reporter};
-use crate::control::{LAYER_ROUTE, PROFILE_ROUTE};
+use crate::control::{LAYER, PROFILE};
 use crate::layer::LayerRequest;
 use crate::lookup::{RED_NOT_SEARCHED, is_plain_text_value};
 use crate::profile::{EntityProfile, ProfileRequest, ProfileVerdict, SubjectProfile};
@@ -64,13 +64,13 @@ pub fn run_lookup_command(client: &ControlClient, arguments: &LookupArguments, o
     }
     if navigator_layer {
         let request = LayerRequest { topic: topic.unwrap_or_default(), domain };
-        let layer: serde_json::Value = client.post(LAYER_ROUTE, &AccountScopedRequest { account, request })?;
+        let layer = client.call(LAYER, &AccountScopedRequest { account, request })?;
         return output.print_success(&layer, |layer| format!("{layer:#}"));
     }
 
     let is_name = topic.is_some() || value.as_deref().is_some_and(is_plain_text_value);
     let request = ProfileRequest { value, tag, topic, name, limit };
-    let profile: SubjectProfile = client.post(PROFILE_ROUTE, &AccountScopedRequest { account, request })?;
+    let profile = client.call(PROFILE, &AccountScopedRequest { account, request })?;
     output.print(&profile, format_profile);
     if profile.verdict == ProfileVerdict::Unknown && !output.json {
         eprintln!("{RED_NOT_SEARCHED}");

@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
+use crate::reference::control::{self, ImportQuery};
 use crate::reference::{AliasAction, AliasRequest, FILE_BYTES_MAX, ReferenceImportResponse, ReferenceStatus};
-
-const ROUTE: &str = "/v1/reference";
 
 /// The subcommands of `cresset reference`.
 #[derive(Debug, Subcommand)]
@@ -57,17 +56,17 @@ pub struct AliasArguments {
 
 /// Runs `cresset reference`.
 pub fn run_reference_command(client: &ControlClient, command: &ReferenceCommand, output: Output) -> CommandResult {
-    let status: ReferenceStatus = match command {
+    let status = match command {
         ReferenceCommand::Import { file, force } => {
-            let query = QueryStringBuilder::default().with_parameter("force", force.then_some(true));
+            let file = files::read_file_or_stdin(file, FILE_BYTES_MAX)?;
             return output.print_success(
-                &client.upload(ROUTE, query, files::read_file_or_stdin(file, FILE_BYTES_MAX)?)?,
+                &client.upload(control::IMPORT, &ImportQuery { force: *force }, file)?,
                 format_import_result,
             );
         }
-        ReferenceCommand::List => client.get(ROUTE)?,
-        ReferenceCommand::Remove { name } => client.post(&format!("{ROUTE}/{}/remove", percent_encode(name)), &())?,
-        ReferenceCommand::Alias(command) => client.post(&format!("{ROUTE}/aliases"), &build_alias_request(command))?,
+        ReferenceCommand::List => client.call(control::STATUS, &())?,
+        ReferenceCommand::Remove { name } => client.call(control::REMOVE.at(name), &())?,
+        ReferenceCommand::Alias(command) => client.call(control::DECIDE_ALIAS, &build_alias_request(command))?,
     };
     output.print_success(&status, format_status)
 }

@@ -7,7 +7,7 @@ use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_origin_via_hub, format_utc_time, title_with_exercise_marker};
 
-use crate::control::{RELATED_ROUTE, RelatedRequest};
+use crate::control::{RELATED, RelatedRequest};
 use crate::related::{RelatedObject, RelatedObjects};
 use crate::row::ObjectRow;
 
@@ -24,8 +24,7 @@ pub struct RelatedArguments {
 /// Runs `cresset object related`.
 pub fn run_related_command(client: &ControlClient, arguments: &RelatedArguments, output: Output) -> CommandResult {
     let request = RelatedRequest { uuid: arguments.uuid.clone() };
-    let response: RelatedObjects =
-        client.post(RELATED_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
+    let response = client.call(RELATED, &AccountScopedRequest { account: arguments.account.clone(), request })?;
     output.print_success(&response, format_related_objects)
 }
 

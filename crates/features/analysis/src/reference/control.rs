@@ -2,29 +2,25 @@
 
 use std::io::{self, Read};
 
-use axum::body::{Body, BodyDataStream, Bytes};
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Extension, Json, Router};
-use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, run_blocking};
-use cresset_api::orders::OperatorActionLog;
+use axum::Router;
+use axum::body::{BodyDataStream, Bytes};
+use cresset_api::routes::run_blocking;
+use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_tasks::block_in_place;
 use futures::StreamExt;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
 use super::parse::FILE_BYTES_MAX;
 use super::store::ReferenceStore;
 use super::types::{AliasRequest, ReferenceImportResponse, ReferenceStatus};
 
-/// The query of `POST /v1/reference`, whose body is a catalogue.
-#[derive(Debug, Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ImportQuery {
+pub(crate) struct ImportQuery {
     #[serde(default)]
-    force: bool,
+    pub(crate) force: bool,
 }
 
 /// Reads a request's body in blocking code, without holding all of it.
@@ -33,32 +29,42 @@ struct BodyReader {
     chunk: Bytes,
 }
 
-pub(super) fn build_router(store: ReferenceStore) -> Router {
-    Router::new()
-        .route("/v1/reference", get(handle_status).post(handle_import))
-        .route("/v1/reference/aliases", post(handle_alias_decision))
-        .route("/v1/reference/{name}/remove", post(handle_remove_catalogue))
-        .with_state(store)
-}
+/// Response: the loaded `catalogues` of actors, malware and techniques, and the `aliases` that operators have added or
+/// rejected.
+pub(crate) const STATUS: Operation<(), ReferenceStatus> = Operation::get("/v1/reference");
 
-async fn handle_status(State(store): State<ReferenceStore>) -> ApiResult<ReferenceStatus> {
-    Ok(Json(block_in_place(|| store.load_catalogue()).map_err(ServiceError::from)?.status()))
+/// Request: a STIX bundle of ATT&CK or the clusters of a MISP galaxy, at most 128 MiB; `force`.
+/// Response: loads it, or changes nothing; the `catalogue`, and how many entries were `added` and `removed`.
+pub(crate) const IMPORT: Operation<ImportQuery, ReferenceImportResponse> = Operation::post_query("/v1/reference");
+
+/// Response: removes a catalogue; as `GET /v1/reference`.
+pub(crate) const REMOVE: Operation<(), ReferenceStatus> = Operation::post_query("/v1/reference/{name}/remove");
+
+/// Request: `topic`, `alias`, and `action`: `add`, `reject` or `reset`.
+/// Response: as `GET /v1/reference`.
+pub(crate) const DECIDE_ALIAS: Operation<AliasRequest, ReferenceStatus> = Operation::post("/v1/reference/aliases");
+
+pub(crate) fn routes(store: ReferenceStore) -> Router {
+    Routes::new(store)
+        .blocking(STATUS, |store, _, ()| Ok(store.load_catalogue()?.status()))
+        .awaiting(IMPORT, import_catalogue)
+        .blocking(REMOVE, remove_catalogue)
+        .blocking(DECIDE_ALIAS, decide_alias)
+        .finish()
 }
 
 /// Imports the catalogue file that is streamed in the request body, and logs the operator's action.
 ///
 /// This serves `cresset reference import`, which loads reference data such as MITRE ATT&CK. `force` accepts a file
 /// that is older or much shorter than the loaded one.
-async fn handle_import(
-    State(store): State<ReferenceStore>,
-    Extension(action_log): Extension<OperatorActionLog>,
-    caller: Caller,
-    Params(ImportQuery { force }): Params<ImportQuery>,
-    body: Body,
-) -> ApiResult<ReferenceImportResponse> {
+async fn import_catalogue(
+    store: ReferenceStore,
+    call: Call,
+    ImportQuery { force }: ImportQuery,
+) -> Result<ReferenceImportResponse, ApiError> {
     // The log names the operator by Unix user id, so require one before anything changes.
-    let uid = caller.require_uid()?;
-    let mut file = BodyReader { chunks: body.into_data_stream(), chunk: Bytes::new() };
+    let uid = call.caller.require_uid()?;
+    let mut file = BodyReader { chunks: call.body.into_data_stream(), chunk: Bytes::new() };
 
     // Parse on another thread. This task also receives the body, so it must not block while waiting for it.
     let result = run_blocking(move || {
@@ -73,36 +79,26 @@ async fn handle_import(
     // The import has succeeded. Record who made it, and what it changed.
     let change = format!("{} added, {} removed{}", result.added, result.removed, if force { ", forced" } else { "" });
     block_in_place(|| {
-        action_log.record_action(uid, format!("import reference data: {}", result.catalogue.name), change)
+        call.context.action_log.record_action(uid, format!("import reference data: {}", result.catalogue.name), change)
     });
-    Ok(Json(result))
+    Ok(result)
 }
 
-async fn handle_remove_catalogue(
-    State(store): State<ReferenceStore>,
-    Extension(action_log): Extension<OperatorActionLog>,
-    caller: Caller,
-    Path(name): Path<String>,
-) -> ApiResult<ReferenceStatus> {
-    let uid = caller.require_uid()?;
-    let status = block_in_place(|| store.remove(&name))?;
-    block_in_place(|| action_log.record_action(uid, format!("remove reference data: {name}"), "removed".to_owned()));
-    Ok(Json(status))
+fn remove_catalogue(store: &ReferenceStore, call: &Call, (): ()) -> Result<ReferenceStatus, ServiceError> {
+    let uid = call.caller.require_uid()?;
+    let status = store.remove(call.id())?;
+    call.context.action_log.record_action(uid, format!("remove reference data: {}", call.id()), "removed".to_owned());
+    Ok(status)
 }
 
-async fn handle_alias_decision(
-    State(store): State<ReferenceStore>,
-    Extension(action_log): Extension<OperatorActionLog>,
-    caller: Caller,
-    body: Body,
-) -> ApiResult<ReferenceStatus> {
-    let uid = caller.require_uid()?;
-    let request: AliasRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let status = block_in_place(|| store.record_alias_decision(&request))?;
+fn decide_alias(store: &ReferenceStore, call: &Call, request: AliasRequest) -> Result<ReferenceStatus, ServiceError> {
+    let uid = call.caller.require_uid()?;
+    let status = store.record_alias_decision(&request)?;
+
     // The record of actions cannot be erased, so it gets no names.
     let change = format!("{} decisions in force", status.aliases.len());
-    block_in_place(|| action_log.record_action(uid, format!("{} an alias", request.action.name()), change));
-    Ok(Json(status))
+    call.context.action_log.record_action(uid, format!("{} an alias", request.action.name()), change);
+    Ok(status)
 }
 
 impl Read for BodyReader {

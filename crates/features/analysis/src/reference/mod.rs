@@ -7,7 +7,7 @@ mod build;
 mod catalogue;
 mod config;
 mod connector;
-mod control;
+pub(crate) mod control;
 mod correlation;
 mod entity;
 mod generic;
@@ -61,7 +61,7 @@ impl HubFeature for ReferenceGateway {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::build_router(self.catalogues.clone())
+        control::routes(self.catalogues.clone())
     }
 
     fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

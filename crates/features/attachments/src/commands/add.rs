@@ -1,17 +1,17 @@
 //! `cresset object attachment add`.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, Cursor, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cresset_api::arguments::LaneArgument;
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::{ClientError, ControlClient, stream_body};
 use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_api::output::publish::exit_code;
-use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
+use cresset_api::{CommandError, CommandResult, ExitCode, Operation, Output, files, inputs, output};
 use cresset_cli::period;
 use cresset_hub::duration;
 use cresset_hub::publish::request::{Lane, PublishQuery};
@@ -25,10 +25,9 @@ use indicatif::ProgressBar;
 use serde::de::IgnoredAny;
 
 use super::progress::{new_progress_bar, print_note, print_resume_note};
-use crate::control::{DropContentResponse, UploadProgress};
+use crate::control::{self, AppendQuery, DropContentResponse, UploadProgress};
 use crate::upload::NewUpload;
 
-const UPLOADS: &str = "/v1/attachment-uploads";
 /// Bytes sent per request. Bounded because the hub reads a rejected request in full, so that the client receives the error.
 const PART_BYTES: u64 = 256 << 20;
 const GEOMETRY_BYTES_MAX: usize = 512 << 10;
@@ -117,7 +116,7 @@ pub(super) fn run_add_command(client: &ControlClient, arguments: &AddArguments, 
 
     // A dry run needs only the description, so no content is sent.
     if arguments.dry_run {
-        let response = client.post(&format!("{UPLOADS}/dry-run"), &request)?;
+        let response = client.call(control::DRY_RUN, &request)?;
         return Ok(print_response(&response, output));
     }
 
@@ -134,7 +133,7 @@ pub(super) fn run_add_command(client: &ControlClient, arguments: &AddArguments, 
     // With `--plan-out`, only save the plan for approval. Otherwise publish, under the approved plan if one was
     // given.
     match &arguments.plan_out {
-        Some(plan_path) => save_and_print_plan(client, &format!("{UPLOADS}/{}", upload.id), plan_path, output),
+        Some(plan_path) => save_and_print_plan(client, &upload.id, plan_path, output),
         None => finish_upload(client, &upload.id, approved_plan, output),
     }
 }
@@ -146,7 +145,7 @@ fn start_or_resume_upload(
     request: &NewUpload,
 ) -> Result<UploadProgress, CommandError> {
     let path = arguments.file.as_path();
-    let upload: UploadProgress = client.post(UPLOADS, request)?;
+    let upload = client.call(control::BEGIN_UPLOAD, request)?;
     if arguments.plan.is_some() && upload.offset == 0 {
         cancel_upload(client, &upload.id)?;
         let hint = "give the same file and options as with --plan-out, within a day";
@@ -156,7 +155,7 @@ fn start_or_resume_upload(
 }
 
 fn cancel_upload(client: &ControlClient, id: &str) -> Result<DropContentResponse, ClientError> {
-    client.post(&format!("{UPLOADS}/{id}/cancel"), &())
+    client.call(control::CANCEL_UPLOAD.at(id), &())
 }
 
 /// Uploads the rest of a file, and cancels the upload if the file has changed meanwhile.
@@ -205,18 +204,15 @@ fn open_regular_file(path: &Path) -> Result<File, CommandError> {
 
 /// Asks the hub to publish a complete upload, and prints the result.
 fn finish_upload(client: &ControlClient, id: &str, approved_plan: Option<Vec<u8>>, output: Output) -> CommandResult {
-    let target = format!("{UPLOADS}/{id}");
-    let body = Cursor::new(approved_plan.unwrap_or_default());
-    let response = client.upload_stream(&format!("{target}/finish"), QueryStringBuilder::default(), body);
+    let response = client.upload(control::FINISH_UPLOAD.at(id), &(), approved_plan.unwrap_or_default());
 
     let hint = format!("The hub keeps the upload for a day. `cresset object attachment remove {id}` deletes it.");
     Ok(print_response(&response.inspect_err(|_| print_note(output, &hint))?, output))
 }
 
-/// Writes the release plan of the upload at `target` to `path`, and prints the result.
-fn save_and_print_plan(client: &ControlClient, target: &str, path: &Path, output: Output) -> CommandResult {
-    let response: PublishResponse =
-        client.upload_stream(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
+/// Writes the release plan of an upload to `path`, and prints the result.
+fn save_and_print_plan(client: &ControlClient, id: &str, path: &Path, output: Output) -> CommandResult {
+    let response = client.call(control::PLAN.at(id), &())?;
     let plan = response.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
     files::write(path, &plan.ok_or(CommandError::BadAnswer)?)?;
     Ok(print_response(&response, output))
@@ -224,7 +220,9 @@ fn save_and_print_plan(client: &ControlClient, target: &str, path: &Path, output
 
 /// Fails if `about` does not exist, because a manifest cannot be corrected later. The upload itself reports other errors.
 fn reject_unknown_object(client: &ControlClient, about: &str) -> Result<(), ClientError> {
-    match client.get::<IgnoredAny>(&format!("/v1/objects/{}", percent_encode(about))) {
+    // The crate that declares this operation is above this one.
+    let show_object = Operation::<(), IgnoredAny>::get("/v1/objects/{uuid}");
+    match client.call(show_object.at(about), &()) {
         Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
             Err(ClientError::Refused(ApiErrorBody {
                 error: format!("--about names {about}, and this hub has no such object"),
@@ -284,9 +282,7 @@ fn upload_part(
     part.seek(SeekFrom::Start(offset)).map_err(file_error)?;
     let part = bar.wrap_read(part.take(PART_BYTES.min(upload.size - offset)));
 
-    let target = format!("{UPLOADS}/{}/content", upload.id);
-    let query = QueryStringBuilder::default().with_parameter("offset", Some(offset));
-    match client.upload_stream(&target, query, part) {
+    match client.upload(control::APPEND.at(&upload.id), &AppendQuery { offset }, stream_body(part)) {
         Ok(UploadProgress { offset, .. }) => Ok(offset),
         // The error came from reading the local file, not from the hub.
         Err(ClientError::Http(error)) if error.is_user() => Err(file_error(io::Error::other(error))),

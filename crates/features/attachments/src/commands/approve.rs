@@ -1,17 +1,17 @@
 //! `cresset object attachment approve`.
 
 use std::fs::File;
-use std::io::Cursor;
 use std::path::PathBuf;
 
 use clap::Args;
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::output::plans;
 use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
 use super::partial_download::hash_file;
+use crate::control::{APPROVE, ApprovalQuery};
 
 #[derive(Debug, Args)]
 pub struct ApproveArguments {
@@ -33,10 +33,6 @@ pub(super) fn run_approve_command(
     let hashed = File::open(&arguments.file).and_then(|mut file| hash_file(&mut file));
     let (hash, _) = hashed.map_err(|source| CommandError::file_error(&arguments.file, source))?;
     let sha256 = HEXLOWER.encode(hash.finish().as_ref());
-    let query = QueryStringBuilder::default()
-        .with_parameter("sha256", Some(sha256))
-        .with_parameter("reason", arguments.reason.as_ref());
-    output.print_success(&client.upload_stream("/v1/attachment-uploads/approve", query, Cursor::new(plan))?, |plan| {
-        plans::format_plan_response(plan, output)
-    })
+    let query = ApprovalQuery { sha256, reason: arguments.reason.clone().unwrap_or_default() };
+    output.print_success(&client.upload(APPROVE, &query, plan)?, |plan| plans::format_plan_response(plan, output))
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cresset_api::client::{ClientError, ControlClient, percent_encode};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_api::output::format_byte_size;
 use cresset_api::{CommandError, CommandResult, Output};
@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::partial_download::PartialDownload;
 use super::progress::{new_progress_bar, print_note, print_resume_note};
+use crate::control;
 use crate::https::{AttachmentSummary, ContentState};
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -54,10 +55,9 @@ pub(super) fn run_get_command(client: &ControlClient, arguments: &GetArguments, 
         check_output_path(out, arguments.force)?;
     }
 
-    let target = format!("/v1/attachments/{}", percent_encode(&arguments.id));
-    let attachment = fetch_and_wait(client, &target, arguments.wait, output)?;
+    let attachment = fetch_and_wait(client, &arguments.id, arguments.wait, output)?;
     if let Some(out) = out {
-        download_and_verify_file(client, &target, &attachment, out, arguments, output)?;
+        download_and_verify_file(client, &attachment, out, arguments, output)?;
     }
     output.print_success(
         &GetAttachmentOutput { attachment, file: out.map(|out| out.display().to_string()) },
@@ -98,17 +98,16 @@ fn format_result(result: &GetAttachmentOutput) -> String {
 /// Asks the hub to fetch an attachment from its origin, and polls until it has arrived or `wait_s` seconds have
 /// passed.
 ///
-/// An attachment is a large file that stays at the hub that published it until somebody wants it. `target` is its
-/// path in our hub's API. Without `wait_s` there is no time limit.
+/// An attachment is a large file that stays at the hub that published it until somebody wants it.  Without `wait_s` there is no time limit.
 fn fetch_and_wait(
     client: &ControlClient,
-    target: &str,
+    id: &str,
     wait_s: Option<u64>,
     output: Output,
 ) -> Result<AttachmentSummary, CommandError> {
     let started_at = Instant::now();
     let mut printed_problem = None;
-    let mut status: AttachmentSummary = client.post(&format!("{target}/fetch"), &())?;
+    let mut status = client.call(control::FETCH.at(id), &())?;
     let bar = new_progress_bar("fetching", status.bytes_here, status.manifest.size);
 
     while status.state == ContentState::Fetching {
@@ -123,7 +122,7 @@ fn fetch_and_wait(
         // Reading TLP:RED is logged, so the pause between polls depends on the label.
         let pause = choose_poll_interval(status.manifest.tlp, started_at);
         std::thread::sleep(pause.min(time_left));
-        status = client.get(target)?;
+        status = client.call(control::SHOW.at(id), &())?;
         bar.set_position(status.bytes_here);
     }
 
@@ -169,7 +168,6 @@ fn fetch_failed_error(status: AttachmentSummary) -> CommandError {
 /// `out` never holds incomplete or corrupt content.
 fn download_and_verify_file(
     client: &ControlClient,
-    target: &str,
     attachment: &AttachmentSummary,
     out: &Path,
     arguments: &GetArguments,
@@ -180,7 +178,7 @@ fn download_and_verify_file(
     let path = out.with_file_name(format!("{}.part", manifest.id.hyphenated()));
     let mut part = PartialDownload::open(path.clone()).map_err(|source| CommandError::file_error(&path, source))?;
     print_resume_note(output, part.bytes, manifest.size);
-    download_with_retries(client, target, &mut part, manifest.size, arguments.wait, output)?;
+    download_with_retries(client, &arguments.id, &mut part, manifest.size, arguments.wait, output)?;
 
     // A corrupt partial file is deleted, so that the next run starts afresh. `force` allows overwriting `out`.
     let is_intact = part
@@ -197,7 +195,7 @@ fn download_and_verify_file(
 /// Downloads what `part` lacks of `size` bytes, and retries if the transfer is cut.
 fn download_with_retries(
     client: &ControlClient,
-    target: &str,
+    id: &str,
     part: &mut PartialDownload,
     size: u64,
     wait_s: Option<u64>,
@@ -205,11 +203,11 @@ fn download_with_retries(
 ) -> Result<(), CommandError> {
     let mut attempts = 1;
     while part.bytes < size {
-        match download_remaining_bytes(client, target, part, size) {
+        match download_remaining_bytes(client, id, part, size) {
             Err(CommandError::Client(ClientError::Cut)) if attempts < ATTEMPTS => {
                 // Fetching again makes the hub replace a damaged copy, or report why the download broke off.
                 attempts += 1;
-                fetch_and_wait(client, target, wait_s, output)?;
+                fetch_and_wait(client, id, wait_s, output)?;
             }
             result => return result,
         }
@@ -219,13 +217,13 @@ fn download_with_retries(
 
 fn download_remaining_bytes(
     client: &ControlClient,
-    target: &str,
+    id: &str,
     part: &mut PartialDownload,
     size: u64,
 ) -> Result<(), CommandError> {
     let from = part.bytes;
     let bar = new_progress_bar("saving", part.bytes, size);
-    let written = client.download(&format!("{target}/content"), from, |piece| {
+    let written = client.download(control::DOWNLOAD.at(id), from, |piece| {
         bar.inc(piece.len() as u64);
         part.append(piece)
     })?;

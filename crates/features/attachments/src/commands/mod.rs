@@ -7,13 +7,13 @@ mod partial_download;
 mod progress;
 
 use clap::Subcommand;
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::format_byte_size;
 use cresset_api::{CommandResult, Output};
 use cresset_hub::text::escape_untrusted;
 
-use crate::control::{AttachmentList, AttachmentQuery, DropContentResponse};
+use crate::control::{self, AttachmentList, AttachmentQuery, DropContentResponse};
 use crate::https::{AttachmentSummary, ContentState};
 
 /// The examples that `--help` shows.
@@ -49,24 +49,18 @@ pub fn run_attachment_command(client: &ControlClient, command: &AttachmentComman
     match command {
         AttachmentCommand::Add(arguments) => add::run_add_command(client, arguments, output),
         AttachmentCommand::Approve(arguments) => approve::run_approve_command(client, arguments, output),
-        AttachmentCommand::List(AttachmentQuery { about, offset, limit }) => {
-            let query = QueryStringBuilder::default()
-                .with_parameter("about", about.as_ref())
-                .with_parameter("offset", *offset)
-                .with_parameter("limit", *limit);
-            output.print_success(&client.get_with_query("/v1/attachments", query)?, format_list)
-        }
+        AttachmentCommand::List(query) => output.print_success(&client.call(control::LIST, query)?, format_list),
         AttachmentCommand::Get(arguments) => get::run_get_command(client, arguments, output),
         AttachmentCommand::Remove { id } => {
-            output.print_success(&drop_copy_or_cancel_upload(client, &percent_encode(id))?, format_drop_response)
+            output.print_success(&drop_copy_or_cancel_upload(client, id)?, format_drop_response)
         }
     }
 }
 
 fn drop_copy_or_cancel_upload(client: &ControlClient, id: &str) -> Result<DropContentResponse, ClientError> {
-    match client.post(&format!("/v1/attachments/{id}/drop"), &()) {
+    match client.call(control::DROP_COPY.at(id), &()) {
         Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
-            client.post(&format!("/v1/attachment-uploads/{id}/cancel"), &()).map_err(|_| ClientError::Refused(refusal))
+            client.call(control::CANCEL_UPLOAD.at(id), &()).map_err(|_| ClientError::Refused(refusal))
         }
         answer => answer,
     }

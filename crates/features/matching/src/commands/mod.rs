@@ -5,13 +5,13 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
+use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_hub::duration;
 use cresset_interop::intake::{IntakeError, decode};
 use cresset_interop::read_rows;
 
-use crate::control::ROUTE;
+use crate::control::{self, ListQuery, WaitParams};
 use crate::values::check_values;
 use crate::views::{MatchQueryForm, QueryView, RevealForm, Verdict};
 
@@ -110,38 +110,36 @@ pub fn run(client: &ControlClient, command: &MatchCommand, output: Output) -> Co
 /// `cresset match` lets an analyst ask whether other hubs know a value, such as an address, without showing it to
 /// them. `id` identifies such a query.
 fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
-    let path = |id: &str, action: &str| format!("{ROUTE}/{}{action}", percent_encode(id));
-
     match command {
         MatchCommand::Ask(arguments) => submit_query_and_print_results(client, arguments, output),
 
         // The hub waits up to `wait` seconds for outstanding answers.
         MatchCommand::Show { id, wait } => {
-            let parameters = QueryStringBuilder::default().with_parameter("wait_s", Some(*wait));
-            let query = client.get_with_query(&path(id, ""), parameters)?;
+            let query = client.call(control::SHOW.at(id), &WaitParams { wait_s: *wait })?;
             Ok(print_results(&query, output))
         }
 
         // After a match, disclose the value to that hub and ask what it knows.
         MatchCommand::Reveal { id, value, to, text: question } => {
             let form = RevealForm { value: value.clone(), to: to.clone(), text: question.clone().unwrap_or_default() };
-            output.print_success(&client.post(&path(id, "/reveal"), &form)?, text::format_revealed_value)
+            output.print_success(&client.call(control::REVEAL.at(id), &form)?, text::format_revealed_value)
         }
         MatchCommand::List { limit } => {
-            let parameters = QueryStringBuilder::default().with_parameter("limit", *limit);
-            output.print_success(&client.get_with_query(ROUTE, parameters)?, text::format_overview)
+            output.print_success(&client.call(control::OVERVIEW, &ListQuery { limit: *limit })?, text::format_overview)
         }
 
         // These two decide on a query that another hub has sent to us.
         MatchCommand::Approve { id } => {
-            output.print_success(&client.post(&path(id, "/approve"), &())?, text::format_decision)
+            output.print_success(&client.call(control::APPROVE.at(id), &())?, text::format_decision)
         }
         MatchCommand::Reject { id } => {
-            output.print_success(&client.post(&path(id, "/refuse"), &())?, text::format_decision)
+            output.print_success(&client.call(control::REFUSE.at(id), &())?, text::format_decision)
         }
 
         // Rebuild the offer, the keyed hashes of our own values that others match against.
-        MatchCommand::Refresh => output.print_success(&client.post(&path("offer", ""), &())?, text::format_own_offer),
+        MatchCommand::Refresh => {
+            output.print_success(&client.call(control::REFRESH_OFFER, &())?, text::format_own_offer)
+        }
     }
 }
 
@@ -153,7 +151,7 @@ fn submit_query_and_print_results(client: &ControlClient, arguments: &AskArgumen
         form.values.extend(read_values(file)?);
     }
 
-    let query = client.post(&format!("{ROUTE}?wait_s={wait}"), &form)?;
+    let query = client.call(control::ASK.with_parameter("wait_s", wait), &form)?;
     Ok(print_results(&query, output))
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/misp`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConnectorList {
     /// Every configured server.
@@ -26,7 +25,6 @@ pub struct ConnectorInfo {
     pub every_s: u64,
 }
 
-/// `GET /v1/misp/NAME`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConnectorStatus {
     pub server: ConnectorInfo,
@@ -74,7 +72,6 @@ pub struct EventOutcome {
     pub detail: String,
 }
 
-/// `POST /v1/misp/NAME/test`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConnectionTest {
     pub server: ConnectorInfo,

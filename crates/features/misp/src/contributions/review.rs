@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, EventLock, Result};
 
-/// `GET /v1/contributions`: the submissions that await an operator.
+/// The submissions that await an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ContributionList {
     /// Oldest first.
@@ -41,7 +41,6 @@ pub struct ContributionSummary {
     pub media_type: Option<String>,
 }
 
-/// `POST /v1/contributions/publish`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishContribution {
@@ -55,7 +54,6 @@ pub struct PublishContribution {
     pub dry_run: bool,
 }
 
-/// `POST /v1/contributions/refuse`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RefuseContribution {

@@ -7,7 +7,7 @@ use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table};
 
 use super::request::{ReportScope, post_retrying_while_busy, read_text};
-use crate::control::{ControlDraftRequest, DRAFT_ROUTE};
+use crate::control::{CHANGE_DRAFT, ControlDraftRequest};
 use crate::draft::{DraftChange, DraftView, EntryChange, EntryState, TextChange};
 use crate::entries::split_and_sanitise_lines;
 
@@ -74,7 +74,7 @@ pub(super) fn run_draft_command(client: &ControlClient, command: &DraftCommand, 
     let request = ControlDraftRequest { account: scope.account.clone(), change };
 
     let lists_all = matches!(command, DraftCommand::Draft(_));
-    output.print_success(&post_retrying_while_busy(client, DRAFT_ROUTE, &request)?, |draft: &DraftView| {
+    output.print_success(&post_retrying_while_busy(client, CHANGE_DRAFT, &request)?, |draft| {
         let listed = if lists_all { format_entries(draft, EntryState::Listed, "Other entries") } else { String::new() };
         let warnings: String = draft.warnings.iter().map(|warning| format!("\n{warning}")).collect();
         format!(

@@ -8,10 +8,12 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::{ArgGroup, Args};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::output::{self, publish};
+use cresset_api::publish::PUBLISH;
 use cresset_api::{CommandError, CommandResult, Output, Table, files, inputs};
 use cresset_hub::duration;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::text::{format_origin_via_hub, format_utc_time};
 use cresset_messages::Locale;
@@ -19,7 +21,7 @@ use serde::Serialize;
 
 use self::draft::DraftCommand;
 use self::request::{ReportScope, post_retrying_while_busy, read_text};
-use crate::control::{ControlReportRequest, OBJECTS_ROUTE, REPORT_ROUTE, ReportObjectsRequest};
+use crate::control::{COMPOSE, ControlReportRequest, LIST_OBJECTS, ReportObjectsRequest};
 use crate::listing::ReportObjectPage;
 use crate::model::{LabelOrigin, Report};
 use crate::overview::{Affected, KeyPoint};
@@ -110,12 +112,12 @@ pub fn run_report_command(client: &ControlClient, arguments: &ReportArguments, o
     let account = arguments.scope.account.clone();
     if let Some(query) = arguments.objects.clone() {
         let request = ReportObjectsRequest { account, query, page: arguments.cursor.unwrap_or(1) };
-        return output.print_success(&post_retrying_while_busy(client, OBJECTS_ROUTE, &request)?, format_object_page);
+        return output.print_success(&post_retrying_while_busy(client, LIST_OBJECTS, &request)?, format_object_page);
     }
 
     let request = build_request(arguments)?;
     let mut report: Report =
-        post_retrying_while_busy(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
+        post_retrying_while_busy(client, COMPOSE, &ControlReportRequest { account, report: request })?;
     report.restore_locale();
     write_files(&report, arguments)?;
 
@@ -168,14 +170,16 @@ fn publish_report(
     report: &Report,
 ) -> Result<PublishResponse, CommandError> {
     let inputs = report.inputs.to_string();
-    let query = QueryStringBuilder::default()
-        .with_parameter("derived_from_bytes", Some(inputs.len()))
-        .with_parameter("group", arguments.group.as_ref())
-        .with_parameter("to", arguments.to.as_ref())
-        .with_parameter("only", Some(arguments.only))
-        .with_parameter("hold_s", arguments.hold)
-        .with_parameter("dry_run", Some(arguments.dry_run));
-    Ok(client.upload("/v1/publish", query, [inputs.into_bytes(), encode_event(report)?].concat())?)
+    let query = PublishQuery {
+        derived_from_bytes: Some(inputs.len() as u64),
+        group: arguments.group.clone(),
+        to: arguments.to.clone(),
+        only: arguments.only,
+        hold_s: arguments.hold,
+        dry_run: arguments.dry_run,
+        ..PublishQuery::default()
+    };
+    Ok(client.upload(PUBLISH, &query, [inputs.into_bytes(), encode_event(report)?].concat())?)
 }
 
 /// Formats the report's first page for a terminal, followed by the files that were written and the result of

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use cresset_api::CommandError;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
 use cresset_api::files::{self, decode_to_utf8};
+use cresset_api::{CommandError, Operation};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -44,14 +44,14 @@ impl ReportScope {
 }
 
 /// Retries until the hub has finished counting, which can take minutes the first time on a large hub.
-pub(super) fn post_retrying_while_busy<T: DeserializeOwned>(
+pub(super) fn post_retrying_while_busy<Request: Serialize, T: DeserializeOwned>(
     client: &ControlClient,
-    route: &str,
-    request: &impl Serialize,
+    operation: Operation<Request, T>,
+    request: &Request,
 ) -> Result<T, CommandError> {
     let mut is_first = true;
     loop {
-        match client.post(route, request) {
+        match client.call(operation.clone(), request) {
             Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Busy => {
                 if std::mem::take(&mut is_first) {
                     eprintln!("{}; waiting", refusal.error);

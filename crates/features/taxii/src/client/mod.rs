@@ -44,7 +44,6 @@ const NEXT_AGE_MAX_S: u64 = 25 * 3_600;
 /// Pause while the hub cannot publish, as just after its start.
 const NOT_READY_PAUSE: Duration = Duration::from_secs(1);
 
-/// `GET /v1/taxii`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SourceList {
     /// Every configured collection.

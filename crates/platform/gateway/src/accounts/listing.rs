@@ -5,14 +5,14 @@ use std::sync::Arc;
 use cresset_interop::assets::Asset;
 use cresset_interop::observable::Observable;
 use cresset_protocol::ids::SECONDS_PER_DAY;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::admin::{account_kind, summarise_account};
 use super::recording::add_last_uses;
 use super::{Account, AccountAdmin, AccountKind, AccountList};
 
 /// An account filter. The default selects all accounts, sorted by id. Any other query sorts by organisation and name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AccountQuery {
     /// Part of an id, name, organisation, sector, e-mail address or product, in any letter case; or a value inside the assets.

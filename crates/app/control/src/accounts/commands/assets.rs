@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_constituents::commands::fetch_previews_and_print_registration;
@@ -11,7 +11,7 @@ use cresset_gateway::accounts::{AssetChange, AssetLists, AssetRequest, Organisat
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
 
-const ROUTE: &str = "/v1/accounts/assets";
+use crate::accounts::{AssetsQuery, CHANGE_ASSETS, SHOW_ASSETS};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("entries").multiple(true).args(["network", "domain", "product", "file"])))]
@@ -52,8 +52,10 @@ pub(super) fn show_or_change_assets(
     let registered = if arguments.remove { Vec::new() } else { assets.products.clone() };
 
     let answer: OrganisationAssets = match determine_requested_asset_change(arguments, &assets) {
-        Some(change) => client.post(ROUTE, &AssetRequest { order: change, account: account.clone(), assets })?,
-        None => client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("account", Some(account)))?,
+        Some(change) => {
+            client.call(CHANGE_ASSETS, &AssetRequest { order: change, account: account.clone(), assets })?
+        }
+        None => client.call(SHOW_ASSETS, &AssetsQuery { account: account.clone() })?,
     };
     fetch_previews_and_print_registration(client, output, &answer, render_assets(&answer), &registered)
 }

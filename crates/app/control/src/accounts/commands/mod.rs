@@ -6,18 +6,19 @@ mod table;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::client::{ControlClient, QueryStringBuilder};
+use cresset_api::client::ControlClient;
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_gateway::accounts::{
-    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, LastUse, StixVersion,
+    AccountKind, AccountList, AccountOrganisation, AccountQuery, AccountRequest, AccountRole, AccountSummary, LastUse,
+    StixVersion,
 };
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-pub use self::assets::AssetsArguments;
-
-pub use self::table::{ExportArguments, ImportArguments};
 use crate::activity::commands::{AccountActivityArguments, show_account_activity};
+
+pub use self::assets::AssetsArguments;
+pub use self::table::{ExportArguments, ImportArguments};
 
 /// Maximum size of a PEM certificate chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
@@ -235,7 +236,7 @@ pub fn run_account_command(client: &ControlClient, command: &AccountCommand, out
         }
     };
 
-    let answer: AccountList = client.post("/v1/accounts", &request)?;
+    let answer = client.call(super::CHANGE, &request)?;
     output.print_success(&answer, |answer| render_account_change(confirmation, answer))
 }
 
@@ -299,15 +300,12 @@ fn render_account_change(confirmation: &str, answer: &AccountList) -> String {
 
 fn list_accounts(client: &ControlClient, arguments: &AccountListArguments, output: Output) -> CommandResult {
     let AccountListArguments { search, kind, expiring, limit, cursor } = arguments;
-    let query = QueryStringBuilder::from_parameter("search", search.as_ref())
-        .with_parameter("kind", kind.map(format_account_kind))
-        .with_parameter("expiring_days", *expiring)
-        .with_parameter("limit", *limit)
-        .with_parameter("offset", *cursor);
-    let answer: AccountList = client.get_with_query("/v1/accounts", query)?;
+    let offset = cursor.unwrap_or(0);
+    let query = AccountQuery { search: search.clone(), kind: *kind, expiring_days: *expiring, offset, limit: *limit };
+    let answer = client.call(super::LIST, &query)?;
 
     let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
-    output.print_success(&answer, |answer| render_account_page(answer, cursor.unwrap_or(0), is_filtered))
+    output.print_success(&answer, |answer| render_account_page(answer, offset, is_filtered))
 }
 
 /// Renders one page of accounts with a hint to the next, or says why the page is empty.

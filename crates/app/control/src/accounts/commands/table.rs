@@ -6,14 +6,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_constituents::commands::fetch_previews_and_print_registration;
-use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportReport};
+use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportOptions, ImportReport};
 use cresset_hub::text::escape_untrusted;
 
-use crate::accounts::types::AccountTable;
+use crate::accounts::{EXPORT, ExportQuery, IMPORT};
 
 /// Maximum number of changed accounts in the text output; `--json` lists all.
 const LISTED_MAX: usize = 20;
@@ -83,12 +83,9 @@ fn send_import(
     dry_run: bool,
 ) -> Result<ImportReport, ClientError> {
     let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
-    let query = QueryStringBuilder::from_parameter("dry_run", Some(dry_run))
-        .with_parameter("days", Some(arguments.days))
-        .with_parameter("read_only", Some(arguments.read_only))
-        .with_parameter("new_keys", Some(arguments.new_keys))
-        .with_parameter("ignore_columns", Some(ignored.join(",")));
-    client.upload::<ImportReport>("/v1/accounts/import", query, table.to_vec())
+    let ImportArguments { days, read_only, new_keys, .. } = *arguments;
+    let options = ImportOptions { dry_run, days, read_only, new_keys, ignore_columns: ignored.join(",") };
+    client.upload(IMPORT, &options, table.to_vec())
 }
 
 /// Saves the keys that an import has generated. If there are none, removes the file that was created for them.
@@ -115,8 +112,7 @@ fn save_keys_or_remove_file(
 }
 
 pub(super) fn export_accounts(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::from_parameter("search", arguments.search.as_ref());
-    let table: AccountTable = client.get_with_query("/v1/accounts/export", query)?;
+    let table = client.call(EXPORT, &ExportQuery { search: arguments.search.clone() })?;
     let Some(path) = &arguments.out else { return output.print_success(&table, |table| table.csv.clone()) };
     files::write_private(path, table.csv.as_bytes())?;
     let accounts = table.csv.lines().count().saturating_sub(1);

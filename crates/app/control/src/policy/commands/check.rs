@@ -10,7 +10,6 @@ use cresset_policy::check::{PolicyCheckReport, PolicyFinding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, PolicySourceText};
 
 use super::arguments::PolicyCheckArguments;
-use crate::policy::types::PolicyResponse;
 
 pub fn check_policy_files(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
@@ -55,7 +54,7 @@ fn check_policy_and_print_findings(
 
 /// Fetches the consortium's policies from the hub.
 fn fetch_consortium_bundle(client: &ControlClient) -> Option<PolicyBundle> {
-    let answer: PolicyResponse = client.get("/v1/policy").ok()?;
+    let answer = client.call(crate::policy::SHOW, &()).ok()?;
     answer.bundles.into_iter().find_map(|one| {
         let title = one.bundle.title.filter(|title| title.layer == Layer::Consortium)?;
         Some(PolicyBundle::overlay(&title.name, title.version, Layer::Consortium, &one.policies))

@@ -2,22 +2,22 @@
 
 use std::path::PathBuf;
 
-use clap::ValueEnum;
-use cresset_api::client::{ControlClient, QueryStringBuilder};
-use cresset_api::{CommandError, CommandResult, Output};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandError, CommandResult, Operation, Output};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::arguments::PolicyExplainArguments;
 use crate::documents::ValidatedFiles;
 use crate::explain;
-use crate::explain::types::ExplainResponse;
+use crate::explain::types::{ExplainQuery, ExplainResponse};
 
 pub(super) fn show_decision_explanation(
     client: &ControlClient,
     arguments: &PolicyExplainArguments,
     output: Output,
 ) -> CommandResult {
-    output.print_success(&fetch_explanation(client, "/v1/explain", arguments)?, explain::text::render_decisions)
+    let answer = fetch_explanation(client, explain::EXPLAIN_OBJECT, explain::EXPLAIN_DOCUMENT, arguments)?;
+    output.print_success(&answer, explain::text::render_decisions)
 }
 
 pub(super) fn suggest_changes(
@@ -25,28 +25,31 @@ pub(super) fn suggest_changes(
     arguments: &PolicyExplainArguments,
     output: Output,
 ) -> CommandResult {
-    output.print_success(&fetch_explanation(client, "/v1/why-not", arguments)?, explain::text::render_suggestions)
+    let answer = fetch_explanation(client, explain::WHY_NOT_OBJECT, explain::WHY_NOT_DOCUMENT, arguments)?;
+    output.print_success(&answer, explain::text::render_suggestions)
 }
 
 fn fetch_explanation(
     client: &ControlClient,
-    route: &str,
+    of_object: Operation<ExplainQuery, ExplainResponse>,
+    of_document: Operation<ExplainQuery, ExplainResponse>,
     arguments: &PolicyExplainArguments,
 ) -> Result<ExplainResponse, CommandError> {
-    let query = QueryStringBuilder::from_parameter("hub", Some(&arguments.hub))
-        .with_parameter("group", arguments.group.as_ref())
-        .with_parameter("to", arguments.to.as_ref())
-        .with_parameter("only", Some(arguments.only))
-        .with_parameter("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()));
+    let query = ExplainQuery {
+        hub: arguments.hub.clone(),
+        group: arguments.group.clone(),
+        to: arguments.to.clone(),
+        only: arguments.only,
+        lane: arguments.lane.into(),
+        ..ExplainQuery::default()
+    };
     if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
-        return Ok(client.get_with_query(route, query.with_parameter("object", Some(&arguments.object)))?);
+        return Ok(client.call(of_object, &ExplainQuery { object: Some(arguments.object.clone()), ..query })?);
     }
+
     let options = arguments.options.fetch_earlier_columns(client)?;
     let mut documents = ValidatedFiles::read_and_validate(&[PathBuf::from(&arguments.object)], &options)?;
     let all = documents.require_single_batch()?;
-    Ok(client.upload(
-        route,
-        query.with_parameter("media_type", documents.media_type(0)),
-        documents.append_batch(Vec::new(), all)?,
-    )?)
+    let query = ExplainQuery { media_type: documents.media_type(0).map(String::from), ..query };
+    Ok(client.upload(of_document, &query, documents.append_batch(Vec::new(), all)?)?)
 }

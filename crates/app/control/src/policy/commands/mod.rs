@@ -26,7 +26,7 @@ pub fn run_policy_command<E: From<CommandError>>(
         PolicyCommand::Show { layer } => in_force::show_policy(&client()?, layer.map(Into::into), output),
         PolicyCommand::History => in_force::show_history(&client()?, output),
         PolicyCommand::Rollback(request) => {
-            in_force::submit_policy_change(&client()?, "/v1/policy/rollback", request, output)
+            in_force::submit_policy_change(&client()?, super::ROLL_BACK, request, output)
         }
         PolicyCommand::Explain(arguments) => explain::show_decision_explanation(&client()?, arguments, output),
         PolicyCommand::WhyNot(arguments) => explain::suggest_changes(&client()?, arguments, output),

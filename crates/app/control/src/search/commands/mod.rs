@@ -16,8 +16,7 @@ use self::arguments::{SearchArguments, SearchFilterArguments};
 use self::outcome::INDEXING;
 use super::text;
 use super::types::{
-    BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, SearchResponse, VALUES_MAX,
-    ValueSearchRequest, ValueSearchResults,
+    BlockListExplainRequest, BlockListExplanation, SearchResponse, VALUES_MAX, ValueSearchRequest, ValueSearchResults,
 };
 
 const LIST_BYTES_MAX: usize = 16 << 20;
@@ -84,7 +83,7 @@ fn search_values(
 
     for chunk in values.chunks(VALUES_MAX) {
         let request = ValueSearchRequest { values: chunk.to_vec(), limit: arguments.limit };
-        let response: SearchResponse = client.post("/v1/search", &request)?;
+        let response = client.call(super::SEARCH, &request)?;
         found.values.extend(response.found.values);
         found.indexing |= response.found.indexing;
         // Every response counts the whole store, so the counts are not added up.
@@ -110,8 +109,7 @@ fn fetch_explanations(
         account: arguments.account.clone(),
         min_score: arguments.min_score,
     };
-    let listing: BlockListExplainResponse = client.post("/v1/search/explain", &explain_request)?;
-    Ok(listing.explanations)
+    Ok(client.call(super::listing::EXPLAIN, &explain_request)?.explanations)
 }
 
 fn render_output(result: &SearchOutput) -> String {

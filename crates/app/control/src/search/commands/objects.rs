@@ -1,6 +1,6 @@
 //! `cresset search --text WORDS`, and its filters.
 
-use cresset_analysis::control::OBJECTS_ROUTE;
+use cresset_analysis::control::SEARCH_OBJECTS;
 use cresset_analysis::export::ResultExportFormat;
 use cresset_analysis::lookup::RED_NOT_SEARCHED;
 use cresset_analysis::search::{ObjectSearchHit, SearchPage, SearchRequest};
@@ -21,8 +21,7 @@ pub(super) fn search_and_print_objects(
     output: Output,
 ) -> CommandResult {
     let request = build_request(arguments);
-    let page: SearchPage =
-        client.post(OBJECTS_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
+    let page = client.call(SEARCH_OBJECTS, &AccountScopedRequest { account: arguments.account.clone(), request })?;
 
     if page.indexing {
         eprintln!("{INDEXING}");

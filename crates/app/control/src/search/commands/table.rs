@@ -1,6 +1,6 @@
 //! `cresset search --table`: which values of a list are known.
 
-use cresset_analysis::control::VALUES_ROUTE;
+use cresset_analysis::control::LOOK_UP_VALUES;
 use cresset_analysis::export::ResultExportFormat;
 use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable, RED_NOT_SEARCHED};
 use cresset_api::client::ControlClient;
@@ -25,8 +25,7 @@ pub(super) fn show_value_lookup_table(
         export: arguments.csv.then_some(ResultExportFormat::Csv),
         known_only: false,
     };
-    let table: LookupTable =
-        client.post(VALUES_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
+    let table = client.call(LOOK_UP_VALUES, &AccountScopedRequest { account: arguments.account.clone(), request })?;
     if arguments.csv {
         Output::TEXT.print(&table, LookupTable::to_csv);
     } else {

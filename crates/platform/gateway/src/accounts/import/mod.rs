@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub const IMPORT_BYTES_MAX: usize = 64 << 20;
 
 /// Import options: the query parameters of `POST /v1/accounts/import`.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ImportOptions {
     /// Report the changes without applying them.
