@@ -1,10 +1,8 @@
 //! Configuration: one TOML file, every key documented, unknown keys refused.
 
 mod error;
-mod known_feeds;
-mod paths;
-mod validation;
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -19,13 +17,13 @@ use cresset_hub::config::{
     ActivityConfig, CertificateConfig, HubConfig, HubNetworkConfig, LogConfig, PolicyConfig, PublishConfig,
     ReviewConfig, StorageConfig, WithdrawalConfig,
 };
+use cresset_hub::duration::parse_seconds;
 use cresset_hub::review::quality::QualityChecks;
-use cresset_interop::KnownFeed;
+use cresset_interop::{KnownFeed, KnownFeeds};
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
 use cresset_policy::detectors::{Detectors, InternalAssets, NationalSources, NetworkTable};
 use cresset_token::pin::PromptSource;
 use cresset_token::{KeyStoreConfig, PinSource};
-
 use serde::Deserialize;
 
 use crate::timestamps::{AuthorityClient, TimestampConfig};
@@ -207,7 +205,7 @@ impl From<RawConfigFile> for Config {
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct TlsConfig {
     /// Refuses peers without a hybrid post-quantum key exchange.
-    pub(crate) require_hybrid: bool,
+    require_hybrid: bool,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -247,7 +245,7 @@ impl Config {
             config.replace_credentials_with_prompts();
         }
 
-        known_feeds::apply_known_feeds(&config.known_feed, &mut config.list, &text).map_err(ConfigError::List)?;
+        apply_known_feeds(&config.known_feed, &mut config.list, &text).map_err(ConfigError::List)?;
         config.validate(path)?;
 
         // Every command loads the file before it connects, so none can miss the setting.
@@ -311,11 +309,205 @@ impl Config {
     pub(crate) fn load_quality_checks(&self) -> Result<QualityChecks, ConfigError> {
         QualityChecks::load(&self.hub.publish).map_err(ConfigError::Warninglists)
     }
+
+    /// Makes relative paths relative to `directory`, which holds the configuration file.
+    ///
+    /// Earlier releases used the working directory. If more of the files exist there, this fails, so that an upgrade
+    /// cannot start the hub on empty directories.
+    fn resolve_paths(&mut self, directory: &Path, working_directory: &Path) -> Result<(), ConfigError> {
+        // Look for the roster directory, because a `data_dir` such as "." would exist under either base.
+        let roster = self.hub.data_dir.join("roster");
+        let mut paths = collect_paths_mut(self);
+        paths.retain(|path| path.is_relative());
+
+        let expected: Vec<&PathBuf> = paths.iter().map(|path| &**path).chain([&roster]).collect();
+        let count_existing = |base: &Path| expected.iter().filter(|path| base.join(path).exists()).count();
+        if count_existing(working_directory) > count_existing(directory) {
+            return Err(ConfigError::PathsInWorkingDirectory { directory: working_directory.to_owned() });
+        }
+
+        for path in paths {
+            *path = directory.join(&*path);
+        }
+        self.hub.configured_paths = collect_paths_mut(self).into_iter().map(|path| path.clone()).collect();
+
+        for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
+            resolve_profile_path(keys, directory);
+        }
+        Ok(())
+    }
+
+    /// Checks what parsing alone cannot. `path` names the file in errors.
+    fn validate(&self, path: &Path) -> Result<(), ConfigError> {
+        cresset_notify::validate(&self.notify)?;
+        self.check_unique_names(path)?;
+        exploited::check_sources(&self.exploited).map_err(ConfigError::Exploited)?;
+        reference::check_sources(&self.reference).map_err(ConfigError::Reference)?;
+        ListSourceConfig::check_all(&self.list).map_err(ConfigError::List)?;
+        cresset_siem::validate_names_and_indexes(&self.siem)
+            .map_err(|(name, source)| ConfigError::Siem { name, source })?;
+        cresset_transfer::validate_import_configs(
+            &self.transfer_in,
+            self.transfer_out.iter().map(|out| &out.directory),
+        )?;
+
+        if let Some(former) = &self.hub.former_keys
+            && former.overlaps(&self.hub.keys)
+        {
+            return Err(ConfigError::SameKeys { path: path.to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Refuses two connectors of one kind with the same name. MISP servers and feeds count as one kind.
+    fn check_unique_names(&self, path: &Path) -> Result<(), ConfigError> {
+        if let Some(name) = self.find_duplicate_misp_connector() {
+            return Err(ConfigError::SameName { path: path.to_owned(), name });
+        }
+        if let Some(name) = find_repeated_name(self.csaf.iter().map(|source| &source.name)) {
+            return Err(ConfigError::SameName { path: path.to_owned(), name });
+        }
+        if let Some(name) = find_repeated_name(self.taxii.iter().map(|source| &source.name)) {
+            return Err(ConfigError::SameTaxiiName { path: path.to_owned(), name });
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the first MISP server or feed that has the name or the id of an earlier one.
+    fn find_duplicate_misp_connector(&self) -> Option<String> {
+        let servers = self.misp.iter().map(|server| (&server.name, &server.id));
+        let feeds = self.feed.iter().map(|feed| (&feed.name, &feed.id));
+
+        let mut names = BTreeSet::new();
+        let mut ids = BTreeSet::new();
+        for (name, id) in servers.chain(feeds) {
+            // Connectors with the same id would share their sync state, and confuse each other's events.
+            let id = id.as_ref().unwrap_or(name);
+            if !names.insert(name) || !ids.insert(id) {
+                return Some(name.clone());
+            }
+        }
+        None
+    }
+
+    /// Checks that the console and the API identify users in the same way.
+    pub(crate) fn check_same_oidc_provider(&self) -> Result<(), cresset_console::OpenError> {
+        if let (Some(console), Some(api)) = (&self.console.oidc, &self.national.oidc)
+            && (&console.issuer, &console.claim) != (&api.issuer, &api.claim)
+        {
+            return Err(cresset_console::OpenError::TwoProviders);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn validate_siem_configs(&self) -> Result<(), ConfigError> {
+        self.siem.iter().try_for_each(|siem| {
+            cresset_siem::validate_config(siem).map_err(|source| ConfigError::Siem { name: siem.name.clone(), source })
+        })
+    }
 }
 
 fn load_network_table(path: &Path) -> Result<NetworkTable, ConfigError> {
     let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     NetworkTable::parse(&text).map_err(|source| ConfigError::Networks { path: path.to_owned(), source })
+}
+
+/// Completes `lists`, and makes this process read lists with the operator's `entries`. `text` is the configuration file.
+fn apply_known_feeds(entries: &[KnownFeed], lists: &mut [ListSourceConfig], text: &str) -> Result<(), String> {
+    if entries.is_empty() && lists.is_empty() {
+        return Ok(());
+    }
+
+    let known = KnownFeeds::with_entries(entries)?;
+    for entry in entries {
+        if let Some(every) = &entry.every {
+            parse_seconds(every)
+                .map_err(|reason| format!("[[known_feed]] `{}` cannot be used: {reason}", entry.name))?;
+        }
+    }
+
+    // A parsed section does not show whether its interval is stated or the default.
+    let file: toml::Table = toml::from_str(text).map_err(|error| error.to_string())?;
+    let sections = file.get("list").and_then(toml::Value::as_array).into_iter().flatten();
+    for (list, section) in lists.iter_mut().zip(sections) {
+        list.apply_known_feed(&known, section.get("every").is_some())?;
+    }
+
+    known.install();
+    Ok(())
+}
+
+/// Resolves a token's profile against `base` if it is an existing file. Without a slash, it is a name.
+fn resolve_profile_path(keys: &mut KeyStoreConfig, base: &Path) {
+    let KeyStoreConfig::Pkcs11(token) = keys else { return };
+    let Some(profile) = &mut token.profile else { return };
+
+    let file = base.join(&*profile);
+    if profile.contains('/') && file.exists() {
+        *profile = file.to_string_lossy().into_owned();
+    }
+}
+
+/// Adds the paths in a key store's configuration to `paths`.
+fn collect_key_store_paths<'c>(keys: &'c mut KeyStoreConfig, paths: &mut Vec<&'c mut PathBuf>) {
+    match keys {
+        KeyStoreConfig::File(files) => paths.push(&mut files.directory),
+        KeyStoreConfig::Pkcs11(token) => {
+            paths.extend(&mut token.software_keys);
+            if let PinSource::File(pin) = &mut token.pin {
+                paths.push(&mut pin.path);
+            }
+        }
+    }
+}
+
+/// Returns mutable references to the paths of files and directories in all sections of the configuration, so that
+/// the caller can resolve the relative ones in a single loop. A new setting that holds a path must be added here.
+fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
+    let hub = &mut config.hub;
+    let national = &mut config.national;
+    let mut paths = vec![&mut hub.data_dir, &mut config.api.socket];
+
+    // The current and the former key store.
+    for keys in std::iter::once(&mut hub.keys).chain(&mut hub.former_keys) {
+        collect_key_store_paths(keys, &mut paths);
+    }
+
+    // Settings that may be absent. Those that are set are added at the end.
+    let mut optional = vec![&mut hub.log.fence_dir, &mut hub.publish.warninglists, &mut hub.policy.networks_file];
+    optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
+    optional.push(&mut national.languages);
+    optional.push(&mut hub.network.proxy_credentials_file);
+    optional.extend(config.console.paths_mut());
+    optional.push(&mut config.attachments.directory);
+    let databases = hub.storage.database.iter_mut().chain(&mut hub.storage.key_database);
+    optional.extend(databases.flat_map(|database| [&mut database.password_file, &mut database.ca_file]));
+    optional.extend(national.oidc.iter_mut().flat_map(|oidc| [&mut oidc.keys, &mut oidc.ca]));
+
+    // Connections to external systems, and exports. Each kind of section may be absent, and most may be repeated.
+    paths.extend(config.misp.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.feed.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.taxii.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.csaf.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.list.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.reference.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.exploited.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.siem.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.lake.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.transfer_out.iter_mut().flat_map(|section| section.paths_mut()));
+    paths.extend(config.transfer_in.iter_mut().map(|section| &mut section.directory));
+    paths.extend(config.notify.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.timestamps.iter_mut().flat_map(|section| section.paths()));
+    paths.extend(config.audit_export.iter_mut().map(|section| &mut section.directory));
+
+    paths.extend(optional.into_iter().flatten());
+    paths
+}
+
+/// Returns the first name that occurs a second time.
+fn find_repeated_name<'a>(mut names: impl Iterator<Item = &'a String>) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    names.find(|name| !seen.insert(*name)).cloned()
 }
 
 #[cfg(test)]
@@ -436,5 +628,36 @@ mod tests {
     fn an_unknown_key_is_refused_by_name() {
         let error = Config::parse(&format!("{EXAMPLE}\n[storage2]\nx = 1\n")).unwrap_err();
         assert!(error.to_string().contains("storage2"), "{error}");
+    }
+
+    fn complete(section: &str) -> Result<ListSourceConfig, String> {
+        let mut lists = [toml::from_str(section).unwrap()];
+        apply_known_feeds(&[], &mut lists, &format!("[[list]]\n{section}"))?;
+        ListSourceConfig::check_all(&lists)?;
+        Ok(lists[0].clone())
+    }
+
+    #[test]
+    fn a_known_feed_needs_only_its_name_and_a_label() {
+        for feed in KnownFeeds::with_entries(&[]).unwrap().entries() {
+            match complete(&format!("name = '{}'\nlabel = 'green'", feed.name)) {
+                Ok(list) => {
+                    assert_eq!(Ok(list.every), parse_seconds(feed.every.as_ref().unwrap()));
+                    assert_eq!((Some(list.url), list.pap.as_deref()), (feed.url.clone(), Some("green")));
+                }
+                Err(reason) => assert!(feed.url.is_none() && reason.contains("add `url`"), "{reason}"),
+            }
+        }
+        assert!(complete("name = 'other'").unwrap_err().contains("cresset hub config feeds"));
+    }
+
+    #[test]
+    fn what_a_section_states_prevails() {
+        let list = complete("name = 'openphish'\nlabel = 'green'\nevery = '1h'\npap = 'red'").unwrap();
+        assert_eq!((list.every, list.pap.as_deref()), (3_600, Some("red")));
+        assert_eq!(complete("name = 'openphish'\nlabel = 'amber'").unwrap().pap, None);
+
+        let own = complete("name = 'openphish'\nlabel = 'green'\nurl = 'https://lists.example/a'").unwrap();
+        assert_eq!((own.every, own.pap), (3_600, None));
     }
 }

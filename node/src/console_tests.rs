@@ -13,7 +13,7 @@ mod warnings;
 mod writing;
 
 use axum::http::StatusCode;
-use cresset_control::policy::types::AdoptPolicyRequest;
+use cresset_control::policy::AdoptPolicyRequest;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestPermission::{Cleared, Publishes};
 use cresset_gateway::submissions::NewSubmission;

@@ -8,7 +8,7 @@ use cresset_api::error::ErrorCode;
 use cresset_api::routes::RouteContext;
 use cresset_api::{ApiError, Call, Routes};
 use cresset_console::Console;
-use cresset_control::console::types::{ISSUE_LINK, LinkRequest, SignInLink};
+use cresset_control::console::{ISSUE_LINK, LinkRequest, SignInLink};
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::disk_reserve::DiskReserve;
 

@@ -48,7 +48,7 @@ pub(crate) enum Command {
     /// List the objects that arrived or were published, newest first.
     List(list::commands::ListArguments),
     /// Find objects by words, or by an address, network, domain, URL or hash.
-    Search(search::commands::arguments::SearchArguments),
+    Search(search::commands::SearchArguments),
     /// Show who reported a value, tag or topic, and what it is seen with.
     Lookup(cresset_analysis::commands::lookup::LookupArguments),
     /// Show an object with its title, origin and values.
@@ -288,7 +288,7 @@ pub(crate) enum AuditCommand {
     /// Export the logs as a signed bundle for an auditor.
     Export(ExportArguments),
     /// List hubs whose log forked, and export the proof.
-    Evidence(log::evidence::EvidenceArguments),
+    Evidence(log::commands::EvidenceArguments),
     /// List the recorded operator actions: who, when and why.
     Orders(orders::commands::OrdersArguments),
     /// Check the record of who read, wrote and changed what.

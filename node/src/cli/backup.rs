@@ -9,9 +9,8 @@ use cresset_api::files::to_absolute_path;
 use cresset_api::{CommandError, ExitCode, Output};
 use cresset_control::disk;
 use cresset_control::disk::backup::{
-    back_up, build_backup_response, describe_noted_source_damage, list_restore_warnings,
+    BackupInventory, back_up, build_backup_response, describe_noted_source_damage, list_restore_warnings,
 };
-use cresset_control::disk::backup_inventory::BackupInventory;
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
 use cresset_gateway::accounts::merge_backup_revocations;
 use cresset_hub::activity::record_offline_action;

@@ -20,12 +20,10 @@ use super::arguments::{
     AccountCommand, AuditCommand, BlocklistCommand, Command, ConnectorCommand, HubCommand, ObjectCommand, PeerCommand,
     PolicyCommand, ReferenceCommand, ReviewCommand, RosterCommand, SharingCommand,
 };
-use super::config::ConfigCommand;
+use super::config::{self, ConfigCommand};
 use super::error::{NodeCommandResult, NodeError};
 use super::owner::load_config_for_writing;
-use super::{
-    backup, backup_check, config, doctor, enrol, export, fsck, init, keys, known_feeds, migrate, recover, run, signer,
-};
+use super::{backup, backup_check, doctor, enrol, export, fsck, init, keys, migrate, recover, run, signer};
 use crate::config::Config;
 use crate::features::Features;
 
@@ -106,7 +104,7 @@ fn dispatch_hub(command: &HubCommand, config: &Path, output: Output) -> NodeComm
         HubCommand::Init(arguments) => init::run_init_command(config, arguments, output),
         HubCommand::Enrol(command) => enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
         HubCommand::Config(ConfigCommand::Check) => config::validate_and_print_config(config, output),
-        HubCommand::Config(ConfigCommand::Feeds) => known_feeds::list_known_feeds(config, output),
+        HubCommand::Config(ConfigCommand::Feeds) => config::list_known_feeds(config, output),
         HubCommand::Keys(arguments) => keys::print_inventory(&Config::load(config)?, arguments, output),
         HubCommand::Backup(arguments) if arguments.verify => backup_check::verify_backups(config, arguments, output),
         HubCommand::Backup(arguments) => backup::run_backup(&Config::load(config)?, arguments, output),
@@ -134,8 +132,8 @@ fn dispatch_log(arguments: &LogArguments, config: &Path, output: Output) -> Node
     let client = || new_control_client(config);
     let outcome = match &arguments.command {
         Some(LogCommand::Fsck(arguments)) => return fsck::run_fsck_command(&Config::load(config)?, arguments, output),
-        Some(LogCommand::ExportTiles(arguments)) => log::static_log::export_tiles(&client()?, arguments, output),
-        Some(LogCommand::Prove(arguments)) => log::static_log::write_proof(&client()?, arguments),
+        Some(LogCommand::ExportTiles(arguments)) => log::commands::export_tiles(&client()?, arguments, output),
+        Some(LogCommand::Prove(arguments)) => log::commands::write_proof(&client()?, arguments),
         None => log::commands::show_log(&client()?, arguments, output),
     };
     Ok(outcome?)
@@ -145,7 +143,7 @@ fn dispatch_audit(command: &AuditCommand, config: &Path, output: Output) -> Node
     let client = || new_control_client(config);
     let outcome = match command {
         AuditCommand::Export(arguments) => return export::run_export(&Config::load(config)?, arguments, output),
-        AuditCommand::Evidence(arguments) => log::evidence::show_and_save_evidence(&client()?, arguments, output),
+        AuditCommand::Evidence(arguments) => log::commands::show_and_save_evidence(&client()?, arguments, output),
         AuditCommand::Orders(arguments) => orders::commands::list_operator_actions(&client()?, arguments, output),
         AuditCommand::Activity(command) => activity::commands::run_activity_command(&client()?, command, output),
     };

@@ -1,16 +1,8 @@
 //! `cresset doctor`: checks everything that a hub depends on, and suggests remedies.
 
-mod blocklist;
-mod daemon;
-mod deadlines;
+mod connected;
 mod environment;
-mod escrow;
-mod membership;
-mod misp;
-mod parser;
-mod siem;
-mod storage;
-mod targets;
+mod stored;
 mod token;
 
 use std::path::Path;
@@ -25,7 +17,7 @@ use cresset_hub::state::data_dir::DataDir;
 use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
 use serde::Serialize;
 
-use self::daemon::{fetch_for_check, list_further_warnings};
+use self::connected::{fetch_for_check, list_further_warnings};
 use crate::cli::error::NodeCommandResult;
 use crate::config::Config;
 
@@ -55,10 +47,10 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
 
     // The device that holds the keys (token), the hub's membership, and whatever is about to expire.
     checks.extend(token::check_key_store(&config, &data_dir));
-    checks.extend(escrow::check_escrow(&config, &data_dir));
-    checks.extend(membership::check_membership(&data_dir, &config.hub.network.networks));
-    checks.extend(status.map(membership::check_roster_conflicts).unwrap_or_default());
-    checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
+    checks.extend(stored::check_escrow(&config, &data_dir));
+    checks.extend(stored::check_membership(&data_dir, &config.hub.network.networks));
+    checks.extend(status.map(stored::check_roster_conflicts).unwrap_or_default());
+    checks.extend(stored::check_deadlines(&config, &data_dir, status));
 
     // Other hubs, about which only a running daemon knows.
     let mut peers = Vec::new();
@@ -79,7 +71,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     checks.push(environment::check_clock(&data_dir, &peers));
     checks.extend(status.and_then(|status| check_confirmed_time(status.clock_unconfirmed_s)));
     checks.extend(check_disks_and_ports(&config, &daemon));
-    checks.push(parser::check_parser(&client, is_running));
+    checks.push(connected::check_parser(&client, is_running));
     checks.extend(check_external_systems(&config, &client, status));
     if let Some(status) = status {
         checks.extend(list_further_warnings(status, &checks));
@@ -110,8 +102,8 @@ fn check_disks_and_ports(config: &Config, daemon: &Result<StatusResponse, Client
 fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Finding> {
     let mut checks = Vec::new();
     checks.extend(status.and_then(environment::check_disk_fault));
-    checks.extend(storage::check_storage(config));
-    checks.extend(storage::check_backups(config, status));
+    checks.extend(stored::check_storage(config));
+    checks.extend(stored::check_backups(config, status));
     checks.extend(environment::check_data_keys(config, status));
     checks.extend(status.and_then(environment::check_pending_contributions));
     checks.extend(status.and_then(environment::check_attachments));
@@ -120,11 +112,11 @@ fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Fi
 
 /// Checks the systems that the hub feeds. A running daemon reports on them itself; otherwise the SIEMs are probed.
 fn check_external_systems(config: &Config, client: &ControlClient, status: Option<&StatusResponse>) -> Vec<Finding> {
-    let Some(status) = status else { return config.siem.iter().map(siem::probe_siem).collect() };
+    let Some(status) = status else { return config.siem.iter().map(connected::probe_siem).collect() };
 
-    let mut checks: Vec<Finding> = status.targets.iter().map(targets::last_attempt_to_finding).collect();
-    checks.extend(misp::check_misp_servers(client));
-    checks.extend(blocklist::check_block_lists(client));
+    let mut checks: Vec<Finding> = status.targets.iter().map(connected::last_attempt_to_finding).collect();
+    checks.extend(connected::check_misp_servers(client));
+    checks.extend(connected::check_block_lists(client));
     checks
 }
 

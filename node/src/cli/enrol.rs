@@ -3,7 +3,6 @@
 pub(super) mod finish;
 mod recovery_key;
 mod request;
-mod token;
 
 use std::path::PathBuf;
 

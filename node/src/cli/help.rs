@@ -4,8 +4,10 @@ use std::sync::LazyLock;
 
 use cresset_cli::HelpLayout;
 
-pub(super) static HELP: LazyLock<HelpLayout> =
-    LazyLock::new(|| HelpLayout { groups: GROUPS, examples: EXAMPLES.concat().leak() });
+pub(super) static HELP: LazyLock<HelpLayout> = LazyLock::new(|| {
+    let examples = [EXAMPLES, cresset_control::help::EXAMPLES].concat();
+    HelpLayout { groups: GROUPS, examples: examples.concat().leak() }
+});
 
 const EXAMPLES: &[&[&str]] = &[
     NODE_EXAMPLES,
@@ -24,7 +26,6 @@ const EXAMPLES: &[&[&str]] = &[
     cresset_csaf::commands::EXAMPLES,
     cresset_siem::commands::EXAMPLES,
     cresset_lake::commands::EXAMPLES,
-    cresset_control::help::EXAMPLES,
 ];
 
 const GROUPS: &[(&str, &[&str])] = &[

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::{Config, EXAMPLE};
-use crate::service::user::ServiceUser;
+use crate::service::ServiceUser;
 
 const CONSORTIUM_FILE_BYTES_MAX: usize = 256;
 

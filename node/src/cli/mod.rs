@@ -14,7 +14,6 @@ mod help;
 mod hub_deadlines;
 mod init;
 mod keys;
-mod known_feeds;
 mod migrate;
 mod owner;
 mod recover;
@@ -22,7 +21,6 @@ mod run;
 mod signer;
 #[cfg(test)]
 mod tests;
-mod version;
 #[cfg(test)]
 mod withdrawal_tests;
 
@@ -30,6 +28,10 @@ use std::process::ExitCode as ProcessExitCode;
 
 use clap::CommandFactory;
 use cresset_api::{ExitCode, Output};
+use cresset_network::transport::SUPPORTED_VERSIONS;
+use cresset_protocol::suite::Suite;
+use cresset_provenance::SCHEMA_VERSION;
+use serde::Serialize;
 
 use self::arguments::{Cli, Command, HubCommand};
 use self::dispatch::dispatch_command;
@@ -55,7 +57,7 @@ pub fn main() -> ProcessExitCode {
 
     // Handled here and not by the argument parser, so that the version can be printed as JSON too.
     if cli.version {
-        version::print_version(output);
+        print_version(output);
         return ExitCode::Ok.into();
     }
 
@@ -77,4 +79,27 @@ pub fn main() -> ProcessExitCode {
             error.exit_code().into()
         }
     }
+}
+
+#[derive(Debug, Serialize)]
+struct VersionReport {
+    version: &'static str,
+    /// Lowest and highest wire version that this program speaks.
+    protocol: u16,
+    protocol_max: u16,
+    schema: u32,
+    suite: &'static str,
+}
+
+fn print_version(output: Output) {
+    let version = VersionReport {
+        version: env!("CARGO_PKG_VERSION"),
+        protocol: SUPPORTED_VERSIONS.min,
+        protocol_max: SUPPORTED_VERSIONS.max,
+        schema: SCHEMA_VERSION,
+        suite: Suite::Hybrid2026.name(),
+    };
+    output.print(&version, |VersionReport { version, protocol, protocol_max, schema, suite }| {
+        format!("cresset {version} (protocol {protocol} to {protocol_max}, schema {schema}, suite {suite})\n")
+    });
 }

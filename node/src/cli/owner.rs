@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::error::NodeError;
 use crate::config::Config;
-use crate::service::user::ServiceUser;
+use crate::service::ServiceUser;
 
 /// The configuration, for a command that writes to the data directory.
 pub(super) fn load_config_for_writing(path: &Path) -> Result<Config, NodeError> {

@@ -34,9 +34,9 @@ use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::key_stores::KeyStores;
 use crate::monitoring::{self, ProcessRole};
-use crate::service::notify::notify_systemd;
+use crate::service::notify_systemd;
 use crate::startup::Node;
-use crate::telemetry::names;
+use crate::telemetry;
 
 /// How long in-flight requests may take at shutdown; systemd kills the process after 30 s.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(15);
@@ -74,7 +74,7 @@ pub(crate) fn run_hub_daemon(config_file: &Path, config: Config, arguments: &Run
 
     // Load hub names for log lines now, because peers connect during start-up. Start-up reports an unreadable roster.
     if let Some(roster) = DataDir::new(&config.hub).peek_newest_roster() {
-        names::register_hub_names(&roster);
+        telemetry::register_hub_names(&roster);
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;

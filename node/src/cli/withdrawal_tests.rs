@@ -2,7 +2,7 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::orders::EmergencyStopRequest;
-use cresset_control::withdrawals::text::{render_details, render_list, render_withdrawal};
+use cresset_control::withdrawals::commands::{render_details, render_list, render_withdrawal};
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::UndeliveredReason;

@@ -9,7 +9,7 @@ use axum_server::tls::TlsInfo;
 use cresset_api::caller::Caller;
 use cresset_console::operations::derive_user_number;
 use cresset_console::{Console, ConsoleConfig};
-use cresset_control::console::types::LinkRequest;
+use cresset_control::console::LinkRequest;
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountKind, AccountOrganisation, AccountRequest, Accounts};
 use cresset_gateway::fixture::{TestPermission, TestResponse};

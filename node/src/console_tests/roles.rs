@@ -1,7 +1,7 @@
 //! The alert role, who counts as a second person, and what an approver is told.
 
 use cresset_api::plans::PlanQuery;
-use cresset_control::policy::types::RollbackRequest;
+use cresset_control::policy::RollbackRequest;
 use cresset_gateway::accounts::{AccountAdmin, AccountRequest};
 use cresset_hub::config::SecondPersonRule;
 use cresset_hub::publish::response::EncodedPlanFile;

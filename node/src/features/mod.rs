@@ -1,6 +1,5 @@
 //! The list of features, and how they are built from the hub's services.
 
-mod console;
 #[cfg(test)]
 mod tests;
 
@@ -13,13 +12,13 @@ use cresset_analysis::exploited::ExploitedGateway;
 use cresset_analysis::reference::ReferenceGateway;
 use cresset_analysis::saved::SavedSearches;
 use cresset_attachments::AttachmentRoutes;
-use cresset_console::operations::build_decision_source;
+use cresset_console::operations::{OperatorServices, build_decision_source};
+use cresset_console::{Console, ConsoleServices, OpenError, server};
 use cresset_constituents::ConcernService;
 use cresset_control::export::scheduled::ScheduledExport;
 use cresset_control::inbox::WorkQueue;
-use cresset_control::status::absent_hubs::AbsentHubs;
 use cresset_control::status::conditions::HubConditions;
-use cresset_control::status::failing_connectors::FailingConnectors;
+use cresset_control::status::work_items::{AbsentHubs, FailingConnectors};
 use cresset_csaf::CsafGateway;
 use cresset_feeds::{BlockLists, FeedsGateway};
 use cresset_gateway::accounts::Accounts;
@@ -47,6 +46,7 @@ use utoipa::openapi::OpenApi;
 
 use crate::config::Config;
 use crate::startup::Node;
+use crate::storage;
 
 /// The features of a running node. They keep its database open.
 pub(crate) struct Features {
@@ -205,5 +205,38 @@ impl Features {
             AttachmentRoutes::build_openapi(),
             ProposalService::describe(),
         ])
+    }
+
+    pub(crate) fn open_console(
+        &self,
+        node: &Node,
+        config: &Config,
+        folder: StateDirectory,
+    ) -> Result<Option<Arc<Console>>, OpenError> {
+        config.check_same_oidc_provider()?;
+        let hub = &self.context.hub;
+        let domain = hub.domain().unwrap_or_else(|| "localhost".to_owned());
+        let Some(listener) = server::bind_listener(&config.console, folder, &domain, hub.now())? else {
+            return Ok(None);
+        };
+        node.control.status.https_certificates.console.get_or_init(|| listener.server_certificate());
+        let listener = storage::announce_listener(&config.hub, &self.context, storage::CONSOLE, listener)?;
+        let console = Console::new(&self.context, &config.console, self.build_console_services(node))?;
+        Ok(Some(Arc::new(console.with_listener(listener))))
+    }
+
+    pub(crate) fn build_console_services(&self, node: &Node) -> ConsoleServices {
+        let block_lists = self.block_lists.clone();
+        let operations =
+            OperatorServices::new(&node.services, &node.control, &self.context, block_lists, node.pending.clone());
+        ConsoleServices {
+            features: self.all.clone(),
+            alerts: self.alerts.clone(),
+            work: self.work.clone(),
+            reports: self.reports.clone(),
+            attachments: Some(node.attachments.clone()),
+            notifier: Some(self.notifier.clone()),
+            operations: Some(operations),
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use cresset_control::export::timestamps::list_timestamp_paths;
+use cresset_control::export::bundle::list_timestamp_paths;
 use cresset_control::status::targets::TimestampStatus;
 use cresset_gateway::connector::{
     self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,

@@ -8,7 +8,7 @@ use axum::{Extension, Router};
 use cresset_alerts::AlertService;
 use cresset_attachments::AttachmentService;
 use cresset_constituents::ConcernService;
-use cresset_control::console::types::{LinkRequest, SignInLink};
+use cresset_control::console::{LinkRequest, SignInLink};
 use cresset_control::inbox::WorkQueue;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, HubFeature};
@@ -20,14 +20,12 @@ use cresset_ui::{ConsoleSite, DraftStore, Layout};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::alerts::ConstituentServices;
+use crate::alerts::{self, ConstituentServices};
 use crate::config::ConsoleConfig;
 use crate::error::OpenError;
 use crate::operations::OperatorServices;
 use crate::signin::{self, OidcProvider, SignInState};
-use crate::{
-    accounts, alerts, cases, inbox, navigation, objects, operate, release, server, situation, values, writing,
-};
+use crate::{accounts, cases, inbox, navigation, objects, operate, release, server, situation, values, writing};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 

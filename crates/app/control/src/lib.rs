@@ -1,6 +1,6 @@
 //! The control API: HTTP and JSON over a Unix socket. The permissions of the socket's directory control access.
 //!
-//! Each topic is a folder: `mod.rs` has its operations and their handlers, and `commands` its command line.
+//! Each topic is a folder: `mod.rs` has its operations with their handlers, and `commands` its command line.
 //! The console calls the same services. The crate is internal to the node: its API may change in any release.
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]

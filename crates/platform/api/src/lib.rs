@@ -7,7 +7,6 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-pub mod arguments;
 pub mod caller;
 pub mod client;
 pub mod command_error;
@@ -24,7 +23,6 @@ pub mod publish;
 pub mod reading;
 mod recording;
 pub mod routes;
-mod users;
 
 pub use self::command_error::{CommandError, CommandResult};
 pub use self::error::ApiError;

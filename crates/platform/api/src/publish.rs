@@ -1,12 +1,13 @@
 //! What the commands that publish share.
 
-use crate::command_error::CommandResult;
-use crate::output::Output;
-use crate::output::publish::{PublishText, exit_code};
-use cresset_hub::publish::request::PublishQuery;
+use clap::ValueEnum;
+use cresset_hub::publish::request::{Lane, PublishQuery};
 use cresset_hub::publish::response::PublishResponse;
 
+use crate::command_error::CommandResult;
 use crate::operation::Operation;
+use crate::output::Output;
+use crate::output::publish::{PublishText, exit_code};
 
 /// Request: `format` (without it the file is recognised by its content), `title`, `columns` (`NAME=MEANING`, separated
 /// by `;`), `seen` (the date of a list's undated values) and `not_inspected` (release a signed file that the hub cannot
@@ -37,4 +38,21 @@ pub const PUBLISH: Operation<PublishQuery, PublishResponse> = Operation::post_qu
 pub fn print_published(response: &PublishResponse, output: Output) -> CommandResult {
     output.print(response, |response| PublishText::new(output).format_response(response));
     Ok(exit_code(response))
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum LaneArgument {
+    /// Signed at once.
+    Urgent,
+    /// Signed within about a second.
+    Normal,
+}
+
+impl From<LaneArgument> for Lane {
+    fn from(lane: LaneArgument) -> Self {
+        match lane {
+            LaneArgument::Urgent => Self::Urgent,
+            LaneArgument::Normal => Self::Normal,
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! `cresset hub enrol request`.
 
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -7,10 +8,8 @@ use clap::Args;
 use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::request::{
-    self as requests, EnrolmentParams, build_designation_evidence, parse_country,
-};
-use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
+use cresset_hub::lifecycle::enrol::request::{EnrolmentParams, build_designation_evidence, parse_country};
+use cresset_hub::lifecycle::enrol::{EnrolError, recovery, request as requests};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_protocol::ids::{ConsortiumId, Country, UnixSeconds};
@@ -20,11 +19,15 @@ use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::enrolment::CheckedEnrolment;
 use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_token::KeyStore;
+use cresset_token::pin::PromptSource;
+use cresset_token::{
+    InitToken, KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore, TokenSelector,
+    check_init_token, init_token,
+};
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
-use super::{recovery_key, token};
+use super::recovery_key;
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::cli::init;
 use crate::config::Config;
@@ -55,16 +58,16 @@ pub(crate) struct EnrolRequestArguments {
     pub(crate) evidence: PathBuf,
     /// Where to write the recovery key. Keep that file offline; the hub does not need it.
     #[arg(long, value_name = "FILE")]
-    pub(crate) recovery_key_out: PathBuf,
+    recovery_key_out: PathBuf,
     /// Create a new recovery key, because that of an earlier request is lost or exposed. Only before enrolment.
     #[arg(long)]
-    pub(crate) replace_recovery_key: bool,
+    replace_recovery_key: bool,
     /// File with the SO PIN for an empty token, which is initialised if no token has the configured label. Without it you are asked.
     #[arg(long, value_name = "FILE")]
-    pub(crate) so_pin_file: Option<PathBuf>,
+    so_pin_file: Option<PathBuf>,
     /// The consortium's roster file, to check the request against it.
     #[arg(long, value_name = "FILE")]
-    pub(crate) founding: Option<PathBuf>,
+    founding: Option<PathBuf>,
     /// Where to write the request.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: PathBuf,
@@ -185,7 +188,7 @@ fn open_or_initialise_token(
 ) -> Result<Arc<dyn KeyStore>, NodeError> {
     // A hub that has made a request has its keys somewhere, and an empty token would only hide that they are missing.
     let is_new = matches!(data_dir.load_manifest(), Err(DataDirError::Missing { .. }));
-    if is_new && let Some(keys) = token::initialise_token(&config.hub.keys, so_pin_file)? {
+    if is_new && let Some(keys) = initialise_token(&config.hub.keys, so_pin_file)? {
         return Ok(keys);
     }
     Ok(key_stores::open(config)?)
@@ -233,4 +236,39 @@ fn format_report(report: &EnrolRequestReport) -> String {
         report.domain,
         table.render()
     )
+}
+
+/// Gives an empty token the configured label and PIN, and opens it. `None` if a token has the label already, none is empty, or
+/// nobody can supply the SO PIN; opening the key store then reports what is wrong.
+fn initialise_token(
+    config: &KeyStoreConfig,
+    so_pin_file: Option<&Path>,
+) -> Result<Option<Arc<dyn KeyStore>>, NodeError> {
+    let KeyStoreConfig::Pkcs11(config) = config else { return Ok(None) };
+    let TokenSelector::Label(label) = &config.token else { return Ok(None) };
+    if so_pin_file.is_none() && !std::io::stdin().is_terminal() {
+        return Ok(None);
+    }
+
+    cresset_token::load_module(&config.module, config.profile.as_deref())?;
+    if check_init_token(&config.module, None, label).is_err() {
+        return Ok(None);
+    }
+
+    eprintln!("No token has the label `{label}`: initialising an empty one.");
+    let so_source = so_pin_file.map_or(PinSource::Prompt(PromptSource {}), PinSource::file);
+    let so_pin = read_new_pin(&so_source, "the token's security officer (new)")?;
+    let user_pin = read_new_pin(&config.pin, "the token's user (new)")?;
+    init_token(&InitToken { module: &config.module, slot: None, label, so_pin: &so_pin, user_pin: &user_pin })?;
+    Ok(Some(Arc::new(Pkcs11KeyStore::open(config, user_pin)?)))
+}
+
+/// A typed PIN is asked for twice: a typing error would lock its owner out.
+fn read_new_pin(source: &PinSource, whose: &str) -> Result<Pin, NodeError> {
+    let read = |whose: &str| source.read(whose).map_err(KeyStoreError::from);
+    let pin = read(whose)?;
+    if matches!(source, PinSource::Prompt(_)) && !pin.is_same_as(&read(&format!("{whose}, again"))?) {
+        return Err(NodeError::PinsDiffer);
+    }
+    Ok(pin)
 }

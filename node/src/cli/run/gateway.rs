@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::features::Features;
 use crate::monitoring::ProcessRole;
 use crate::replica::ReplicaView;
-use crate::service::notify::notify_systemd;
+use crate::service::notify_systemd;
 use crate::storage::{self, CONSOLE, NATIONAL, StorageError};
 
 const RETRY_PERIOD: Duration = Duration::from_secs(1);

@@ -27,9 +27,8 @@ use crate::config::Config;
 use crate::features::Features;
 use crate::monitoring::ProcessRole;
 use crate::startup::Node;
-use crate::storage;
-use crate::telemetry::names;
 use crate::timestamps::{AuthorityClient, Timestamper};
+use crate::{storage, telemetry};
 
 /// Starts everything around the hub's running core: the operators' control API, the HTTPS listener and all
 /// background work. Features are the hub's integrations, such as MISP or block lists; `authority` is the optional
@@ -148,7 +147,7 @@ impl ServerTasks {
 async fn register_names_on_roster_change(mut changes: watch::Receiver<Arc<MembershipSnapshot>>) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
-        names::register_hub_names(changes.borrow_and_update().roster.body());
+        telemetry::register_hub_names(changes.borrow_and_update().roster.body());
     }
 }
 

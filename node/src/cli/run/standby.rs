@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::error::NodeError;
 use crate::monitoring::{ProcessRole, STANDBY_WITHOUT_FAULT};
-use crate::service::notify::notify_systemd;
+use crate::service::notify_systemd;
 use crate::storage::{self, StorageError, files};
 
 const RETRY_PERIOD: Duration = Duration::from_secs(1);

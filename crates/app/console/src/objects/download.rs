@@ -1,7 +1,7 @@
 //! Downloads the part of an object that the viewer may see.
 
 use axum::extract::Path;
-use cresset_control::objects::convert::convert_view;
+use cresset_control::objects::convert_view;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::AuthorisedView;
 use cresset_interop::files::{FileKind, file_of};

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::State;
-use cresset_control::contacts::types::ContactEntry;
+use cresset_control::contacts::ContactEntry;
 use cresset_hub::history::{HistoryProgress, OutgoingHistory};
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
 use cresset_ui::{CountryShade, EuropeMap, Page, PageResult, StatusTone, Viewer, render};

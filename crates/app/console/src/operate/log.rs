@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::State;
-use cresset_control::log::types::LogEntriesResponse;
+use cresset_control::log::LogEntriesResponse;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
@@ -177,7 +177,7 @@ impl Leaf {
 
 #[cfg(test)]
 mod tests {
-    use cresset_control::log::types::LeafResponse;
+    use cresset_control::log::LeafResponse;
 
     use super::*;
 

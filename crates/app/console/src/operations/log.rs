@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_control::export::confirmation::{ConfirmationSnapshot, LogConfirmation};
 use cresset_control::log as control;
-use cresset_control::log::types::{LeafResponse, LogEntriesResponse, ProofQuery};
+use cresset_control::log::{LeafResponse, LogEntriesResponse, ProofQuery};
 use cresset_hub::access::AccessService;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_api::caller::Caller;
 use cresset_api::plans::{PlanApprovalService, PlanQuery};
-use cresset_control::review::types::ReviewAnswerRequest;
+use cresset_control::review::ReviewAnswerRequest;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, Visibility};
 use cresset_hub::config::SecondPersonRule;

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_control::policy::PolicyAdminService;
-use cresset_control::policy::types::{BundleName, PolicyChange};
+use cresset_control::policy::{BundleName, PolicyAdminService, PolicyChange};
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::{self, Publisher};

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_control::contributions::ContributionService;
+use cresset_control::publish::CancelPublishRequest;
 use cresset_control::publish::holds::HeldPublishService;
-use cresset_control::publish::types::CancelPublishRequest;
-use cresset_control::review::ReviewService;
 use cresset_control::review::cases::format_unit_value;
-use cresset_control::review::types::ReviewDecisionRequest;
+use cresset_control::review::{ReviewDecisionRequest, ReviewService};
 use cresset_gateway::work::{CLOSED_TITLE, derive_version};
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;

@@ -1,6 +1,6 @@
 //! The status of this hub, other hubs and external systems. It reveals nothing about stored content.
 
-use cresset_control::contacts::types::ContactEntry;
+use cresset_control::contacts::ContactEntry;
 use cresset_gateway::TargetStatus;
 use cresset_protocol::ids::UnixSeconds;
 

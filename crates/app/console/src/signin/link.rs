@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_control::console::types::{LinkRequest, SignInLink};
+use cresset_control::console::{LinkRequest, SignInLink};
 use cresset_gateway::accounts::{Account, AccountIndex};
 use cresset_hub::error::ServiceError;
 use cresset_ui::{ConsoleSite, Role, SecretPurpose, SignIn};

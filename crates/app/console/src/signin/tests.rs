@@ -3,7 +3,7 @@
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
-use cresset_control::console::types::LinkRequest;
+use cresset_control::console::LinkRequest;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_protocol::ids::UnixSeconds;

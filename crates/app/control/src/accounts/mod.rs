@@ -1,7 +1,6 @@
 //! Accounts of the HTTPS gateways.
 
 pub mod commands;
-pub mod types;
 
 use std::sync::Arc;
 
@@ -14,8 +13,6 @@ use cresset_gateway::accounts::{
 };
 use cresset_protocol::log::events::ActionKind;
 use serde::{Deserialize, Serialize};
-
-use self::types::AccountTable;
 
 /// Maximum request size; enough for all assets of a large organisation.
 const ASSETS_BYTES_MAX: usize = 8 << 20;
@@ -82,4 +79,10 @@ async fn import_accounts(
     let uid = call.caller.require_uid()?;
     let file = call.read_body(IMPORT_BYTES_MAX).await?;
     Ok(run_blocking(move || Ok(admin.import_accounts_file(uid, file, &options)?)).await?)
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AccountTable {
+    /// The constituents' accounts as CSV.
+    pub csv: String,
 }

@@ -3,7 +3,6 @@
 pub mod commands;
 
 pub mod report;
-mod text;
 pub mod types;
 mod verify;
 

@@ -13,7 +13,15 @@ use cresset_hub::review::quality::find_warning_list_files;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
-use super::types::{BenignChange, BenignRequest, BenignResponse};
+use super::{BenignChange, BenignRequest, BenignResponse};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset blocklist benign add 192.0.2.0/24 --reason \"national resolver\"",
+    "cresset blocklist benign allow 203.0.113.7 --expires 7d --reason \"compromised\"",
+    "cresset blocklist benign import misp-warninglists/lists/cisco_top20k --reason \"top domains\"",
+    "cresset blocklist benign remove 192.0.2.0/24",
+    "cresset blocklist benign list",
+];
 
 #[derive(Debug, Subcommand)]
 pub enum BenignCommand {

@@ -1,7 +1,6 @@
 //! Routes for the allowlist that keeps benign values out of block lists.
 
 pub mod commands;
-pub mod types;
 
 use std::sync::Arc;
 
@@ -15,8 +14,6 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
-
-use self::types::{BenignChange, BenignRequest, BenignResponse};
 
 /// Maximum request size; enough for ten thousand values of typical length.
 pub(crate) const ORDER_BYTES_MAX: usize = 4 << 20;
@@ -129,4 +126,40 @@ pub(crate) fn resolve_uid_and_entry_options(
 ) -> Result<(u32, BenignEntryOptions), ServiceError> {
     let uid = caller.require_uid()?;
     Ok((uid, BenignEntryOptions { by: format!("user {uid}"), reason: validate_operator_reason(reason)?, lifetime_s }))
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BenignRequest {
+    pub order: BenignChange,
+    /// The values, in any notation, or the names of lists to remove.
+    pub values: Vec<String>,
+    /// The reason, which is recorded.
+    pub reason: String,
+    /// Seconds until the entries expire.
+    pub expires_in_s: Option<u64>,
+}
+
+/// The change to make to the allowlist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BenignChange {
+    /// Keeps the values out of block lists.
+    Add,
+    /// Allows the values in block lists even though they are known to be benign.
+    Allow,
+    /// Removes the entries for the values.
+    Remove,
+}
+
+/// The active entries, or the entries that a request changed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct BenignResponse {
+    pub entries: Vec<BenignEntry>,
+    /// Names of the lists in `[publish] warninglists`; only in the response to `GET`.
+    #[serde(default)]
+    pub configured_lists: Vec<String>,
+    /// What the operator should know about the change.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }

@@ -5,7 +5,9 @@ use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use super::types::{ISSUE_LINK, LinkRequest};
+use super::{ISSUE_LINK, LinkRequest};
+
+pub(crate) const EXAMPLES: &[&str] = &["cresset account link anna"];
 
 #[derive(Debug, Subcommand)]
 pub enum ConsoleCommand {

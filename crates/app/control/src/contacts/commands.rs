@@ -9,7 +9,15 @@ use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use serde::Deserialize;
 
-use super::types::{ContactCopyQuery, ContactEntry, ContactsRequest, ContactsResponse, HubContacts};
+use super::{ContactCopyQuery, ContactEntry, ContactsRequest, ContactsResponse, HubContacts};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset peer contacts",
+    "cresset peer contacts state contacts.toml",
+    "cresset peer contacts renew",
+    "cresset peer contacts erase",
+    "cresset peer contacts copy --to coordinator -o contacts.enc",
+];
 
 #[derive(Debug, Args)]
 pub struct ContactsArguments {

@@ -1,8 +1,6 @@
 //! Contributions: documents that accounts submit for an operator to publish.
 
 pub mod commands;
-pub mod text;
-pub mod types;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,15 +16,15 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::publish::response::{PublishResponse, UnitLabel};
 use cresset_hub::publish::{Publisher, parse_and_mark_single_object};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
+use serde::{Deserialize, Serialize};
 
-use self::types::{ContributedUnit, ContributionResponse, ReplacedObject};
 use crate::objects::label_unit;
 use crate::review::cases::format_unit_value;
 
@@ -253,4 +251,39 @@ fn describe_owner(
             None => "a polled source or former account".to_owned(),
         },
     }
+}
+
+/// A submitted document that awaits an operator's decision (`GET /v1/contributions/{id}`).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContributionResponse {
+    /// The contribution's metadata.
+    pub summary: ContributionSummary,
+    /// The document's units (its separately labelled parts), with the markings that a release would use.
+    pub units: Vec<ContributedUnit>,
+    /// The document.
+    pub native: String,
+    /// The stored objects and STIX objects that it would replace.
+    #[serde(default)]
+    pub replaces: Vec<ReplacedObject>,
+}
+
+/// A stored object that a contribution would replace with a new version.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReplacedObject {
+    /// Its STIX id, or the UUID of a whole object.
+    pub id: String,
+    /// UUID of the stored object that contains it.
+    pub object: String,
+    /// Display name of its owner.
+    pub owner: String,
+    /// Whether the owner is not the contributor, in which case the contribution cannot be published.
+    pub foreign: bool,
+}
+
+/// A unit of a contribution, with its value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContributedUnit {
+    /// Position, TLP label and type of the unit.
+    pub unit: UnitLabel,
+    pub value: String,
 }

@@ -1,25 +1,26 @@
-//! Creates and names backups. Used both by the running hub and by offline commands.
+//! Creates, names and prunes backups. Used both by the running hub and by offline commands.
 
 use std::path::Path;
 
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
+use cresset_hub::state::confirmed_clock::load_confirmed_time;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::escrow::EscrowSeal;
 use cresset_hub::state::file_names::is_state_file;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
-use cresset_hub::suppression::copy_to_backups;
-use cresset_protocol::diagnostic::Diagnostic;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_hub::suppression::{copy_to_backups, count_entries_in_backups};
+use cresset_hub::text::format_utc_time;
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_provenance::backup::{
-    BackupManifest, BackupOutcome, RestoreOutcome, discard_unfinished_backups, latest, other_key_copies, verify_backup,
+    BackupCheck, BackupManifest, BackupOutcome, RestoreOutcome, discard_unfinished_backups, latest, other_key_copies,
+    prune_backups, verify_backup,
 };
 use cresset_provenance::{Store, StoreError};
 
-use super::backup_inventory::BackupInventory;
-use super::backup_pruning::prune_or_warn;
-use super::types::BackupResponse;
+use super::types::{BackupResponse, PrunedBackups};
 
 /// Directories next to the database that are also backed up: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
@@ -372,6 +373,137 @@ fn format_backup_name(now: UnixSeconds) -> String {
     time.map_or_else(|| format!("{:020}", now.0), |time| time.strftime("%Y-%m-%dT%H%M%SZ").to_string())
 }
 
+const FILE: &str = "inventory";
+const FILE_BYTES_MAX: usize = 128;
+
+/// How much the journal and the list of erased values held when a backup was made.
+///
+/// All backups of a directory share those two, and later backups change them, so no manifest can have their digests.
+/// But they only grow: a copy that holds less than a backup has noted is incomplete.
+/// How much the journal and the list of erased values held when a backup was made.
+///
+/// All backups of a directory share those two, and later backups change them, so no manifest can have their digests.
+/// But they only grow: a copy that holds less than a backup has noted is incomplete.
+#[derive(Debug)]
+pub struct BackupInventory {
+    journal_entries: usize,
+    /// Falls short if an entry is there, but outdated.
+    journal_revision_sum: u128,
+    suppression_entries: usize,
+}
+
+impl BackupInventory {
+    /// Reads what `directory` holds now. Fails if an entry is damaged.
+    pub fn measure(directory: &Path) -> Result<Self, DataDirError> {
+        let revisions = journal::list_backup_revisions(directory)?;
+        Ok(Self {
+            journal_entries: revisions.len(),
+            journal_revision_sum: revisions.into_iter().map(u128::from).sum(),
+            suppression_entries: count_entries_in_backups(directory)?,
+        })
+    }
+
+    /// Notes this inventory in the `folder` of a backup.
+    pub(super) fn write(&self, folder: &Path) -> Result<(), DataDirError> {
+        let line = format!("{} {} {}\n", self.journal_entries, self.journal_revision_sum, self.suppression_entries);
+        StateDirectory::from(folder).write(FILE, line.as_bytes())
+    }
+
+    /// Says what is lost since the backup in `folder` was made. Releases up to 0.4.0 noted nothing to compare with.
+    pub fn list_losses_since(&self, folder: &Path) -> Vec<String> {
+        let noted = match Self::read(folder) {
+            Ok(Some(noted)) => noted,
+            Ok(None) => return Vec::new(),
+            Err(error) => return vec![error.to_string()],
+        };
+
+        let mut losses = Vec::new();
+        if self.journal_entries < noted.journal_entries || self.journal_revision_sum < noted.journal_revision_sum {
+            losses.push("the backups' journal/ lacks entries, so a restore may undo operator actions".to_owned());
+        }
+        if self.suppression_entries < noted.suppression_entries {
+            losses.push("the backups' suppressed.cbor lacks entries, so a restore may undo erasures".to_owned());
+        }
+        losses
+    }
+
+    fn read(folder: &Path) -> Result<Option<Self>, DataDirError> {
+        let Some(bytes) = StateDirectory::from(folder).read_optional(FILE, FILE_BYTES_MAX)? else { return Ok(None) };
+        match Self::parse(&bytes) {
+            Some(inventory) => Ok(Some(inventory)),
+            None => Err(DataDirError::Damaged { path: folder.join(FILE), what: "the inventory of a backup" }),
+        }
+    }
+
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let mut numbers = str::from_utf8(bytes).ok()?.strip_suffix('\n')?.split(' ');
+        Some(Self {
+            journal_entries: numbers.next()?.parse().ok()?,
+            journal_revision_sum: numbers.next()?.parse().ok()?,
+            suppression_entries: numbers.next()?.parse().ok()?,
+        })
+    }
+}
+
+/// How far the clock may be ahead of the stored evidence for it. Other hubs sign every ten minutes.
+const EVIDENCE_AGE_MAX_S: u64 = 3_600;
+
+/// Deletes the backups that are more than `keep_s` older than their `successor`. If that fails, adds a warning.
+fn prune_or_warn(
+    store: &Store,
+    directory: &Path,
+    successor: &BackupCheck,
+    keep_s: u64,
+    warnings: &mut Vec<String>,
+) -> Option<PrunedBackups> {
+    let cause = match prune_by_age(store, directory, successor, keep_s, warnings) {
+        Ok(pruned) => return Some(pruned),
+        Err(StoreError::Unusable(problem)) => problem.one_line(),
+        Err(error) => error.with_causes(),
+    };
+    warnings.push(format!("the old backups cannot be deleted: {cause}"));
+    None
+}
+
+fn prune_by_age(
+    store: &Store,
+    directory: &Path,
+    successor: &BackupCheck,
+    keep_s: u64,
+    warnings: &mut Vec<String>,
+) -> Result<PrunedBackups, StoreError> {
+    let manifest = successor.manifest.as_ref().ok_or(StoreError::Inconsistent { what: "manifest of a backup" })?;
+
+    // The confirmed time follows a wrong clock after a day, because erasure must not wait for ever. Backups can wait.
+    let evidence = [load_confirmed_time(store)?, find_newest_peer_time(store, &manifest.identity.log)?];
+    let Some(attested) = evidence.into_iter().flatten().min() else {
+        return Err(StoreError::Unusable(Problem::hinted("nothing confirms this machine's clock", "start the hub")));
+    };
+
+    let mut now = manifest.created;
+    if now.0.saturating_sub(attested.0) > EVIDENCE_AGE_MAX_S {
+        now = attested;
+        warnings.push(format!(
+            "other hubs have not confirmed this machine's clock, so the age of backups is counted only up to {}",
+            format_utc_time(now.0)
+        ));
+    }
+
+    let outcome = prune_backups(directory, successor, UnixSeconds(now.0.saturating_sub(keep_s)))?;
+    Ok(PrunedBackups { deleted: outcome.deleted, kept: outcome.kept })
+}
+
+/// The latest time that is signed in a log other than `own`.
+fn find_newest_peer_time(store: &Store, own: &LogId) -> Result<Option<UnixSeconds>, StoreError> {
+    let mut newest = None;
+    for log in store.logs.logs()? {
+        if log.id != *own {
+            newest = newest.max(store.logs.head(&log.id)?.map(|head| head.timestamp));
+        }
+    }
+    Ok(newest)
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -436,5 +568,23 @@ mod tests {
 
         let checks = verify_all_backups(backups.path()).unwrap();
         assert_eq!(Vec::from_iter(checks.iter().map(|check| (&check.name, check.faults.len()))), [(&first.name, 0)]);
+    }
+
+    #[test]
+    fn shared_files_may_grow_but_not_shrink() {
+        let folder = tempfile::tempdir().unwrap();
+        let inventory = |line: &str| BackupInventory::parse(line.as_bytes()).unwrap();
+        let losses = |line: &str| inventory(line).list_losses_since(folder.path()).concat();
+        assert_eq!(losses("0 0 0\n"), "");
+
+        inventory("2 50 1\n").write(folder.path()).unwrap();
+        assert_eq!(losses("2 50 1\n"), "");
+        assert_eq!(losses("3 90 2\n"), "");
+        assert!(losses("1 50 1\n").contains("journal/ lacks"));
+        assert!(losses("2 49 1\n").contains("journal/ lacks"));
+        assert!(losses("2 50 0\n").contains("suppressed.cbor lacks"));
+
+        std::fs::write(folder.path().join(FILE), "2 50 1").unwrap();
+        assert!(losses("2 50 1\n").contains("does not hold the inventory"));
     }
 }

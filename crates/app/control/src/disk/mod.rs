@@ -1,8 +1,6 @@
 //! Checking the store, and backing it up.
 
 pub mod backup;
-pub mod backup_inventory;
-mod backup_pruning;
 pub mod inspection;
 pub mod text;
 pub mod types;

@@ -2,8 +2,8 @@
 
 pub(crate) mod reasons;
 pub mod text;
-pub mod types;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -12,9 +12,11 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
+use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::UnitLabel;
 use cresset_provenance::Store;
-
-use self::types::{ExplainQuery, ExplainResponse};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// Explains policy decisions.
 #[derive(Clone)]
@@ -59,4 +61,103 @@ pub(crate) fn routes(explainer: PolicyExplainer) -> Router {
             Ok(explainer.suggest_changes(query, Some(document)).await?)
         })
         .finish()
+}
+
+/// The query of `/v1/explain` and `/v1/why-not`. `GET` explains the published `object`; `POST` explains the document in the body.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExplainQuery {
+    /// The recipient hub, by country, domain or hexadecimal id.
+    pub hub: String,
+    /// UUID of an object that this hub published.
+    pub object: Option<String>,
+    /// The document's media type.
+    pub media_type: Option<String>,
+    /// Recipient sharing groups, as in `publish --group`.
+    pub group: Option<String>,
+    /// Recipient hubs, as in `publish --to`.
+    pub to: Option<String>,
+    /// Send only to the named recipients, as in `publish --only`.
+    #[serde(default)]
+    pub only: bool,
+    /// Delivery priority, as in `publish --lane`.
+    #[serde(default)]
+    pub lane: Lane,
+}
+
+impl ExplainQuery {
+    /// How the document would be addressed.
+    pub fn to_publish_query(&self) -> PublishQuery {
+        let media_type = self.media_type.clone();
+        let group = self.group.clone();
+        let to = self.to.clone();
+        PublishQuery { media_type, group, to, only: self.only, lane: self.lane, ..PublishQuery::default() }
+    }
+
+    /// Whether any addressing option is set.
+    pub fn has_addressing_options(&self) -> bool {
+        self.group.is_some() || self.to.is_some() || self.only || self.lane != Lane::Normal
+    }
+}
+
+/// What one hub gets, and why.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExplainResponse {
+    /// The hub's two-letter country code.
+    pub country: String,
+    /// DNS name.
+    pub domain: String,
+    /// Each object of the document.
+    pub objects: Vec<ExplainedObject>,
+    /// Whether the search for changes stopped early at its limit.
+    #[serde(default)]
+    pub cut_short: bool,
+}
+
+/// The explanation for one object.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExplainedObject {
+    /// Hyphenated UUID.
+    pub uuid: String,
+    pub version: u64,
+    /// Number of units in the object.
+    pub units: usize,
+    /// Units that the hub has, or would get.
+    pub released: usize,
+    /// Whether the object is already published.
+    pub published: bool,
+    /// One entry per group of units with the same decision. `why-not` lists only withheld units.
+    pub answers: Vec<ExplainedUnits>,
+}
+
+/// A group of units with the same decision, and its reasons.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExplainedUnits {
+    pub units: Vec<UnitLabel>,
+    /// Whether the hub gets them.
+    pub released: bool,
+    /// Time of the release decision, in POSIX seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decided_at: Option<u64>,
+    /// The matching rules, with the deciding rule first.
+    pub reasons: Vec<ExplainedRule>,
+    /// Obligations that are applied to the units before release.
+    pub obligations: Vec<String>,
+    /// For `why-not`: alternative sets of changes, each of which would release the units. Empty if none was found.
+    pub ways: Vec<Vec<String>>,
+}
+
+/// A policy rule that contributed to a release decision.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExplainedRule {
+    pub id: String,
+    /// The rule's description.
+    pub words: String,
+    /// Article of the consortium agreement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clause: Option<String>,
+    /// `baseline`, `consortium` or `national`.
+    pub layer: String,
+    /// Inputs that decided whether it applies, by the names that policies use; null for an absent one.
+    pub inputs: BTreeMap<String, Value>,
 }

@@ -22,8 +22,7 @@ use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::units::Units;
 
-use super::PolicyExplainer;
-use super::types::{ExplainQuery, ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
+use super::{ExplainQuery, ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits, PolicyExplainer};
 use crate::objects::label_unit;
 
 impl PolicyExplainer {

@@ -8,7 +8,7 @@ use cresset_api::output::table::format_position_ranges;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use serde_json::Value;
 
-use super::types::{ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
+use super::{ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
 
 /// Renders each decision with its rule and decisive inputs.
 pub fn render_decisions(answer: &ExplainResponse) -> String {

@@ -1,37 +1,41 @@
 //! Writes the audit bundle of a running or a stopped hub.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cresset_api::reading::internal_principal;
 use cresset_api::routes::require_absolute_path;
-use cresset_hub::access::{AccessService, DefaultPap};
+use cresset_federation::Partners;
+use cresset_hub::access::{AccessService, CarriedMarkings, DefaultPap, OutputTarget, Reader};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{LifecycleService, audit_bundle};
 use cresset_hub::membership::Membership;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::text::title_with_exercise_marker;
 use cresset_network::transport::Clock;
+use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, LogId, ObjectUuid, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_provenance::Store;
 use cresset_provenance::export::{
     BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle,
 };
+use cresset_provenance::{Store, StoreError};
+use cresset_timestamp::DIRECTORY;
+use serde_json::json;
 
 use super::confirmation::{ConfirmationSnapshot, LogConfirmation};
 use super::hub_filter::HubRecordFilter;
 use super::readme::{self, BundleReadme};
-use super::titles::{self, TitlesFile};
 use super::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
-use super::{partners, timestamps};
 
 const STOPPED: &str =
     "the hub is not running, so the bundle is not signed, and lacks the latest receipts, titles and partners' rosters";
@@ -127,7 +131,7 @@ impl BundleExporter<'_> {
         // contains every confirmation counted here.
         let confirmations = ConfirmationSnapshot::from_logs(self.store.into(), self.membership, &export.own_log)?;
         let (mut bundle, released) = self.start_bundle_with_records(destination, &scope, &request, &export)?;
-        timestamps::add_to_bundle(self.store, &mut bundle)?;
+        add_to_bundle(self.store, &mut bundle)?;
 
         // Work out how much of this hub's exported log the other hubs have confirmed.
         let confirmation = match bundle.logs().iter().find(|listed| listed.own) {
@@ -294,7 +298,7 @@ impl RunningHub<'_> {
         warnings: &mut Vec<String>,
     ) -> Result<u64, ServiceError> {
         let file = self.read_titles(released, selection)?;
-        bundle.add_unlisted(titles::PATH, file.text.as_bytes())?;
+        bundle.add_unlisted(PATH, file.text.as_bytes())?;
         if file.is_full {
             warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
         }
@@ -310,12 +314,12 @@ impl RunningHub<'_> {
         created: UnixSeconds,
         warnings: &mut Vec<String>,
     ) -> Result<bool, ServiceError> {
-        let partner_files = partners::collect_roster_files(self.lifecycle, self.catalog)?;
+        let partner_files = collect_roster_files(self.lifecycle, self.catalog)?;
 
         // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
         if !request.archive && export.is_unfiltered() {
             if !partner_files.is_empty() {
-                warnings.push(partners::LEFT_OUT.to_owned());
+                warnings.push(LEFT_OUT.to_owned());
             }
             return Ok(false);
         }
@@ -378,4 +382,103 @@ fn resolve_destination(path: &Path, is_archive: bool) -> Result<BundleDestinatio
 
 fn has_compressed_extension(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "gz" || extension == "tgz" || extension == "zip")
+}
+
+/// The warning for a bundle whose format cannot include the partners' rosters.
+const LEFT_OUT: &str = "a directory does not hold the partners' rosters, which the auditor needs to verify imports; for \
+                                   an archive, choose a name that ends in .tar";
+
+/// The path and content of one file for each partner that any roster version assigns to this hub.
+pub(super) fn collect_roster_files(
+    lifecycle: &LifecycleService,
+    catalog: &Catalog,
+) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+    let mut entries = BTreeMap::new();
+    for summary in lifecycle.membership.chain().list_summaries() {
+        let partners = Partners::from_roster_body(&summary.partners).unwrap_or_default();
+        let own = partners.all().iter().filter(|partner| partner.hub == lifecycle.me);
+        entries.extend(own.map(|partner| (partner.consortium, partner.clone())));
+    }
+    let mut files = Vec::new();
+    for (consortium, partner) in &entries {
+        let chain = catalog.load_partner_roster_chain(partner)?;
+        files.extend(chain.map(|chain| (format!("partners/{consortium}.cbor"), chain.to_file().to_bytes())));
+    }
+    Ok(files)
+}
+
+/// Adds the time-stamp tokens that cover the bundle's leaves.
+pub fn add_to_bundle(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreError> {
+    let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
+    for (log, size) in logs {
+        for path in list_timestamp_paths(store, &log, size)? {
+            if let Some(response) = store.cursors.cursor(&path)? {
+                bundle.add_unlisted(&path, &response)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Lists the time stamps of a log's first `size` leaves, oldest first. Each name is both the store key and the path in a bundle.
+pub fn list_timestamp_paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
+    let prefix = format!("{DIRECTORY}/{log}/");
+    let paths = store.cursors.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));
+    Ok(paths
+        .filter(|path| cresset_timestamp::parse_response_path(path).is_some_and(|(_, stamped)| stamped <= size))
+        .collect())
+}
+
+/// The file's path in a bundle, and the size up to which an auditor reads it (specification, 2.13).
+pub(super) const PATH: &str = "titles.jsonl";
+const BYTES_MAX: usize = 256 << 20;
+
+/// Titles are unverifiable, so the manifest omits their file.
+#[derive(Default)]
+pub(super) struct TitlesFile {
+    pub(super) text: String,
+    pub(super) count: u64,
+    /// Whether titles were left out because the file is full.
+    pub(super) is_full: bool,
+}
+
+impl TitlesFile {
+    /// Reads the current titles with the permissions of a person in the hub's organisation. Withdrawn, erased and embargoed objects
+    /// are skipped. TLP:RED reads are recorded in the access log.
+    fn collect_readable_titles(
+        access: &AccessService,
+        objects: &BTreeSet<ObjectUuid>,
+        selection: TitleSelection,
+    ) -> Result<Self, StoreError> {
+        let client = Client { cleared: selection == TitleSelection::WithRed, ..Client::new(ClientKind::Person) };
+        let output = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::Exercise);
+        let request = Arc::new(());
+        let reader = access.reader(internal_principal("export --titles", client), output, Arc::downgrade(&request));
+        let reader = if selection == TitleSelection::WithRed { reader.with_red() } else { reader };
+
+        let mut file = Self::default();
+        for object in objects {
+            let Some(line) = read_title_as_json_line(&reader, object)? else { continue };
+            if file.text.len() + line.len() > BYTES_MAX {
+                file.is_full = true;
+                break;
+            }
+            file.text.push_str(&line);
+            file.count += 1;
+        }
+        Ok(file)
+    }
+}
+
+/// Formats an object's title as a line of JSON; `None` if the reader sees no title.
+fn read_title_as_json_line(reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<String>, StoreError> {
+    let Some(handle) = reader.current_handle(object)? else { return Ok(None) };
+    let Some(grant) = reader.resolve_visibility(&handle)?.grant() else { return Ok(None) };
+    let Some(title) = reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
+        return Ok(None);
+    };
+
+    let title = title_with_exercise_marker(title, grant.shows_exercise());
+    let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
+    Ok(Some(line))
 }

@@ -4,14 +4,22 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient};
+use cresset_api::output::COLUMNS;
+use cresset_api::output::table::wrap;
 use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_cli::period;
 use cresset_hub::duration;
-use cresset_hub::text::format_time_span;
+use cresset_hub::text::{escape_untrusted, format_time_span};
 use cresset_protocol::ids::UnixSeconds;
 
-use super::text;
-use super::types::{ExportRequest, TitleSelection};
+use super::confirmation::LogConfirmation;
+use super::types::{ExportRequest, ExportResponse, TitleSelection};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset audit export /var/spool/cresset/bundle.tar",
+    "cresset audit export /var/spool/cresset/march.tar --since 2026-03 --until 2026-03 --hub EE",
+    "cresset audit export /var/spool/cresset/bundle.tar --titles --wait 5m",
+];
 
 /// Default wait for confirmations. Hubs confirm a leaf a little over a minute after they receive it.
 const WAIT_S: u64 = 120;
@@ -42,7 +50,7 @@ pub struct ExportArguments {
     pub(crate) titles: bool,
     /// Also add titles that are TLP:RED.
     #[arg(long, requires = "titles")]
-    pub(crate) red_titles: bool,
+    red_titles: bool,
 }
 
 /// Asks the hub to write an audit bundle, and prints what was exported.
@@ -61,10 +69,7 @@ pub fn export_audit_bundle(client: &ControlClient, arguments: &ExportArguments, 
     {
         eprintln!("If the newest leaves are not confirmed yet, this waits up to {wait}. `--wait 0` skips the wait.");
     }
-    output.print_success(
-        &client.call(super::EXPORT, &request).map_err(ClientError::with_write_hint)?,
-        text::render_export,
-    )
+    output.print_success(&client.call(super::EXPORT, &request).map_err(ClientError::with_write_hint)?, render_export)
 }
 
 /// Translates the command's arguments into a request. A path that ends in `.tar` asks for an archive.
@@ -81,4 +86,21 @@ pub fn build_request(arguments: &ExportArguments, wait_s: Option<u64>) -> Result
         wait_s,
         titles: arguments.titles.then_some(titles),
     })
+}
+
+/// Renders the result of an export.
+pub fn render_export(answer: &ExportResponse) -> String {
+    let directory = escape_untrusted(&answer.directory);
+    let signed = match (answer.signed, answer.warnings.is_empty()) {
+        (true, _) => ", signed by this hub",
+        (false, true) => "; a name that ends in .tar gives one signed archive",
+        (false, false) => "",
+    };
+    let warnings = cresset_api::output::format_warning_lines(&answer.warnings);
+    let mut notes: Vec<String> = answer.confirmation.iter().flat_map(LogConfirmation::explain_status).collect();
+    notes.extend(answer.titles.map(|count| {
+        format!("Titles in the bundle: {count}. Protect the bundle as their TLP labels require; later erasures do not apply to it.")
+    }));
+    let notes: String = notes.iter().flat_map(|note| wrap(note, COLUMNS)).map(|line| line + "\n").collect();
+    format!("Wrote {} leaves in {} files to {directory}{signed}\n{notes}{warnings}", answer.leaves, answer.files)
 }

@@ -1,7 +1,9 @@
 //! How much of a log is confirmed (recorded by other Member States in their own logs), by the rule of `cresset-audit`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::LogConfirmations;
 use cresset_hub::log::read_only::ReadOnlyLogs;
@@ -11,7 +13,9 @@ use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_provenance::StoreError;
+use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
 
 /// How far other Member States have confirmed a log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -221,6 +225,40 @@ impl UnconfirmedTail {
     }
 }
 
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Waits until the currently signed leaves are confirmed, too few hubs are connected to confirm them, or the timeout expires. Later
+/// leaves are ignored, or a busy hub would never finish.
+pub(super) async fn wait_until_confirmed(
+    lifecycle: &LifecycleService,
+    until: Option<UnixSeconds>,
+    max_wait: Duration,
+) -> Result<(), StoreError> {
+    let log = &lifecycle.log;
+    let deadline = Instant::now() + max_wait;
+    let size = log.writer.status().signed.map_or(0, |head| head.size.0);
+    while Instant::now() < deadline && !log.leaving.is_requested() {
+        let extent = block_in_place(|| ConfirmationSnapshot::load(log, &log.id)?.compute_confirmation(size, until))?;
+        if !can_obtain_missing_confirmations(&extent, &list_connected_countries(lifecycle)) {
+            break;
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+fn list_connected_countries(lifecycle: &LifecycleService) -> Vec<String> {
+    let snapshot = lifecycle.membership.snapshot();
+    let peers = lifecycle.network.peers().into_iter().filter(|peer| !peer.limited);
+    peers.filter_map(|peer| snapshot.roster.hub(&peer.hub).map(|hub| hub.country.to_string())).collect()
+}
+
+/// Whether a confirmation is missing, and the connected Member States can supply it.
+fn can_obtain_missing_confirmations(extent: &LogConfirmation, connected: &[String]) -> bool {
+    let away = extent.missing.iter().filter(|state| !connected.contains(state)).count();
+    extent.first_unconfirmed.is_some() && extent.of.saturating_sub(away) >= extent.required_confirmations()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -242,5 +280,23 @@ mod tests {
         let small = LogConfirmation { of: 1, majority: None, first_unconfirmed: None, ..waiting };
         let text = small.explain_status().join(" ");
         assert!(text.contains("`--confirmed-by any`") && !text.contains("waits"), "{text}");
+    }
+
+    #[test]
+    fn waiting_needs_enough_states_that_have_confirmed_or_are_connected() {
+        let states = |codes: &[&str]| codes.iter().map(|code| (*code).to_owned()).collect::<Vec<_>>();
+        // One of four Member States has confirmed, and three are needed.
+        let extent = LogConfirmation {
+            of: 4,
+            majority: Some(3),
+            confirmed_size: 0,
+            confirmed_until: None,
+            first_unconfirmed: Some(0),
+            missing: states(&["EE", "FR", "LU"]),
+        };
+        assert!(can_obtain_missing_confirmations(&extent, &states(&["EE", "LU"])));
+        assert!(!can_obtain_missing_confirmations(&extent, &states(&["EE", "PT"])));
+        let confirmed = LogConfirmation { first_unconfirmed: None, missing: Vec::new(), ..extent };
+        assert!(!can_obtain_missing_confirmations(&confirmed, &states(&["EE", "LU"])));
     }
 }

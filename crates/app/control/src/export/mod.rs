@@ -4,16 +4,11 @@ pub mod bundle;
 pub mod commands;
 pub mod confirmation;
 mod hub_filter;
-mod partners;
 mod readme;
 pub mod scheduled;
 #[cfg(test)]
 mod tests;
-pub mod text;
-pub mod timestamps;
-mod titles;
 pub mod types;
-mod wait;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +66,8 @@ impl AuditExportService {
             && !is_occupied
             && let Some(seconds) = request.wait_s
         {
-            wait::wait_until_confirmed(&self.lifecycle, resolved.period.until, Duration::from_secs(seconds)).await?;
+            confirmation::wait_until_confirmed(&self.lifecycle, resolved.period.until, Duration::from_secs(seconds))
+                .await?;
         }
 
         let control = self.clone();

@@ -24,7 +24,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use super::{AuditExportService, partners};
+use super::{AuditExportService, bundle};
 
 /// The file in the data directory that says what has been exported.
 const POSITION_FILE: &str = "audit-export.json";
@@ -119,7 +119,7 @@ impl ScheduledExport {
 
         let mut scope = self.service.to_exporter().build_scope(lifecycle.log.id, /* with_backups */ false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
-        let mut partner_files = partners::collect_roster_files(lifecycle, &self.service.catalog)?;
+        let mut partner_files = bundle::collect_roster_files(lifecycle, &self.service.catalog)?;
         let membership_files = file_digest(&codec::encode(&(&scope.suspensions, &partner_files)));
 
         // Leave out what earlier bundles have.

@@ -3,9 +3,16 @@
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};
+use cresset_hub::history::{HistoryProgress, HistoryState, IncomingHistory, OutgoingHistory};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use super::text;
-use super::types::{HistoryApprovalRequest, HistoryRetryRequest};
+use super::{HistoryApprovalRequest, HistoryRetryRequest};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset sharing history",
+    "cresset sharing history approve energy --reason \"agreed in the group\"",
+    "cresset sharing history retry --reason \"new policy\"",
+];
 
 #[derive(Debug, Args)]
 pub struct HistoryArguments {
@@ -33,7 +40,7 @@ enum HistoryCommand {
 
 pub fn run_history_command(client: &ControlClient, arguments: &HistoryArguments, output: Output) -> CommandResult {
     let (progress, result) = match &arguments.command {
-        None => return output.print_success(&client.call(super::PROGRESS, &())?, text::render_progress),
+        None => return output.print_success(&client.call(super::PROGRESS, &())?, render_progress),
         Some(HistoryCommand::Approve { group, reason }) => {
             let request = HistoryApprovalRequest { group: group.clone(), reason: reason.clone() };
             (client.call(super::APPROVE, &request)?, "Approved")
@@ -43,4 +50,54 @@ pub fn run_history_command(client: &ControlClient, arguments: &HistoryArguments,
         }
     };
     output.print_success(&progress, |_| format!("{result}. `cresset sharing history` shows the progress.\n"))
+}
+
+/// Renders the output of `cresset sharing history`.
+fn render_progress(progress: &HistoryProgress) -> String {
+    let lines = format_progress_lines(progress);
+    if lines.is_empty() {
+        return "No history is due from this hub, and none has arrived.\n".to_owned();
+    }
+    lines.join("\n") + "\n"
+}
+
+/// One line for each recipient and origin.
+pub(crate) fn format_progress_lines(progress: &HistoryProgress) -> Vec<String> {
+    let mut lines = Vec::from_iter(progress.outgoing.iter().map(describe_outgoing_history_progress));
+    match &progress.obstacle {
+        Some(obstacle) => lines.push(format!("waiting: {}", escape_untrusted(obstacle))),
+        None if progress.running => lines.push("this hub is examining its earlier objects".to_owned()),
+        None => {}
+    }
+    lines.extend(progress.incoming.iter().map(describe_incoming_history_progress));
+    lines
+}
+
+fn describe_outgoing_history_progress(history: &OutgoingHistory) -> String {
+    let OutgoingHistory { to, sent, withheld, awaiting_approval, .. } = history;
+    let group = history.group.as_deref().map(escape_untrusted);
+    let scope = group.as_ref().map_or_else(|| "CLEAR and GREEN".to_owned(), |name| format!("group {name}"));
+    let state = match (history.state, history.reached) {
+        (HistoryState::Sending, Some(reached)) => format!("sending, now at {}", format_utc_time(reached)),
+        (HistoryState::NeedsApproval, _) => format!(
+            "{awaiting_approval} with TLP:AMBER waiting for `cresset sharing history approve {}`",
+            group.unwrap_or_default()
+        ),
+        (state, _) => state.to_string(),
+    };
+    format!("to {to}, {scope} since {}: {sent} released, {withheld} withheld; {state}", format_utc_time(history.since))
+}
+
+fn describe_incoming_history_progress(history: &IncomingHistory) -> String {
+    let IncomingHistory { from, received, .. } = history;
+    match history.oldest.zip(history.last_arrival) {
+        Some((oldest, last)) => {
+            format!(
+                "from {from}: {received} received, back to {}; last arrival {}",
+                format_utc_time(oldest),
+                format_utc_time(last)
+            )
+        }
+        None => format!("from {from}: nothing received"),
+    }
 }

@@ -1,8 +1,6 @@
 //! History for new members: its progress, and the approval of a group's TLP:AMBER.
 
 pub mod commands;
-pub(crate) mod text;
-pub mod types;
 
 use std::sync::Arc;
 
@@ -11,8 +9,7 @@ use cresset_api::orders::validate_operator_reason;
 use cresset_api::{Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::{HistoryProgress, HistoryService};
-
-use self::types::{HistoryApprovalRequest, HistoryRetryRequest};
+use serde::{Deserialize, Serialize};
 
 /// Response: `outgoing`: for each grant (22) and recipient its `state`, and the objects that are `sent`, `withheld` and
 /// `awaiting_approval`; `incoming`: for each origin the objects `received`; whether the hub is `running`, and its
@@ -61,4 +58,20 @@ fn retry_withheld_history(
     history.restart_all_history_jobs()?;
     call.context.action_log.record_action(user, "decide again on withheld history".to_owned(), reason);
     Ok(history.progress()?)
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HistoryApprovalRequest {
+    /// The sharing group, by name or id.
+    pub group: String,
+    /// The reason, which is recorded at this hub only.
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HistoryRetryRequest {
+    /// The reason, which is recorded at this hub only.
+    pub reason: String,
 }

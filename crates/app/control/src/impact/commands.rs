@@ -7,7 +7,9 @@ use cresset_cli::period;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::UnixSeconds;
 
-use super::types::{ImpactClass, ImpactQuery, ImpactRelease, ImpactResponse};
+use super::{ImpactClass, ImpactQuery, ImpactRelease, ImpactResponse};
+
+pub(crate) const EXAMPLES: &[&str] = &["cresset peer impact EE --since 2026-12-01"];
 
 /// Maximum number of releases in the text output; `--json` lists all.
 const RELEASES_SHOWN: usize = 20;

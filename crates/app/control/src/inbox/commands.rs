@@ -9,6 +9,16 @@ use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_m
 
 use super::types::{Inbox, InboxChange, InboxEntry, InboxQuery, ShiftNote};
 
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset inbox",
+    "cresset inbox list --account duty-officer",
+    "cresset inbox show review-7",
+    "cresset inbox take review-7",
+    "cresset inbox give-back review-7",
+    "cresset inbox note review-7 \"Asked the author; expect a call at nine\"",
+    "cresset inbox done alert-5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+];
+
 #[derive(Debug, Args)]
 pub struct InboxArguments {
     #[command(subcommand)]

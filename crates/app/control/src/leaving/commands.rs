@@ -8,7 +8,9 @@ use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::escape_untrusted;
 
-use super::types::{LeavingRequest, LeavingResponse, RetainedObject};
+use super::{LeavingRequest, LeavingResponse, RetainedObject};
+
+pub(crate) const EXAMPLES: &[&str] = &["cresset hub leave --dry-run"];
 
 /// Interval at which the hub is polled for progress.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);

@@ -5,7 +5,13 @@ use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::format_utc_time;
 
-use super::types::{LegalHoldRequest, LegalHoldsResponse};
+use super::{LegalHoldRequest, LegalHoldsResponse};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset object legal-hold add 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --ground \"court order 12/345\"",
+    "cresset object legal-hold remove 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --reason \"case closed\"",
+    "cresset object legal-hold list",
+];
 
 #[derive(Debug, Subcommand)]
 pub enum LegalHoldCommand {

@@ -7,8 +7,9 @@ use cresset_cli::period;
 use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
 use jiff::Timestamp;
 
-use super::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
-use super::{LIST, ListQuery};
+use super::{LIMIT, LIMIT_MAX, LIST, ListQuery, ListResponse, ListedObject, ObjectChange, parse_tlps};
+
+pub(crate) const EXAMPLES: &[&str] = &["cresset list --since 24h --from others --tlp amber,red"];
 
 /// How long each `--follow` request waits for a change. Short, because a hub waits for open requests when it shuts down.
 const FOLLOW_WAIT_S: u64 = 2;

@@ -11,6 +11,17 @@ use cresset_protocol::ids::UnixSeconds;
 use crate::activity::types::SinceQuery;
 use crate::quarantine::commands::{QuarantineArguments, run_quarantine_command};
 
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset sharing stop --reason \"wrong TLP in a feed\"",
+    "cresset sharing start --reason \"feed corrected\"",
+    "cresset peer block EE --reason \"suspected breach\"",
+    "cresset peer unblock EE --reason \"keys replaced\"",
+    "cresset peer quarantine EE --since 2026-12-01T08:00Z --reason \"breach confirmed\"",
+    "cresset peer quarantine EE --lift --reason \"false objects withdrawn\"",
+    "cresset audit orders",
+    "cresset audit orders --since 7d",
+];
+
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
     /// Disconnect a hub and send it nothing. Its new objects wait here; its withdrawals still apply.

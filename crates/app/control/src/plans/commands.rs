@@ -11,6 +11,9 @@ use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
 use crate::documents::{FileOptions, ValidatedFiles};
 
+pub(crate) const EXAMPLES: &[&str] =
+    &["cresset review plan show event.plan", "cresset review plan approve event.plan event.json"];
+
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
     /// Show what a plan would send, and who approved it.

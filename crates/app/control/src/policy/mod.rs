@@ -2,7 +2,6 @@
 
 pub mod commands;
 pub mod text;
-pub mod types;
 
 use std::sync::Arc;
 
@@ -19,15 +18,11 @@ use cresset_hub::policy::national::{self, NationalPolicyProposal, PolicyChangeOu
 use cresset_hub::policy::{self, PolicyService};
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
-use cresset_policy::{Engine, PolicyBundle};
+use cresset_policy::{Engine, Layer, PolicyBundle};
 use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
 use cresset_provenance::Store;
 use parking_lot::Mutex;
-
-use self::types::{
-    AdoptPolicyRequest, BundleName, BundleText, BundleTitle, ImportedPolicy, PolicyChange, PolicyHistoryResponse,
-    PolicyResponse, RollbackRequest,
-};
+use serde::{Deserialize, Serialize};
 
 /// The history of policy changes, and the engine that was active when it was read. Cached, because reading it scans the log.
 type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
@@ -204,4 +199,101 @@ fn load_bundle_text(control: &PolicyAdminService, digest: &PolicyDigest) -> Resu
     let title = bundle.as_ref().map(|it| BundleTitle { layer: it.layer, name: it.name.clone(), version: it.version });
     let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();
     Ok(BundleText { bundle: BundleName { digest: digest.to_string(), title }, policies })
+}
+
+/// A consortium policy bundle that was imported.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ImportedPolicy {
+    pub name: String,
+    pub version: u64,
+    pub digest: String,
+    /// Whether the current roster refers to this policy bundle, which puts it in force.
+    pub agreed: bool,
+}
+
+/// The active policy.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PolicyResponse {
+    /// The version of the policy engine.
+    pub engine: String,
+    /// The baseline, consortium and national bundles, where present.
+    pub bundles: Vec<BundleText>,
+    /// The policy error that blocks all releases, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<String>,
+    /// If the change awaits a second user's approval: the deadline, in POSIX seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_word_until: Option<u64>,
+}
+
+/// A policy bundle with its Cedar source.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BundleText {
+    /// The bundle's digest and name.
+    pub bundle: BundleName,
+    /// Cedar text.
+    pub policies: String,
+}
+
+/// Identifies a policy bundle.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BundleName {
+    /// Digest, hexadecimal.
+    pub digest: String,
+    /// Its layer, name and version; absent if the bundle is no longer stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<BundleTitle>,
+}
+
+/// The layer, name and version that a policy bundle declares.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BundleTitle {
+    pub layer: Layer,
+    pub name: String,
+    pub version: u64,
+}
+
+/// Every change, as the hub's own log has it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PolicyHistoryResponse {
+    /// Oldest first.
+    pub changes: Vec<PolicyChange>,
+}
+
+/// A policy that came into force.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PolicyChange {
+    /// Index of its log entry; absent until that is written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u64>,
+    /// When, POSIX seconds.
+    pub at: u64,
+    /// Its bundles, baseline first.
+    pub bundles: Vec<BundleName>,
+    /// The operator who made the change, and why; absent if a roster or another program version caused it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<OperatorAttribution>,
+}
+
+/// Puts a national bundle in force.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AdoptPolicyRequest {
+    /// Name of the bundle.
+    pub name: String,
+    /// Its version; the next one if absent.
+    pub version: Option<u64>,
+    /// Cedar text.
+    pub policies: String,
+    /// The reason, which is recorded.
+    pub reason: String,
+}
+
+/// Restores the previous national bundle.
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
+#[serde(deny_unknown_fields)]
+pub struct RollbackRequest {
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    pub reason: String,
 }

@@ -4,7 +4,7 @@ use cresset_api::Table;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_policy::Layer;
 
-use super::types::{BundleName, BundleText, PolicyHistoryResponse, PolicyResponse};
+use super::{BundleName, BundleText, PolicyHistoryResponse, PolicyResponse};
 
 pub(crate) fn render_active_policy(answer: &PolicyResponse) -> String {
     let mut table = Table::with_heading(0, &["layer", "bundle", "version", "digest"]);
@@ -61,7 +61,7 @@ fn format_bundle_name(bundle: &BundleName) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::types::{BundleTitle, PolicyChange};
+    use crate::policy::{BundleTitle, PolicyChange};
     use cresset_api::orders::OperatorAttribution;
 
     #[test]

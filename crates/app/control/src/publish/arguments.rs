@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cresset_api::arguments::LaneArgument;
+use cresset_api::publish::LaneArgument;
 use cresset_hub::duration;
 
-use super::types::{CancelPublishRequest, ConfirmWithdrawalsRequest, ReassessRequest};
+use super::{CancelPublishRequest, ConfirmWithdrawalsRequest, ReassessRequest};
 use crate::documents::FileOptions;
 
 #[derive(Debug, Args)]

@@ -1,27 +1,48 @@
 //! `cresset publish` and `cresset review waiting`.
 
+use std::io::{self, BufRead, IsTerminal, Write};
 use std::ops::Range;
 use std::path::Path;
 
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::publish::{FileOutcome, PublishText, choose_pending_or_ok_code, exit_code};
+use cresset_api::output::publish::{
+    FileOutcome, PublishText, choose_pending_or_ok_code, exit_code, format_affected_objects,
+};
+use cresset_api::output::{self, join_abridged, pluralise_count};
 use cresset_api::publish::PUBLISH;
-use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files, inputs};
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{HoldResponse, PublishResponse, PublishedObject};
+use cresset_hub::publish::response::{HeldObject, HoldResponse, PublishResponse, PublishedObject, Reassessment};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_policy::PolicySourceText;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
+use super::arguments::PublishArguments;
 use super::suggestion::complete_suggested_command;
-use super::{holds, text, unread};
+use super::{ConfirmWithdrawalsResponse, HeldPublishList, holds};
 use crate::documents::{ValidatedFile, ValidatedFiles};
 use crate::policy::commands::check;
 
 pub use super::arguments::{PublishArguments, PublishCommand};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset publish event.json --dry-run",
+    "cresset publish event.json --group energy --hold 5m",
+    "cresset publish red.json --to EE,FI --lane urgent",
+    "cresset publish indicators.csv --label green --title \"Phishing wave\"",
+    "cresset publish --feed c2-servers c2.txt --label green --pap green",
+    "cresset publish playbook.pdf --format file --label green",
+    "cresset publish event.json --retention 90d",
+    "cresset publish seen.csv --label amber+strict --matchable",
+    "cresset review waiting",
+    "cresset publish undo 7",
+    "cresset publish confirm",
+    "cresset publish reassess --all --dry-run",
+];
 
 /// A minimal valid document. If the hub rejects it too, the error lies in the options and not in a file.
 const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timestamp":"1","info":"probe"}"#;
@@ -29,14 +50,14 @@ const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timesta
 pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments, output: Output) -> CommandResult {
     match &arguments.command {
         Some(PublishCommand::Undo(request)) => {
-            output.print_success(&client.call(holds::UNDO, request)?, text::render_cancellation)
+            output.print_success(&client.call(holds::UNDO, request)?, render_cancellation)
         }
         Some(PublishCommand::Confirm(request)) => {
-            output.print_success(&client.call(super::CONFIRM, request)?, text::render_confirmed_withdrawals)
+            output.print_success(&client.call(super::CONFIRM, request)?, render_confirmed_withdrawals)
         }
         Some(PublishCommand::Reassess(request)) => {
             let result = client.call(super::REASSESS, request)?;
-            output.print(&result, text::render_reassessment);
+            output.print(&result, render_reassessment);
             Ok(if result.failed.is_empty() { ExitCode::Ok } else { ExitCode::Failure })
         }
         None => publish_files(client, arguments, output),
@@ -44,7 +65,7 @@ pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments,
 }
 
 pub fn list_waiting_publishes(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.call(holds::LIST, &())?, text::render_holds)
+    output.print_success(&client.call(holds::LIST, &())?, render_holds)
 }
 
 /// The combined responses to all requests of one command.
@@ -76,7 +97,7 @@ fn publish_files(client: &ControlClient, arguments: &PublishArguments, output: O
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
 
     let inputs = inputs::parse_derived_from(&arguments.derived_from)?;
-    if unread::decide_or_prompt_for_hold(&documents.files, arguments) {
+    if decide_or_prompt_for_hold(&documents.files, arguments) {
         documents.hold_lists_with_unrecognised_text();
     }
 
@@ -349,12 +370,109 @@ impl BatchSender<'_> {
     }
 }
 
+pub(crate) fn render_holds(answer: &HeldPublishList) -> String {
+    if answer.holds.is_empty() {
+        return "Nothing is on hold.\n".to_owned();
+    }
+    let mut table = Table::with_heading(0, &["id", "goes out", "by user", "object", "to"]);
+    for hold in &answer.holds {
+        let due = if hold.refused.is_some() { "NOT SENT".to_owned() } else { format_utc_time(hold.due) };
+        let id = hold.id.to_string();
+        let by = hold.by.map(|uid| uid.to_string()).unwrap_or_default();
+        table.add_row([
+            &id,
+            &due,
+            &by,
+            &join_abridged(hold.objects.iter().map(format_object_version), 1),
+            &hold.recipients.join(" "),
+        ]);
+    }
+    let refusals: String = answer.holds.iter().filter_map(describe_refused_publish).collect();
+    format!("{}{}", table.render(), refusals)
+}
+
+/// Says why a held publish did not go out, and what to do. `None` unless it was refused.
+fn describe_refused_publish(hold: &HoldResponse) -> Option<String> {
+    let id = hold.id;
+    let reason = escape_untrusted(&hold.refused.as_ref()?.replace('\n', "; "));
+    Some(format!(
+        "\n{id} did not go out: {reason}\nPublish the document again, then run `cresset publish undo {id}`.\n"
+    ))
+}
+
+fn render_cancellation(answer: &HoldResponse) -> String {
+    let names = |out: bool| -> String {
+        let objects = answer.objects.iter().filter(|object| object.out == out);
+        objects.map(format_object_version).collect::<Vec<_>>().join(", ")
+    };
+    let lines = [("Cancelled before it was sent", names(false)), ("Already sent, so not cancelled", names(true))];
+    lines.iter().filter(|(_, names)| !names.is_empty()).map(|(what, names)| format!("{what}: {names}.\n")).collect()
+}
+
+fn format_object_version(object: &HeldObject) -> String {
+    format!("{} version {}", escape_untrusted(&object.uuid), object.version)
+}
+
+fn render_confirmed_withdrawals(response: &ConfirmWithdrawalsResponse) -> String {
+    if response.objects.is_empty() {
+        return "No withdrawal waits for a confirmation.".to_owned();
+    }
+    let verb = if response.dry_run { "would be" } else { "are" };
+    let count = pluralise_count(response.objects.len(), "object");
+    format!("Earlier versions of {count} {verb} withdrawn:\n  {}", response.objects.join("\n  "))
+}
+
+fn render_reassessment(result: &Reassessment) -> String {
+    let failed =
+        result.failed.iter().map(|(uuid, cause)| format!("  {uuid}: NOT PUBLISHED: {}\n", escape_untrusted(cause)));
+    let verb = if result.dry_run { "would be published again" } else { "published again" };
+    let total =
+        format!("{} examined, {} {verb}.", pluralise_count(result.examined, "STIX file"), result.affected.len());
+    [format_affected_objects(&result.affected), failed.collect(), total].concat()
+}
+
+/// Whether to hold lists with unrecognised text for review. Only a person at a terminal can prevent that.
+fn decide_or_prompt_for_hold(files: &[ValidatedFile], arguments: &PublishArguments) -> bool {
+    if !files.iter().any(ValidatedFile::has_unrecognised_text) {
+        return false;
+    }
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return true;
+    }
+
+    // A dry run shows what a yes would release. It asks only if it saves a plan, which could be released as it is.
+    let is_preview = arguments.dry_run && arguments.plan_out.is_none();
+    !is_preview && !prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false)
+}
+
+fn prompt_to_publish(files: &[ValidatedFile], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
+    writeln!(output, "The hub does not understand this text. It is not shared, but it may restrict the values.")?;
+    for file in files.iter().filter(|file| file.has_unrecognised_text()) {
+        let Some(layout) = &file.layout else { continue };
+        writeln!(output, "\n{}", escape_untrusted(&file.path.to_string_lossy()))?;
+        for line in &layout.unread {
+            writeln!(output, "  {}: {}", escape_untrusted(&line.place), line.text)?;
+        }
+        if layout.unread_omitted > 0 {
+            writeln!(output, "  and {} more lines: read them in the file", layout.unread_omitted)?;
+        }
+    }
+    write!(output, "\nPublish these files? Otherwise they wait for a review. [y/N] ")?;
+    output.flush()?;
+    let mut answer = String::new();
+    input.read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
 #[cfg(test)]
 mod tests {
-    use cresset_hub::publish::response::LeafState;
+    use cresset_api::output::publish::format_hold_notice;
+    use cresset_hub::publish::response::{
+        DeliveryMethod, HubRelease, LeafPosition, LeafState, PublishedObject, UnitLabel,
+    };
 
     use super::*;
-    use cresset_hub::publish::response::{DeliveryMethod, HubRelease, LeafPosition, PublishedObject, UnitLabel};
+    use crate::documents::{FileOptions, ValidatedFiles};
 
     fn answer(released: usize, state: LeafState) -> PublishResponse {
         let unit = |position| UnitLabel { position, label: "attribute url".into(), tlp: "GREEN".into() };
@@ -401,5 +519,65 @@ mod tests {
         let mut refused = answer(1, LeafState::Signed);
         refused.objects[0].refused = Some("it belongs to another hub".into());
         assert_eq!(exit_code(&refused), ExitCode::Failure);
+    }
+
+    fn hold(refused: Option<&str>) -> HoldResponse {
+        let object = |uuid: &str, out| HeldObject { uuid: uuid.into(), version: 3, out };
+        HoldResponse {
+            id: 7,
+            since: 1_790_000_000,
+            due: 1_790_000_300,
+            by: Some(1_001),
+            objects: vec![object("5f1c2d8e", false), object("b3ac0e5e", refused.is_some())],
+            recipients: vec!["EE".into(), "LU".into()],
+            refused: refused.map(str::to_owned),
+        }
+    }
+
+    #[test]
+    fn what_is_on_hold_says_when_it_goes_and_how_to_take_it_back() {
+        let text = format_hold_notice(&hold(None));
+        assert!(text.contains("in 5 min") && text.contains("`cresset publish undo 7`"), "{text}");
+        let list =
+            render_holds(&HeldPublishList { holds: vec![hold(None), hold(Some("the policy changed\nhint: again"))] });
+        for part in [
+            "2026-09-21T14:18:20Z",
+            "5f1c2d8e version 3 and 1 more",
+            "EE LU",
+            "NOT SENT",
+            "7 did not go out: the policy changed; hint",
+        ] {
+            assert!(list.contains(part), "no `{part}` in\n{list}");
+        }
+    }
+
+    #[test]
+    fn nobody_is_told_that_something_came_back_which_is_out() {
+        let text = render_cancellation(&hold(Some("the log refused the first object")));
+        assert!(text.contains("Cancelled before it was sent: 5f1c2d8e version 3.\nAlready sent"), "{text}");
+        assert!(!render_cancellation(&hold(None)).contains("Already sent"));
+    }
+
+    #[test]
+    fn one_question_covers_all_files_and_only_those_with_prose_are_held() {
+        let folder = tempfile::tempdir().unwrap();
+        let lists =
+            [("a.txt", "Для службового користування"), ("b.txt", "Unntatt offentlighet"), ("c.txt", "Domains:")];
+        let paths = lists.map(|(name, line)| {
+            let path = folder.path().join(name);
+            std::fs::write(&path, format!("{line}\nbad[.]example\n")).unwrap();
+            path
+        });
+        let mut documents = ValidatedFiles::read_and_validate(&paths, &FileOptions::default()).unwrap();
+        for (answer, agrees) in [("Y\n", true), ("\n", false), ("", false), ("maybe\n", false)] {
+            let mut shown = Vec::new();
+            assert_eq!(prompt_to_publish(&documents.files, &mut answer.as_bytes(), &mut shown).unwrap(), agrees);
+            let shown = String::from_utf8(shown).unwrap();
+            assert_eq!(lists.map(|(_, line)| shown.contains(line)), [true, true, false]);
+            assert_eq!(shown.matches("[y/N]").count(), 1);
+        }
+        documents.hold_lists_with_unrecognised_text();
+        let body = |at: usize| String::from_utf8(documents.append_batch(Vec::new(), at..at + 1).unwrap()).unwrap();
+        assert_eq!([0, 1, 2].map(|at| body(at).contains("tlp:unreadable")), [true, true, false]);
     }
 }

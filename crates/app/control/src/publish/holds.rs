@@ -12,7 +12,7 @@ use cresset_hub::publish::response::HoldResponse;
 use cresset_hub::publish::{Publisher, hold};
 use cresset_provenance::queues::QueueNumber;
 
-use super::types::{CancelPublishRequest, HeldPublishList};
+use super::{CancelPublishRequest, HeldPublishList};
 
 /// Lists and cancels held publishes.
 #[derive(Clone)]

@@ -4,9 +4,6 @@ mod arguments;
 pub mod commands;
 pub mod holds;
 mod suggestion;
-pub(crate) mod text;
-pub mod types;
-pub(crate) mod unread;
 
 use std::sync::Arc;
 
@@ -19,14 +16,14 @@ use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{PublishResponse, Reassessment};
+use cresset_hub::publish::response::{HoldResponse, PublishResponse, Reassessment};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::feed::FeedOptions;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
+use serde::{Deserialize, Serialize};
 
-use self::types::{ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, ReassessRequest};
 use crate::documents::{FEED_COLUMNS, FeedColumns, FeedColumnsQuery};
 use crate::withdrawals::parse_uuid;
 
@@ -121,4 +118,51 @@ impl PublishService {
     ) -> Result<PublishResponse, ServiceError> {
         self.publisher.publish_file(caller.uid, body, query).await
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, clap::Args)]
+#[serde(deny_unknown_fields, default)]
+pub struct ConfirmWithdrawalsRequest {
+    /// List the objects, and withdraw nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConfirmWithdrawalsResponse {
+    pub dry_run: bool,
+    /// Hyphenated UUIDs of the objects whose earlier versions are withdrawn.
+    pub objects: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, clap::Args)]
+#[serde(deny_unknown_fields, default)]
+pub struct ReassessRequest {
+    /// UUIDs of STIX files that this hub has published.
+    #[arg(value_name = "UUID", required_unless_present = "all", conflicts_with = "all")]
+    pub objects: Vec<String>,
+    /// Every STIX file that this hub has published.
+    #[arg(long)]
+    pub all: bool,
+    /// Show what would be released, and send nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// Delayed publishes that can still be cancelled.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HeldPublishList {
+    /// Oldest first.
+    pub holds: Vec<HoldResponse>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
+#[serde(deny_unknown_fields)]
+pub struct CancelPublishRequest {
+    /// Its number in `cresset review waiting`.
+    pub id: u64,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    #[serde(default)]
+    pub reason: String,
 }

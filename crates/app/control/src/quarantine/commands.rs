@@ -8,7 +8,7 @@ use cresset_cli::period;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::ids::UnixSeconds;
 
-use super::types::{QuarantineRequest, QuarantineResponse};
+use super::{QuarantineRequest, QuarantineResponse};
 
 /// Maximum number of UUIDs in each list of the text output; `--json` lists all.
 const UUIDS_SHOWN: usize = 20;

@@ -1,13 +1,13 @@
 //! Setting aside what another hub has sent.
 
 pub mod commands;
-pub mod types;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
 use cresset_api::caller::Caller;
-use cresset_api::orders::{OperatorActionLog, to_operator_attribution, validate_operator_reason};
+use cresset_api::orders::{OperatorActionLog, OperatorAttribution, to_operator_attribution, validate_operator_reason};
 use cresset_api::{Operation, Routes};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -18,8 +18,7 @@ use cresset_hub::state::orders::{HubQuarantine, OperatorDecision};
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::membership::roster::HubEntry;
-
-use self::types::{QuarantineRequest, QuarantineResponse, QuarantinedHub};
+use serde::{Deserialize, Serialize};
 
 /// Carries out and records operators' orders about quarantines.
 #[derive(Clone)]
@@ -130,4 +129,64 @@ pub(crate) fn list_quarantined_hubs(snapshot: &MembershipSnapshot) -> Vec<Quaran
         });
     }
     hubs
+}
+
+/// `POST /v1/quarantine`. It has either `since` or `lift`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct QuarantineRequest {
+    /// Country, domain or hexadecimal id.
+    pub hub: String,
+    /// Set aside what the hub has logged from this time on, in POSIX seconds.
+    #[serde(default)]
+    pub since: Option<u64>,
+    /// End the hub's quarantine.
+    #[serde(default)]
+    pub lift: bool,
+    /// The reason, which is recorded.
+    pub reason: String,
+}
+
+/// What a quarantine sets aside or, if it is lifted, had set aside.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct QuarantineResponse {
+    /// The hub's two-letter country code.
+    pub country: String,
+    /// DNS name.
+    pub domain: String,
+    /// Start of the quarantine, in POSIX seconds.
+    pub since: u64,
+    /// The start of the quarantine that this one replaces.
+    pub replaced_since: Option<u64>,
+    /// Whether the quarantine has ended.
+    pub lifted: bool,
+    /// Whether this hub still shares with that hub.
+    pub receives: bool,
+    /// Number of objects with a version in quarantine.
+    pub objects: u64,
+    /// The same, by media type.
+    pub formats: BTreeMap<String, u64>,
+    /// Number of versions in quarantine.
+    pub versions: u64,
+    /// Number of objects that are served in an earlier version.
+    pub reverted: u64,
+    /// UUIDs of the objects whose earlier version is withdrawn, restricted or destroyed.
+    pub not_reverted: Vec<String>,
+    /// UUIDs of this hub's objects that are derived from a version in quarantine. They are still shared.
+    pub derived: Vec<String>,
+    /// Number of withdrawn objects whose destruction waits for a person.
+    pub awaiting_confirmation: u64,
+}
+
+/// A quarantine in force.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct QuarantinedHub {
+    /// Two-letter country code.
+    pub country: String,
+    /// DNS name.
+    pub domain: String,
+    /// Start of the quarantine, in POSIX seconds.
+    pub since: u64,
+    /// Who ordered it.
+    pub by: OperatorAttribution,
 }

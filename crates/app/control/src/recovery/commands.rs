@@ -8,7 +8,12 @@ use cresset_api::orders::GateResponse;
 use cresset_api::{CommandResult, ExitCode, Output, Table, files};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use super::types::{GateRequest, GenerationReason, GenerationRequest, GenerationResponse};
+use super::{GateRequest, GenerationReason, GenerationRequest, GenerationResponse};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset hub gate open --reason \"clean shutdown, fence disk replaced\"",
+    "cresset hub next-generation --reason forked -o next.request",
+];
 
 #[derive(Debug, Subcommand)]
 pub enum GateCommand {

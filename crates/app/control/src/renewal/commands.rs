@@ -10,7 +10,13 @@ use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
 use super::recovery_file::NewRecoveryFile;
-use super::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
+use super::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset hub renew --keys log,encryption,tls,authentication --recovery-out recovery.supplement",
+    "cresset hub renew --recovery-out recovery.supplement -o renewal.request",
+    "cresset hub renew --after-leak --recovery-out recovery.supplement -o renewal.request",
+];
 
 const LEAK_NOTICE: &str = "
 The leaked keys open what other hubs send until those have the new roster.

@@ -10,7 +10,7 @@ use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_protocol::log::manifest::LogManifest;
 use data_encoding::HEXLOWER;
 
-use super::types::KeyRenewalResponse;
+use super::KeyRenewalResponse;
 
 pub(super) struct NewRecoveryFile<'a> {
     path: &'a Path,

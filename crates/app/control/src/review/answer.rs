@@ -14,8 +14,7 @@ use cresset_policy::Overrides;
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::marking::IdentifierRole;
 
-use super::ReviewService;
-use super::types::{AnsweredCase, ReviewAnswerRequest};
+use super::{AnsweredCase, ReviewAnswerRequest, ReviewService};
 
 /// The parts of a reviewer's answer that are stored, so that they also apply to later publishes.
 struct AnswersToStore<'c> {

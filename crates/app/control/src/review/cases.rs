@@ -22,9 +22,9 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::{HeldObjectDecision, Queue, QueueNumber};
 
-use super::ReviewService;
-use super::types::{
+use super::{
     CaseSummary, CaseUnit, HeldContentResponse, ReviewCaseResponse, ReviewDecisionRequest, ReviewListResponse,
+    ReviewService,
 };
 use crate::objects::label_unit;
 

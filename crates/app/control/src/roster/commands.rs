@@ -5,13 +5,19 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandResult, ExitCode, Output, files};
-use cresset_hub::text::format_utc_time;
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::roster::SignedRoster;
 
-use super::text;
-use super::types::ConsentQuery;
+use super::{ConsentQuery, RosterImportResponse};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset roster import roster.cbor",
+    "cresset roster consent next.body --digest HEX -o hub-at.consent",
+    "cresset roster switch roster.cbor --digest HEX",
+    "cresset roster crl import issuing.crl",
+];
 
 #[derive(Debug, Subcommand)]
 pub enum RosterCommand {
@@ -28,7 +34,7 @@ pub enum RosterCommand {
 
 pub fn import_officer_file(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read_file_with_rosters(file, |rosters| upload_rosters(client, rosters))??;
-    output.print_success(&client.upload(super::IMPORT, &(), bytes)?, text::render_import)
+    output.print_success(&client.upload(super::IMPORT, &(), bytes)?, render_import)
 }
 
 /// Hands a portion of a long chain to the running hub.
@@ -108,4 +114,27 @@ fn render_first_approval(users: &[u32], version: u64, until: Option<u64>) -> Str
     format!(
         "Recorded: user {users} agrees to roster version {version}.\nA second user must run the same command{deadline}.\n"
     )
+}
+
+/// Renders the result of `cresset roster import`.
+pub fn render_import(answer: &RosterImportResponse) -> String {
+    let suspended = answer.suspended.iter().map(|hub| {
+        let officer = escape_untrusted(&hub.officer);
+        let until = format_utc_time(hub.until);
+        let reason = escape_untrusted(&hub.reason);
+        format!("{} {} is suspended by `{officer}` until {until}: {reason}\n", hub.country, hub.domain)
+    });
+    let suspended: String = suspended.collect();
+    let policy = answer.policy.as_ref().map(|policy| {
+        let when =
+            if policy.agreed { "is in force" } else { "is kept, and comes into force with the roster that names it" };
+        format!(
+            "Policy bundle {} version {} ({}) {when}.\n",
+            escape_untrusted(&policy.name),
+            policy.version,
+            policy.digest
+        )
+    });
+    let policy = policy.unwrap_or_default();
+    format!("{policy}Roster version {} is in force: {} active hubs.\n{suspended}", answer.version, answer.hubs)
 }

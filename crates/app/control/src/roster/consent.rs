@@ -22,7 +22,7 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendResponse, NewLeaf};
 use data_encoding::HEXLOWER;
 
-use super::types::{ConsentQuery, ConsentResponse, LoggedConsent};
+use super::{ConsentQuery, ConsentResponse, LoggedConsent};
 use crate::log::LogQueryService;
 
 /// Request: `digest`; body: an unsigned roster body with this digest.

@@ -13,7 +13,7 @@ use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::RosterFile;
 
-use super::types::{ConsentQuery, SwitchResponse};
+use super::{ConsentQuery, SwitchResponse};
 
 /// Request: `digest`; body: a roster file from version 0 whose newest version has this digest.
 /// Response: the caller's confirmation, by Unix user, that this hub is to follow that chain (5.5): `version`, `digest`,

@@ -18,11 +18,10 @@ use cresset_interop::observable::{Observable, SearchValue};
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::types::{
-    BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, ReportVerdict, ValueSearchRequest,
-    ValueSearchResult,
+use super::{
+    BlockListExplainRequest, BlockListExplainResponse, BlockListExplanation, ORDER_BYTES_MAX, ReportVerdict,
+    ValueSearchRequest, ValueSearchResult, ValueSearchService,
 };
-use super::{ORDER_BYTES_MAX, ValueSearchService};
 
 const REPORTS_PER_OBJECT_MAX: usize = 20;
 

@@ -10,8 +10,8 @@ use cresset_hub::text::{
     format_utc_time, title_with_exercise_marker,
 };
 
-use super::types::{BlockListExplanation, FoundObject, ValueSearchResult, ValueSearchResults};
-use crate::log::text::describe_log_witness_status;
+use super::{BlockListExplanation, FoundObject, ValueSearchResult, ValueSearchResults};
+use crate::log::commands::describe_log_witness_status;
 
 pub fn render_results(answer: &ValueSearchResults) -> String {
     match answer.values.as_slice() {
@@ -103,9 +103,9 @@ fn render_overview(values: &[ValueSearchResult]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::types::Anchoring;
-    use crate::objects::types::ObjectSummary;
-    use crate::search::types::FoundUnit;
+    use crate::log::Anchoring;
+    use crate::objects::ObjectSummary;
+    use crate::search::FoundUnit;
     use cresset_hub::log::anchoring::AnchoringLevel;
     use cresset_hub::publish::response::{LeafPosition, LeafState, UnitLabel};
 

@@ -6,7 +6,15 @@ use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::benign::HubSites;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use super::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
+use super::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset blocklist sites add bank.example eid.example --reason \"national logins\"",
+    "cresset blocklist sites remove bank.example --reason \"closed\"",
+    "cresset blocklist sites reject EE shop.example --reason \"serves malware\"",
+    "cresset blocklist sites approve EE shop.example --reason \"cleaned\"",
+    "cresset blocklist sites list EE",
+];
 
 #[derive(Debug, Subcommand)]
 pub enum SitesCommand {

@@ -1,7 +1,6 @@
 //! Declared sites: national domains and networks that a hub asks all hubs never to block.
 
 pub mod commands;
-pub mod types;
 
 use std::sync::Arc;
 
@@ -15,8 +14,8 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sites::SiteDeclarationService;
 use cresset_protocol::membership::roster::HubEntry;
+use serde::{Deserialize, Serialize};
 
-use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
 use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, resolve_uid_and_entry_options};
 
 /// Manages the sites that hubs declare as benign.
@@ -106,4 +105,48 @@ impl DeclaredSites {
     fn find_hub(&self, hub: &str) -> Result<HubEntry, ServiceError> {
         self.log.membership.snapshot().roster.find(hub).cloned().map_err(ServiceError::not_found_with_message)
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SitesQuery {
+    /// Only this hub, by country, domain or id.
+    pub hub: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SitesRequest {
+    /// What to do.
+    pub order: SitesAction,
+    /// To refuse or accept: the other hub, by country, domain or id.
+    pub hub: Option<String>,
+    /// Domains, addresses or networks. For `refuse` and `accept`, an empty list means all sites of the hub.
+    #[serde(default)]
+    pub sites: Vec<String>,
+    /// The reason, which is recorded at this hub only.
+    pub reason: String,
+}
+
+/// What a request does with its sites.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SitesAction {
+    /// Adds the sites to this hub's declaration.
+    Declare,
+    /// Removes the sites from this hub's declaration.
+    Retract,
+    /// Ignores another hub's declaration of the sites.
+    Refuse,
+    /// Undoes `Refuse`.
+    Accept,
+}
+
+/// The hubs' site declarations; after a change, only the changed one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SitesResponse {
+    /// The hubs with a declaration or a refusal.
+    pub hubs: Vec<HubSites>,
+    /// After `declare` or `retract`: how many other hubs get the declaration.
+    pub recipients: Option<usize>,
 }

@@ -1,24 +1,20 @@
 //! The status of this hub and its peers.
 
-mod absences;
-pub mod absent_hubs;
 pub mod backups;
 pub mod checks;
 pub mod commands;
 pub mod conditions;
 pub mod deadlines;
-pub mod failing_connectors;
 pub mod metrics;
 pub mod monitors;
-pub(crate) mod patches;
 pub mod service_log;
 pub mod targets;
-pub mod text;
 pub mod token;
 pub mod types;
-mod upgrade;
-mod warnings;
+pub(crate) mod warnings;
+pub mod work_items;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -43,7 +39,7 @@ use cresset_hub::review::ReviewQueue;
 use cresset_hub::sync::evidence::{self, MirroredLogStatus};
 use cresset_hub::sync::{ReplicationStatus, Replicator};
 use cresset_misp::contributions::Contributions;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
 use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
@@ -87,7 +83,7 @@ pub struct StatusService {
     pub(super) sign_us: Arc<AtomicU64>,
     /// Why the last probe of the token failed. Before the first one, the start has used the token.
     pub(super) token_probe_failure: Arc<Mutex<Option<String>>>,
-    pub(super) absences: Arc<absences::Absences>,
+    pub(super) absences: Arc<Absences>,
     /// The addresses that this process has bound for other hubs and for the metrics.
     pub listening: Arc<Mutex<Vec<SocketAddr>>>,
     pub timestamps: Arc<targets::TimestampStatus>,
@@ -366,6 +362,23 @@ fn find_counts_at_limit(counts: impl IntoIterator<Item = (CappedCount, u64)>) ->
     counts.into_iter().filter(|(_, count)| *count >= COUNTED_MAX as u64).map(|(field, _)| field).collect()
 }
 
+/// The start of each current absence, in POSIX seconds. The network keeps no such time, so it is the first look that found the
+/// hub away.
+#[derive(Default)]
+pub(crate) struct Absences(Mutex<BTreeMap<HubId, u64>>);
+
+impl Absences {
+    /// Notes whether a hub is away, and returns since when. `start` is asked only when an absence begins.
+    fn observe(&self, hub: HubId, is_away: bool, start: impl FnOnce() -> u64) -> Option<u64> {
+        let mut absences = self.0.lock();
+        if !is_away {
+            absences.remove(&hub);
+            return None;
+        }
+        Some(*absences.entry(hub).or_insert_with(start))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -379,5 +392,13 @@ mod tests {
             (CappedCount::Holds, 0),
         ]);
         assert_eq!(serde_json::json!(bounds), serde_json::json!(["objects"]));
+    }
+
+    #[test]
+    fn an_absence_keeps_its_start_until_the_hub_is_back() {
+        let absences = Absences::default();
+        let looks = [(true, 10), (true, 20), (false, 30), (true, 40)];
+        let since = looks.map(|(is_away, now)| absences.observe(HubId([1; 16]), is_away, || now));
+        assert_eq!(since, [Some(10), Some(10), None, Some(40)]);
     }
 }

@@ -14,7 +14,7 @@ use cresset_protocol::membership::roster::PqCustody;
 use serde::{Deserialize, Serialize};
 
 use crate::disk::types::DiskState;
-use crate::quarantine::types::QuarantinedHub;
+use crate::quarantine::QuarantinedHub;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct ParserResponse {

@@ -2,7 +2,6 @@
 
 pub mod commands;
 mod readers;
-pub mod text;
 
 use std::sync::Arc;
 

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::objects::types::ObjectQuery;
-use crate::review::types::ReviewAnswerRequest;
+use crate::objects::ObjectQuery;
+use crate::review::ReviewAnswerRequest;
 
 pub(super) const ALICE: Caller = Caller { uid: Some(1_001) };
 pub(super) const EVENT: &str = "3d9a7c10-52be-4f08-9c44-000000000000";

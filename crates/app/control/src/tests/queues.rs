@@ -20,9 +20,9 @@ use data_encoding::BASE64;
 
 use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::policy::types::{AdoptPolicyRequest, RollbackRequest};
-use crate::publish::types::CancelPublishRequest;
-use crate::review::types::{ReviewAnswerRequest, ReviewDecisionRequest};
+use crate::policy::{AdoptPolicyRequest, RollbackRequest};
+use crate::publish::CancelPublishRequest;
+use crate::review::{ReviewAnswerRequest, ReviewDecisionRequest};
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const BOB: Caller = Caller { uid: Some(1_002) };

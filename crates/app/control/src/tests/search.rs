@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::search::types::{ValueSearchRequest, ValueSearchResults};
+use crate::search::{ValueSearchRequest, ValueSearchResults};
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
 

@@ -5,7 +5,7 @@ use cresset_tasks::block_in_place;
 
 use super::intake::{ALICE, EVENT, event, publish};
 use crate::fixture::TestNode;
-use crate::objects::text::render_object;
+use crate::objects::commands::render_object;
 use crate::withdrawals::types::WithdrawRequest;
 
 const SIMILAR: &str = "3d9a7c10-52be-4f08-9c44-000000000001";

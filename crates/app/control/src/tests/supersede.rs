@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::objects::types::ObjectQuery;
+use crate::objects::ObjectQuery;
 use crate::tests::intake::{ALICE, EVENT, event, options, publish};
 
 /// Version and container TLP of what the own hub serves.

@@ -28,7 +28,7 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
         hub.services.store.queues.put_delivery(&filler).unwrap();
     }
     let hub = hub.restart().await;
-    let shown = objects::text::render_object(
+    let shown = objects::commands::render_object(
         &hub.control.objects.wait_for_and_load_object(EVENT, Default::default()).await.unwrap(),
         false,
     );

@@ -1,7 +1,6 @@
 //! Withdrawals: requesting them, listing their receipts, and confirming destruction.
 
 pub mod commands;
-pub mod text;
 pub mod types;
 
 use std::collections::BTreeMap;

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use cresset_api::arguments::LaneArgument;
 use cresset_api::client::{ClientError, ControlClient, stream_body};
 use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_api::output::publish::exit_code;
+use cresset_api::publish::LaneArgument;
 use cresset_api::{CommandError, CommandResult, ExitCode, Operation, Output, files, inputs, output};
 use cresset_cli::period;
 use cresset_hub::duration;

@@ -1,10 +1,7 @@
 //! Command output on stdout, as text or as one JSON document.
 
-pub mod affected;
 pub mod plans;
 pub mod publish;
-mod quality;
-mod recipients;
 pub mod table;
 pub mod target;
 

@@ -1,17 +1,25 @@
 //! Text output of a publish: the result first, then what each hub receives, and with `-v` the units and log entries.
+//!
+//! Hubs and units with identical results are grouped, and each rule is explained once.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use cresset_hub::publish::queued;
-use cresset_hub::publish::response::{HoldResponse, LeafPosition, LeafState, PublishResponse, PublishedObject};
+use cresset_hub::publish::response::{
+    AffectedObject, DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, PublishResponse,
+    PublishedObject, UnitLabel,
+};
+use cresset_hub::review::quality::report::QualityFindings;
 use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 use cresset_interop::ListLayout;
 use serde::Serialize;
 
-pub use super::recipients::{group_in_order, normalise_tlp_label};
 use super::table::{Table, format_position_ranges};
-use super::{Output, affected, format_byte_size, pluralise_count, quality, recipients};
+use super::{Output, format_byte_size, pluralise_count};
 use crate::command_error::CommandError;
 use crate::exit_code::ExitCode;
 
@@ -85,7 +93,7 @@ impl PublishText {
         }
 
         out.push_str(&format_totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
-        out.push_str(&affected::format_confirmation_notice(&answer.objects));
+        out.push_str(&format_confirmation_notice(&answer.objects));
         out + &answer.hold.as_ref().map(format_hold_notice).unwrap_or_default()
     }
 
@@ -101,14 +109,14 @@ impl PublishText {
         }
 
         let mut out = heading + &format_release_remarks(object);
-        out.push_str(&affected::format_affected_objects(&object.affected));
+        out.push_str(&format_affected_objects(&object.affected));
         out.push_str(&format_warnings(object));
-        out.push_str(&recipients::format_recipient_sections(object, self.verbose));
+        out.push_str(&format_recipient_sections(object, self.verbose));
 
-        out.push_str(&recipients::format_withholding_rules(object));
+        out.push_str(&format_withholding_rules(object));
         out.push_str(&format_required_reviews_and_approvals(object));
 
-        out.push_str(&quality::format_findings(&object.quality));
+        out.push_str(&format_findings(&object.quality));
         if self.verbose && object.release.is_some() {
             out.push('\n');
             out.push_str(&format_log_entry_table(object));
@@ -312,5 +320,186 @@ pub fn format_hold_notice(hold: &HoldResponse) -> String {
     )
 }
 
-#[cfg(test)]
-mod tests;
+const IDS_MAX: usize = 5;
+
+/// Lists each affected object, with the first few of its changed ids.
+pub fn format_affected_objects(affected: &[AffectedObject]) -> String {
+    let mut lines = Vec::new();
+    for object in affected {
+        lines.push(format!("  {}.\n", escape_untrusted(&object.format_summary())));
+        lines.extend(object.objects.iter().take(IDS_MAX).map(|id| format!("    {}\n", escape_untrusted(id))));
+        let further = object.objects.len().saturating_sub(IDS_MAX);
+        if further > 0 {
+            lines.push(format!("    and {further} more; see --json\n"));
+        }
+    }
+    lines.concat()
+}
+
+/// The last lines of a publish whose withdrawals need a confirmation.
+pub fn format_confirmation_notice(objects: &[PublishedObject]) -> String {
+    let count = objects.iter().flat_map(|object| &object.affected).filter(|it| it.needs_confirmation).count();
+    if count == 0 {
+        return String::new();
+    }
+    format!(
+        "\nCONFIRMATION NEEDED to withdraw earlier versions of {}. The restriction applies without it, but other hubs destroy nothing.\n\
+         After publishing, run: cresset publish confirm\n",
+        pluralise_count(count, "stored object")
+    )
+}
+
+/// Maximum number of benign values to print; `--json` has more.
+const GUARDED_SHOWN_MAX: usize = 50;
+
+pub(super) fn format_findings(quality: &QualityFindings) -> String {
+    format_warning_list_matches(quality) + &format_benign_values(quality) + &format_missing_context(quality)
+}
+
+/// Formats the values that are on warning lists.
+fn format_warning_list_matches(quality: &QualityFindings) -> String {
+    let mut on_lists = Table::new(4);
+
+    for listed in &quality.listed {
+        on_lists.add_row([
+            &format!("#{}", listed.position),
+            &listed.label,
+            &format!("{}: {}", listed.list, listed.entry),
+        ]);
+    }
+    on_lists.render_section("Likely false positives: these values are on warning lists")
+}
+
+/// Formats the first values that are known to be benign.
+fn format_benign_values(quality: &QualityFindings) -> String {
+    let mut benign = Table::new(4);
+    for guarded in quality.guarded.iter().take(GUARDED_SHOWN_MAX) {
+        benign.add_row([&format!("#{}", guarded.position), &guarded.value, &guarded.reason]);
+    }
+
+    let more = if quality.guarded.len() > GUARDED_SHOWN_MAX { "    and more, which `--json` shows\n" } else { "" };
+    benign.render_section("Benign values: shared as context, but left out of block lists and detection streams") + more
+}
+
+/// Formats the context that the object lacks, with advice.
+fn format_missing_context(quality: &QualityFindings) -> String {
+    let mut lacks = Table::new(4);
+    for lack in &quality.lacks {
+        let units =
+            if lack.units.is_empty() { String::new() } else { format!(" ({})", format_position_ranges(&lack.units)) };
+        lacks.add_row([&lack.what, &format!("{}{units}", lack.advice)]);
+    }
+
+    lacks.render_section("Missing context ([publish.quality])")
+}
+
+/// Formats what each hub receives: by type, or with `verbose` by unit. Hubs that get the same result share one section.
+fn format_recipient_sections(object: &PublishedObject, verbose: bool) -> String {
+    let mut out = String::new();
+    for (_, hubs) in group_in_order(object.hubs.iter().map(|hub| (build_hub_outcome_grouping_key(hub), hub))) {
+        let Some(first) = hubs.first() else { continue };
+        out.push('\n');
+        if verbose {
+            out.push_str(&format_recipient_heading(&hubs, first.released.len(), object.units, first.carrier));
+            out.push_str(&format_unit_outcomes(first));
+        } else {
+            let mut heading = Table::new(2);
+            heading.add_row([if first.released.is_empty() { "Nothing for" } else { "For" }, &name_hubs(&hubs)]);
+            out.push_str(&heading.render());
+            out.push_str(&format_outcomes_by_type(first));
+        }
+    }
+    out
+}
+
+/// Explains each rule that held units back, once for all hubs.
+fn format_withholding_rules(object: &PublishedObject) -> String {
+    let held = object.hubs.iter().flat_map(|hub| hub.held.iter());
+    let rules: BTreeMap<&str, &str> = held.map(|held| (held.rule.as_str(), held.words.as_str())).collect();
+
+    let mut table = Table::new(4);
+    for (rule, explanation) in rules {
+        table.add_row([rule, explanation]);
+    }
+    table.render_section("Rules that held something back")
+}
+
+/// Formats one row for each label that goes, and one for each label and rule that is held.
+fn format_outcomes_by_type(hub: &HubRelease) -> String {
+    let mut table = Table::new(4);
+    for (tlp, units) in group_in_order(hub.released.iter().map(|unit| (&unit.tlp, unit))) {
+        table.add_row(["goes", &normalise_tlp_label(tlp), &count_by_type(&units)]);
+    }
+    for ((tlp, rule), units) in group_in_order(hub.held.iter().map(|held| ((&held.unit.tlp, &held.rule), &held.unit))) {
+        table.add_row(["held", &normalise_tlp_label(tlp), &format!("{} ({rule})", count_by_type(&units))]);
+    }
+    table.render()
+}
+
+/// Counts units as an analyst would: `the event, 2 tags, 3 ip-dst`.
+fn count_by_type(units: &[&UnitLabel]) -> String {
+    let groups = group_in_order(units.iter().map(|unit| (unit.label.as_str(), ())));
+    let counts = groups.iter().map(|(label, found)| match label.split_once(' ') {
+        Some(("container", name)) => format!("the {name}"),
+        Some(("tag", _)) => pluralise_count(found.len(), "tag"),
+        Some((_, name)) => format!("{} {name}", found.len()),
+        None => format!("{} {label}", found.len()),
+    });
+    Vec::from_iter(counts).join(", ")
+}
+
+/// Names up to three hubs with their domains, and more by country only.
+fn name_hubs(hubs: &[&HubRelease]) -> String {
+    match hubs.len() {
+        ..=3 => Vec::from_iter(hubs.iter().map(|hub| format!("{} {}", hub.country, hub.domain))).join(", "),
+        _ => Vec::from_iter(hubs.iter().map(|hub| hub.country.as_str())).join(" "),
+    }
+}
+
+/// Hubs are printed together if they get the same units in the same way, and the same rules withhold the rest.
+fn build_hub_outcome_grouping_key(hub: &HubRelease) -> (Vec<usize>, Vec<(usize, &str)>, DeliveryMethod) {
+    let held = hub.held.iter().map(|held| (held.unit.position, held.rule.as_str()));
+    (hub.released.iter().map(|unit| unit.position).collect(), held.collect(), hub.carrier)
+}
+
+fn format_recipient_heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: DeliveryMethod) -> String {
+    let how = match carrier {
+        DeliveryMethod::Audience => "for its audience",
+        DeliveryMethod::Direct => "by direct delivery",
+        DeliveryMethod::Nothing => "nothing goes",
+    };
+    let mut table = Table::new(2);
+    table.add_row([&format!("{released} of {units}"), how, "to", &name_hubs(hubs)]);
+    table.render()
+}
+
+fn format_unit_outcomes(hub: &HubRelease) -> String {
+    let mut table = Table::new(4);
+    for ((label, tlp), positions) in
+        group_in_order(hub.released.iter().map(|unit| ((&unit.label, &unit.tlp), unit.position)))
+    {
+        table.add_row(["goes", &format_position_ranges(&positions), label, &normalise_tlp_label(tlp), ""]);
+    }
+    let held = hub.held.iter().map(|held| ((&held.unit.label, &held.unit.tlp, held.rule.as_str()), held.unit.position));
+    for ((label, tlp, rule), positions) in group_in_order(held) {
+        table.add_row(["held", &format_position_ranges(&positions), label, &normalise_tlp_label(tlp), rule]);
+    }
+    table.render()
+}
+
+/// Groups values by key, in order of first appearance.
+pub fn group_in_order<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut groups: Vec<(K, Vec<V>)> = Vec::new();
+    for (key, value) in pairs {
+        match groups.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, values)) => values.push(value),
+            None => groups.push((key, vec![value])),
+        }
+    }
+    groups
+}
+
+pub fn normalise_tlp_label(tlp: &str) -> String {
+    let word = tlp.strip_prefix("TLP:").or_else(|| tlp.strip_prefix("tlp:")).unwrap_or(tlp);
+    format!("TLP:{}", word.to_uppercase())
+}

@@ -1,6 +1,6 @@
 //! Removing pushed content that the server may no longer have.
 
-use cresset_control::policy::types::AdoptPolicyRequest;
+use cresset_control::policy::AdoptPolicyRequest;
 use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES, find_breach_values};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 

@@ -1,9 +1,8 @@
 //! The benign-value allowlist on a full node: lists with false positives, operators' entries, and explanations.
 
-use cresset_control::benign::ImportQuery;
-use cresset_control::benign::types::{BenignChange, BenignRequest};
+use cresset_control::benign::{BenignChange, BenignRequest, ImportQuery};
 use cresset_control::search::listing::BlockListExplainer;
-use cresset_control::search::types::{BlockListExplainRequest, BlockListExplanation};
+use cresset_control::search::{BlockListExplainRequest, BlockListExplanation};
 use cresset_hub::benign::BenignEntryKind;
 
 use super::*;

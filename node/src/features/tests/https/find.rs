@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cresset_control::policy::types::AdoptPolicyRequest;
+use cresset_control::policy::AdoptPolicyRequest;
 
 use super::*;
 

@@ -98,8 +98,7 @@ async fn every_spelling_is_found_everywhere_and_exported_plain() {
     for (type_name, _, searched, _) in &rows {
         let found = client.values(json!({ "value": searched, "type": type_name, "tags": "!case:twice" })).await;
         assert_eq!(found.len(), 1, "restSearch {searched}");
-        let order =
-            cresset_control::search::types::ValueSearchRequest { values: vec![(*searched).to_owned()], limit: None };
+        let order = cresset_control::search::ValueSearchRequest { values: vec![(*searched).to_owned()], limit: None };
         assert_eq!(
             client.bench.alone.node.control.search.search(order).unwrap().values[0].objects.len(),
             1,

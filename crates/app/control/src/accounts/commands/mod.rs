@@ -20,6 +20,24 @@ use crate::activity::commands::{AccountActivityArguments, show_account_activity}
 pub use self::assets::AssetsArguments;
 pub use self::table::{ExportArguments, ImportArguments};
 
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset account add misp --kind organisation --organisation \"CERT Example\" --publishes",
+    "cresset account list",
+    "cresset account activity soc@grid.example --since 30d",
+    "cresset account list --search grid --limit 50",
+    "cresset account assets grid-soc --network 198.51.100.0/24 --domain grid.example",
+    "cresset account email grid-soc soc@grid.example",
+    "cresset account locale grid-soc --language de --time-zone Europe/Vienna",
+    "cresset account import constituents.csv --dry-run",
+    "cresset account export --out constituents.csv",
+    "cresset account key misp --days 90",
+    "cresset account grant misp alerts",
+    "cresset account revoke misp alerts",
+    "cresset account disable misp",
+    "cresset account enable misp",
+    "cresset account remove misp",
+];
+
 /// Maximum size of a PEM certificate chain.
 const CERTIFICATE_BYTES_MAX: usize = 32 << 10;
 

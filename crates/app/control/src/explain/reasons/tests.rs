@@ -7,7 +7,7 @@ use cresset_hub::publish::response::PublishResponse;
 use super::*;
 use crate::ControlServices;
 use crate::fixture::TestNode;
-use crate::policy::types::{AdoptPolicyRequest, RollbackRequest};
+use crate::policy::{AdoptPolicyRequest, RollbackRequest};
 
 const ALICE: Caller = Caller { uid: Some(1_001) };
 const UUID: &str = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use cresset_api::arguments::LaneArgument;
+use cresset_api::publish::LaneArgument;
 use cresset_policy::Layer;
 
 use crate::documents::FileOptions;
 use crate::impact::commands::ImpactArguments;
-use crate::policy::types::RollbackRequest;
+use crate::policy::RollbackRequest;
 
 #[derive(Debug, Subcommand)]
 pub enum PolicyCommand {

@@ -1,17 +1,38 @@
 //! `cresset policy`: checks, tests and activates policies, and explains their decisions.
 
 pub mod arguments;
-pub(crate) mod case_file;
-mod cases;
+pub(crate) mod cases;
 pub mod check;
-mod explain;
-mod in_force;
-mod what_got;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use cresset_api::client::ControlClient;
-use cresset_api::{CommandError, ExitCode, Output};
+use cresset_api::output::pluralise_count;
+use cresset_api::{CommandError, CommandResult, ExitCode, Operation, Output, Table};
+use cresset_hub::text::format_utc_time;
+use cresset_policy::{Layer, PolicySourceText};
+use cresset_protocol::ids::ObjectUuid;
+use serde::Serialize;
 
-use self::arguments::PolicyCommand;
+use self::arguments::{AdoptArguments, PolicyCommand, PolicyExplainArguments};
+use crate::documents::ValidatedFiles;
+use crate::explain::{self, ExplainQuery, ExplainResponse};
+use crate::impact::commands::ImpactArguments;
+use crate::impact::{self, ImpactRelease, ImpactResponse};
+use crate::policy::{self, AdoptPolicyRequest, BundleText, PolicyResponse, text};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset policy check policies/",
+    "cresset policy test policies/",
+    "cresset policy adopt policies/ --reason \"new national rules\"",
+    "cresset policy show national",
+    "cresset policy history",
+    "cresset policy rollback --reason \"held back the feed\"",
+    "cresset policy explain event.json EE",
+    "cresset policy why-not event.json EE",
+    "cresset policy what-got EE --since 2026-12-01",
+];
 
 /// Calls `client` only for commands that contact the hub, so that the others work without a configuration.
 pub fn run_policy_command<E: From<CommandError>>(
@@ -22,15 +43,130 @@ pub fn run_policy_command<E: From<CommandError>>(
     let outcome = match command {
         PolicyCommand::Check(arguments) => check::check_policy_files(arguments, output),
         PolicyCommand::Test(arguments) => cases::run_policy_tests(arguments, output),
-        PolicyCommand::Adopt(arguments) => in_force::adopt_policy(&client()?, arguments, output),
-        PolicyCommand::Show { layer } => in_force::show_policy(&client()?, layer.map(Into::into), output),
-        PolicyCommand::History => in_force::show_history(&client()?, output),
-        PolicyCommand::Rollback(request) => {
-            in_force::submit_policy_change(&client()?, super::ROLL_BACK, request, output)
-        }
-        PolicyCommand::Explain(arguments) => explain::show_decision_explanation(&client()?, arguments, output),
-        PolicyCommand::WhyNot(arguments) => explain::suggest_changes(&client()?, arguments, output),
-        PolicyCommand::WhatGot(arguments) => what_got::show_releases_to_hub(&client()?, arguments, output),
+        PolicyCommand::Adopt(arguments) => adopt_policy(&client()?, arguments, output),
+        PolicyCommand::Show { layer } => show_policy(&client()?, layer.map(Into::into), output),
+        PolicyCommand::History => show_history(&client()?, output),
+        PolicyCommand::Rollback(request) => submit_policy_change(&client()?, super::ROLL_BACK, request, output),
+        PolicyCommand::Explain(arguments) => show_decision_explanation(&client()?, arguments, output),
+        PolicyCommand::WhyNot(arguments) => suggest_changes(&client()?, arguments, output),
+        PolicyCommand::WhatGot(arguments) => show_releases_to_hub(&client()?, arguments, output),
     };
     Ok(outcome?)
+}
+
+fn adopt_policy(client: &ControlClient, arguments: &AdoptArguments, output: Output) -> CommandResult {
+    let source = PolicySourceText::read(&arguments.policies)?;
+    let request = AdoptPolicyRequest {
+        name: arguments.name.clone(),
+        version: arguments.version,
+        policies: source.text().to_owned(),
+        reason: arguments.reason.clone(),
+    };
+    submit_policy_change(client, policy::ADOPT, &request, output)
+        .inspect(|_| check::print_policy_warnings(client, &source))
+        .inspect_err(|_| check::print_policy_errors(client, &source))
+}
+
+fn show_policy(client: &ControlClient, layer: Option<Layer>, output: Output) -> CommandResult {
+    let answer = client.call(policy::SHOW, &())?;
+    let Some(layer) = layer else {
+        return output.print_success(&answer, text::render_active_policy);
+    };
+    let is_of_layer = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer);
+    let bundle = answer.bundles.iter().find(is_of_layer).ok_or(CommandError::NoPolicy(layer.name()))?;
+    output.print_success(bundle, text::render_rules)
+}
+
+fn show_history(client: &ControlClient, output: Output) -> CommandResult {
+    output.print_success(&client.call(policy::HISTORY, &())?, text::render_history)
+}
+
+fn submit_policy_change<Request: Serialize>(
+    client: &ControlClient,
+    operation: Operation<Request, PolicyResponse>,
+    request: &Request,
+    output: Output,
+) -> CommandResult {
+    let answer = client.call(operation, request)?;
+    output.print(&answer, text::render_active_policy);
+    Ok(if answer.second_word_until.is_some() { ExitCode::Pending } else { ExitCode::Ok })
+}
+
+fn show_decision_explanation(
+    client: &ControlClient,
+    arguments: &PolicyExplainArguments,
+    output: Output,
+) -> CommandResult {
+    let answer = fetch_explanation(client, explain::EXPLAIN_OBJECT, explain::EXPLAIN_DOCUMENT, arguments)?;
+    output.print_success(&answer, explain::text::render_decisions)
+}
+
+fn suggest_changes(client: &ControlClient, arguments: &PolicyExplainArguments, output: Output) -> CommandResult {
+    let answer = fetch_explanation(client, explain::WHY_NOT_OBJECT, explain::WHY_NOT_DOCUMENT, arguments)?;
+    output.print_success(&answer, explain::text::render_suggestions)
+}
+
+fn fetch_explanation(
+    client: &ControlClient,
+    of_object: Operation<ExplainQuery, ExplainResponse>,
+    of_document: Operation<ExplainQuery, ExplainResponse>,
+    arguments: &PolicyExplainArguments,
+) -> Result<ExplainResponse, CommandError> {
+    let query = ExplainQuery {
+        hub: arguments.hub.clone(),
+        group: arguments.group.clone(),
+        to: arguments.to.clone(),
+        only: arguments.only,
+        lane: arguments.lane.into(),
+        ..ExplainQuery::default()
+    };
+    if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
+        return Ok(client.call(of_object, &ExplainQuery { object: Some(arguments.object.clone()), ..query })?);
+    }
+
+    let options = arguments.options.fetch_earlier_columns(client)?;
+    let mut documents = ValidatedFiles::read_and_validate(&[PathBuf::from(&arguments.object)], &options)?;
+    let all = documents.require_single_batch()?;
+    let query = ExplainQuery { media_type: documents.media_type(0).map(String::from), ..query };
+    Ok(client.upload(of_document, &query, documents.append_batch(Vec::new(), all)?)?)
+}
+
+fn show_releases_to_hub(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
+    output.print_success(&impact::commands::fetch_releases_made_to_hub(client, arguments)?, render_releases)
+}
+
+/// Lists every release, newest first, because an older release may contain units that a newer one lacks.
+fn render_releases(answer: &ImpactResponse) -> String {
+    let mut releases: Vec<_> = answer.releases.iter().collect();
+    releases.sort_by_key(|release| std::cmp::Reverse(release.at));
+
+    let objects = releases.iter().map(|release| &release.uuid).collect::<BTreeSet<_>>().len();
+    let country = &answer.country;
+    let domain = &answer.domain;
+    let since = format_utc_time(answer.since);
+    let text = if releases.is_empty() {
+        format!("{country} {domain} received nothing from this hub since {since}.\n")
+    } else {
+        let what = format!("{} in {}", pluralise_count(objects, "object"), pluralise_count(releases.len(), "release"));
+        format!(
+            "{country} {domain} received {what} from this hub since {since}.\n\n{}",
+            render_release_table(&releases)
+        )
+    };
+    text + &impact::commands::render_caveats(answer)
+}
+
+/// Renders a row for each release, with its number of units under each TLP.
+fn render_release_table(releases: &[&ImpactRelease]) -> String {
+    let mut table = Table::with_heading(0, &["object", "version", "released", "units"]);
+    for release in releases {
+        let markings: Vec<String> = release.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
+        table.add_row([
+            &release.uuid,
+            &release.version.to_string(),
+            &format_utc_time(release.at),
+            &markings.join(", "),
+        ]);
+    }
+    table.render()
 }

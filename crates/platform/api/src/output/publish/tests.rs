@@ -1,7 +1,9 @@
-use super::*;
 use cresset_hub::publish::response::{
     DeliveryMethod, HeldUnit, HubRelease, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
 };
+use cresset_hub::review::quality::report::{GuardedValue, ListedValue, QualityGap};
+
+use super::*;
 
 fn unit(position: usize, label: &str, tlp: &str) -> UnitLabel {
     UnitLabel { position, label: label.into(), tlp: tlp.into() }
@@ -137,4 +139,21 @@ fn what_was_refused_says_why() {
 fn many_positions_are_shortened() {
     assert_eq!(format_position_ranges(&[0, 1, 2, 5]), "#0-2,#5");
     assert_eq!(format_position_ranges(&[0, 2, 4, 6, 8, 10, 11]), "#0,#2,..,#10-11 (7 units)");
+}
+
+#[test]
+fn each_list_and_each_lack_has_a_line() {
+    let listed = ListedValue {
+        position: 3,
+        label: "attribute ip-dst".into(),
+        list: "Public resolvers".into(),
+        entry: "8.8.8.8/32".into(),
+    };
+    let lack = QualityGap { what: "a title".into(), advice: "set `info`".into(), units: vec![1, 2] };
+    let guarded = GuardedValue { position: 4, value: "co.uk".into(), reason: "a public suffix".into() };
+    let text = format_findings(&QualityFindings { listed: vec![listed], guarded: vec![guarded], lacks: vec![lack] });
+    assert!(text.contains("#4  co.uk  a public suffix"), "{text}");
+    assert!(text.contains("#3  attribute ip-dst  Public resolvers: 8.8.8.8/32"), "{text}");
+    assert!(text.contains("a title  set `info` (#1-2)"), "{text}");
+    assert!(super::format_findings(&QualityFindings::default()).is_empty());
 }

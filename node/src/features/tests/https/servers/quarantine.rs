@@ -1,7 +1,6 @@
 //! A quarantine in the outputs of the HTTPS API, and at MISP servers that pull.
 
-use cresset_control::quarantine::QuarantineOrders;
-use cresset_control::quarantine::types::QuarantineRequest;
+use cresset_control::quarantine::{QuarantineOrders, QuarantineRequest};
 use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES, find_breach_values};
 
 use super::*;

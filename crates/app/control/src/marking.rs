@@ -1,14 +1,32 @@
-//! Output of `cresset policy marking`: a document's marking, the elements that differ from it, and warnings.
+//! `cresset policy marking`: how the labels of a document are read.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use cresset_api::Table;
+use clap::Args;
 use cresset_api::output::join_abridged;
+use cresset_api::{CommandResult, Output, Table, files};
+use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
-use cresset_interop::labels::{MarkedDocument, MarkedElement};
+use cresset_interop::labels::{MarkedDocument, MarkedElement, read_labels};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
 use serde::Serialize;
+
+pub(crate) const EXAMPLES: &[&str] = &["cresset policy marking event.json"];
+
+#[derive(Debug, Args)]
+pub struct MarkingArguments {
+    /// MISP event, STIX bundle, CSAF advisory, IntelMQ events or IEP policy as JSON; `-` reads standard input.
+    pub file: PathBuf,
+}
+
+pub fn show_file_markings(arguments: &MarkingArguments, output: Output) -> CommandResult {
+    let bytes = files::read_file_or_stdin(&arguments.file, DOCUMENT_BYTES_MAX)?;
+    let bytes = cresset_api::files::decode_to_utf8(&arguments.file, bytes)?;
+    let documents = read_labels(&bytes)?;
+    output.print_success(&MarkingResponse::new(&documents), render_markings)
+}
 
 /// The output of `cresset policy marking`.
 #[derive(Debug, Serialize)]

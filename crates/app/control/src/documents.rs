@@ -1,9 +1,7 @@
 //! The files and folders that `cresset publish` is given. All of them are checked before any is sent.
 
-pub(crate) mod folder;
-mod titles;
-
 use std::borrow::Cow;
+use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -12,6 +10,7 @@ use clap::Args;
 use cresset_api::client::ControlClient;
 use cresset_api::files::{self, file_intake_error};
 use cresset_api::{CommandError, Operation, inputs};
+use cresset_hub::catalog::extract_short_title;
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, fill_missing_dates, import_with_options};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
@@ -20,7 +19,8 @@ use cresset_interop::feed::{FeedColumn, FeedOptions, refuse_feed_header};
 use cresset_interop::files::accept_uninspected;
 use cresset_interop::intake::{IntakeContext, IntakeError};
 use cresset_interop::{
-    ColumnChoice, DocumentWithLayout, FileImportOptions, Formats, ListDate, ListLayout, ListOptions, hold_list, misp,
+    ColumnChoice, DocumentWithLayout, FileImportOptions, Format, Formats, ListDate, ListLayout, ListOptions, hold_list,
+    misp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -323,8 +323,7 @@ impl ValidatedFiles {
     pub(crate) fn read_titles(&self, file: usize) -> Vec<String> {
         let Some(document) = self.files.get(file) else { return Vec::new() };
         let format = self.formats.for_document(document.media_type);
-        let mut titles =
-            document.text.as_deref().and_then(|text| titles::extract_titles(format, text)).unwrap_or_default();
+        let mut titles = document.text.as_deref().and_then(|text| extract_titles(format, text)).unwrap_or_default();
 
         titles.resize(document.objects, String::new());
         for title in titles.iter_mut().filter(|title| title.is_empty()) {
@@ -353,7 +352,7 @@ fn expand_paths(paths: &[PathBuf], options: &FileOptions) -> Result<Vec<PathBuf>
     let mut files = Vec::new();
     for path in paths {
         if path.is_dir() {
-            files.extend(folder::list_publishable_files(path, options.format.as_deref())?);
+            files.extend(list_publishable_files(path, options.format.as_deref())?);
         } else {
             files.push(path.clone());
         }
@@ -410,9 +409,109 @@ fn validate_document(path: &Path, (imported, layout): DocumentWithLayout<'_>) ->
     })
 }
 
+/// Maximum number of files in a directory. The largest public MISP feeds have a few thousand.
+const FILES_MAX: usize = 200_000;
+/// Accepted extensions, before an optional `.gz`.
+const JSON: &[&str] = &[".json", ".jsonl", ".ndjson"];
+const RULES: &[&str] = &[".yml", ".yaml", ".yar", ".yara"];
+const LISTS: &[&str] = &[".csv", ".tsv", ".txt", ".xlsx", ".ods"];
+/// The index of a MISP feed. Its `hashes.csv` is left out by its extension.
+const MANIFEST: &str = "manifest.json";
+
+/// Returns the JSON files directly in a directory or, if there are none, all rule files below it. Lists and other files are
+/// included only if `--format` asks for them, because any directory may contain private notes.
+fn list_publishable_files(folder: &Path, format: Option<&str>) -> Result<Vec<PathBuf>, CommandError> {
+    let choices: &[(&[&str], bool)] = match format.map(str::to_lowercase).as_deref() {
+        None => &[(JSON, false), (RULES, true)],
+        Some("sigma") => &[(&[".yml", ".yaml"], true)],
+        Some("yara") => &[(&[".yar", ".yara"], true)],
+        Some("list") => &[(LISTS, false)],
+        Some("file") => &[(&[""], false)],
+        Some(_) => &[(JSON, false)],
+    };
+    for (endings, with_subfolders) in choices {
+        let files = find_files_by_ending(folder, endings, *with_subfolders)?;
+        if !files.is_empty() {
+            return Ok(files);
+        }
+    }
+    let hint = "name the folder that has the *.json, *.jsonl or *.ndjson files, or the Sigma or YARA rules; for a folder of \
+                lists add `--format list`";
+    Err(CommandError::input_error(folder, "it has no files to publish", hint))
+}
+
+/// Finds the files to publish when the user names a directory: those in `root` whose names have one of `endings`,
+/// such as `.json`, sorted by path. Skips hidden files and `manifest.json`, which is only the index of a feed.
+/// Fails if a folder cannot be read or there are too many files.
+fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {
+    let mut folders = vec![root.to_owned()];
+    let mut files = Vec::new();
+
+    // Walk the tree with a stack of the folders that are still to be read.
+    while let Some(folder) = folders.pop() {
+        let read_error = |source| CommandError::file_error(&folder, source);
+        for entry in fs::read_dir(&folder).map_err(read_error)? {
+            let entry = entry.map_err(read_error)?;
+
+            let Some(name) = normalise_name_unless_ignored(&entry) else { continue };
+
+            // Links to folders are not followed: they can form a loop.
+            if with_subfolders && entry.file_type().map_err(read_error)?.is_dir() {
+                folders.push(entry.path());
+            } else if endings.iter().any(|end| name.ends_with(end)) && !entry.path().is_dir() {
+                files.push(entry.path());
+            }
+
+            // Check the limit on the way, so that a huge tree fails early.
+            check_file_count(root, files.len())?;
+        }
+    }
+
+    files.sort();
+    Ok(files)
+}
+
+/// Refuses a folder with more files than one command may publish.
+fn check_file_count(root: &Path, count: usize) -> Result<(), CommandError> {
+    if count > FILES_MAX {
+        let cause = format!("it has more than {FILES_MAX} files");
+        return Err(CommandError::input_error(root, cause, "publish it in parts"));
+    }
+    Ok(())
+}
+
+/// Returns a name in lower case and without `.gz`, or `None` for a hidden file or a feed's manifest.
+fn normalise_name_unless_ignored(entry: &fs::DirEntry) -> Option<String> {
+    let name = entry.file_name().to_string_lossy().to_lowercase();
+    let name = name.strip_suffix(".gz").unwrap_or(&name);
+    if name.starts_with('.') || name == MANIFEST {
+        return None;
+    }
+    Some(name.to_owned())
+}
+
+/// A larger document is not parsed once more only for its title.
+const DOCUMENT_BYTES_MAX: usize = 8 << 20;
+
+/// The title of each object of a document, as `cresset list` shows it. `None` if only the hub can parse the document.
+///
+/// The hub's response has no titles, and a dry run stores nothing to ask about.
+fn extract_titles(format: &dyn Format, document: &[u8]) -> Option<Vec<String>> {
+    if document.len() > DOCUMENT_BYTES_MAX {
+        return None;
+    }
+
+    // The normalised document is never sent, so a dummy secret and no groups will do.
+    let normalised = format.normalise(document.to_vec(), &IntakeContext { secret: &[0; 32], groups: &[] }).ok()?;
+    let objects = format.parse_all(&normalised.document).ok()?;
+    Some(objects.iter().map(|parsed| extract_short_title(format.schema(), &parsed.object.units)).collect())
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
+
+    use cresset_interop::Formats;
 
     use super::*;
 
@@ -538,5 +637,12 @@ mod tests {
         let documents =
             ValidatedFiles { formats: Formats::default(), options: FileOptions::default(), files, failed: Vec::new() };
         assert_eq!(documents.split_into_batches(), [0..2, 2..3, 3..4, 4..6]);
+    }
+
+    #[test]
+    fn each_event_of_a_file_has_its_title() {
+        let events =
+            br#"[{"Event": {"info": "First", "timestamp": "1"}}, {"Event": {"info": "Second", "timestamp": "1"}}]"#;
+        assert_eq!(extract_titles(Formats::default().for_document(None), events).unwrap(), ["First", "Second"]);
     }
 }

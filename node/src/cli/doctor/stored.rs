@@ -1,19 +1,30 @@
-//! Checks the consortium id, roster and certificate on disk.
+//! Checks what the hub has stored: its back end and backups, its membership, its escrow and its deadlines.
 
+use cresset_control::disk::backup::read_last_backup_time_beside;
+use cresset_control::status::backups::{check_backup_age, list_failed_verifications};
+use cresset_control::status::checks;
 use cresset_control::status::types::StatusResponse;
 use cresset_crypto::Verifier;
+use cresset_hub::config::BackendKind;
+use cresset_hub::lifecycle::enrol::recovery::fingerprint;
 use cresset_hub::membership::load_suspensions;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::escrow::{EscrowError, EscrowSeal};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_network::resolve::select;
 use cresset_network::transport::spki_digest;
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_token::TokenCheck as Finding;
 use rustls::pki_types::CertificateDer;
+
+use crate::cli::hub_deadlines;
+use crate::config::Config;
+use crate::storage;
 
 const ENROL: &str = "`cresset hub enrol request`, then `cresset hub enrol finish` with the officers' welcome file";
 
@@ -143,4 +154,86 @@ fn check_certificate_in_roster(home: &DataDir, roster: &VerifiedRoster) -> Optio
         .and_then(|leaf| spki_digest(&CertificateDer::from(leaf.as_slice())).ok())
         .is_some_and(|digest| roster.hub_by_spki(&digest).is_some());
     (!listed).then(|| Finding::fail("certificate", "its key is not in the roster", RENEW))
+}
+
+const ESCROW_CHECK: &str = "escrow";
+const RESTART: &str = "start or restart the hub, which updates the escrow or logs why it cannot; then make a backup";
+
+/// Compares the escrow with the operator's choice and the roster. `None` before enrolment.
+pub(super) fn check_escrow(config: &Config, data_dir: &DataDir) -> Option<Finding> {
+    if matches!(data_dir.is_token_recovery_pending(), Ok(true)) {
+        let remedy = "when the officers have signed, run `cresset hub recover` with --welcome or --desk";
+        return Some(Finding::fail(ESCROW_CHECK, "the recovery on a new token is not finished", remedy));
+    }
+
+    let roster = data_dir.load_roster_chain(system_clock()(), &Verifier).ok()?.effective();
+    let listed = &roster.hub(&data_dir.load_manifest().ok()?.value().hub)?.recovery_key;
+
+    // On PostgreSQL, the key-encryption key is not in a file. Each backup checks it there.
+    let folder = data_dir.keys_folder();
+    let wrapped_kek =
+        if folder.is_in_postgres() { None } else { std::fs::read(config.hub.data_keys_dir().join("kek")).ok() };
+    let seal = EscrowSeal::load_complete(folder, wrapped_kek.as_deref());
+
+    Some(match (data_dir.wants_escrow, seal) {
+        (false, Err(EscrowError::Missing)) => {
+            Finding::ok(ESCROW_CHECK, "off, as configured: only the token opens a backup")
+        }
+        (false, _) => Finding::warn(ESCROW_CHECK, "switched off, but still on this disk", RESTART),
+        (true, Err(EscrowError::Missing)) => Finding::warn(ESCROW_CHECK, "on, but not written yet", RESTART),
+        (true, Err(error)) => Finding::fail(ESCROW_CHECK, error.to_string(), RESTART),
+        (true, Ok(seal)) if seal.recovery_key() != listed => Finding::warn(
+            ESCROW_CHECK,
+            format!("sealed to the recovery key {}, but the roster lists another", fingerprint(seal.recovery_key())),
+            "after a restore, run `cresset hub recover` with the newest recovery file; if nobody here asked for a new key, call the officers",
+        ),
+        (true, Ok(_)) => Finding::ok(ESCROW_CHECK, format!("sealed to the recovery key {}", fingerprint(listed))),
+    })
+}
+
+const DATABASE_CHECK: &str = "database";
+
+/// Reports nothing for a correctly configured embedded store.
+pub(super) fn check_storage(config: &Config) -> Vec<Finding> {
+    let judge = |status: String| match config.hub.storage.single_server {
+        true => Finding::warn(
+            DATABASE_CHECK,
+            status,
+            "with single_server, acknowledged writes are lost if that server is lost, unless its disks are replicated synchronously",
+        ),
+        false => Finding::ok(DATABASE_CHECK, status),
+    };
+    match storage::check_and_describe_databases(&config.hub) {
+        Ok(databases) => databases.into_iter().map(judge).collect(),
+        Err(error) => {
+            vec![Finding::fail(DATABASE_CHECK, error.problem().one_line(), "see docs/guides/high-availability.md")]
+        }
+    }
+}
+
+/// Lists the failed verifications, and judges the age of the last good backup.
+pub(super) fn check_backups(config: &Config, status: Option<&StatusResponse>) -> Vec<Finding> {
+    let mut findings = list_failed_verifications(&config.hub.fence_dir());
+    findings.extend(check_last_backup(config, status));
+    findings
+}
+
+/// Reports nothing if there is no database yet, or if it is PostgreSQL and the writer does not answer here.
+fn check_last_backup(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
+    let database = config.hub.database_dir();
+    let last = match status {
+        Some(status) => status.last_backup,
+        None if config.hub.storage.backend == BackendKind::Embedded && database.exists() => {
+            read_last_backup_time_beside(&database)
+        }
+        None => return None,
+    };
+    Some(check_backup_age(last, system_clock()()))
+}
+
+/// Judges each deadline. `status` is `None` if the hub is stopped.
+pub(super) fn check_deadlines(config: &Config, home: &DataDir, status: Option<&StatusResponse>) -> Vec<Finding> {
+    let now = system_clock()();
+    let all = hub_deadlines::load_deadlines(config, home, status, now);
+    all.iter().map(|deadline| checks::check_deadline(deadline, now)).collect()
 }

@@ -1,0 +1,431 @@
+//! `cresset search`: one value, a list of them, or words and filters.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cresset_analysis::control::{LOOK_UP_VALUES, SEARCH_OBJECTS};
+use cresset_analysis::export::ResultExportFormat;
+use cresset_analysis::lookup::{
+    LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable, RED_NOT_SEARCHED, is_plain_text_value,
+};
+use cresset_analysis::search::{ObjectSearchHit, SearchPage, SearchRequest, SearchSortOrder};
+use cresset_api::client::ControlClient;
+use cresset_api::output::pluralise_count;
+use cresset_api::reading::AccountScopedRequest;
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files};
+use cresset_hub::catalog::unreadable;
+use cresset_hub::detection;
+use cresset_hub::text::{escape_untrusted, format_hubs_with_imports, title_with_exercise_marker};
+use cresset_interop::passage::PassageKind;
+use cresset_provenance::unreadable::UnreadableCounts;
+use serde::Serialize;
+
+use super::{
+    BlockListExplainRequest, BlockListExplanation, SearchResponse, VALUES_MAX, ValueSearchRequest, ValueSearchResults,
+    text,
+};
+use crate::list::commands::{align_columns, format_origin_and_title_cells, format_to_minute, render_heading};
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset search 198.51.100.0/24 evil.example",
+    "cresset search 203.0.113.7 --explain",
+    "cresset search --text 'ransom* hospital' --from EE,LU --since 7d",
+    "cresset search --file indicators.txt --csv",
+];
+
+const VALUE_FILE_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Serialize)]
+struct SearchOutput {
+    #[serde(flatten)]
+    response: SearchResponse,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    explanations: Vec<BlockListExplanation>,
+}
+
+/// Runs `cresset search`: by words and filters, as a table of values, or value by value.
+pub fn run_search_command(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+    if arguments.conditions != SearchFilterArguments::default() {
+        return search_and_print_objects(client, arguments, output);
+    }
+    if arguments.table || arguments.csv || (arguments.account.is_some() && !arguments.explain) {
+        return show_value_lookup_table(client, arguments, output);
+    }
+
+    let values = collect_values(arguments)?;
+    let result = search_values(client, &values, arguments)?;
+    if result.response.found.indexing {
+        eprintln!("{INDEXING}");
+    }
+    output.print(&result, render_output);
+
+    if result.response.found.values.iter().any(|value| !value.objects.is_empty()) {
+        return Ok(ExitCode::Ok);
+    }
+    Ok(report_no_match(&result, arguments, output))
+}
+
+/// Joins the values on the command line with those in the file that it names.
+fn collect_values(arguments: &SearchArguments) -> Result<Vec<String>, CommandError> {
+    let mut values = arguments.values.clone();
+    if let Some(file) = &arguments.file {
+        let list = files::read_and_decode_text(file, VALUE_FILE_BYTES_MAX)?;
+        values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
+    }
+    Ok(values)
+}
+
+/// Returns the exit code of a search that found nothing, and suggests a text search if that may help.
+fn report_no_match(result: &SearchOutput, arguments: &SearchArguments, output: Output) -> ExitCode {
+    if !output.json && arguments.values.iter().any(|value| is_plain_text_value(value)) {
+        eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
+    }
+
+    // An unreadable object may hold a value, so the hub cannot say that it has none.
+    if result.response.unreadable_objects > 0 { ExitCode::Integrity } else { ExitCode::NotFound }
+}
+
+/// Searches for the values in as many requests as the hub's limit requires, and joins the results.
+fn search_values(
+    client: &ControlClient,
+    values: &[String],
+    arguments: &SearchArguments,
+) -> Result<SearchOutput, CommandError> {
+    let mut found = ValueSearchResults { values: Vec::new(), indexing: false };
+    let mut unreadable_objects = 0;
+    let mut explanations = Vec::new();
+
+    for chunk in values.chunks(VALUES_MAX) {
+        let request = ValueSearchRequest { values: chunk.to_vec(), limit: arguments.limit };
+        let response = client.call(super::SEARCH, &request)?;
+        found.values.extend(response.found.values);
+        found.indexing |= response.found.indexing;
+        // Every response counts the whole store, so the counts are not added up.
+        unreadable_objects = response.unreadable_objects;
+
+        if arguments.explain {
+            explanations.extend(fetch_explanations(client, request, arguments)?);
+        }
+    }
+
+    Ok(SearchOutput { response: SearchResponse { found, unreadable_objects }, explanations })
+}
+
+/// Asks the hub why each value is in the block lists, or is not.
+fn fetch_explanations(
+    client: &ControlClient,
+    request: ValueSearchRequest,
+    arguments: &SearchArguments,
+) -> Result<Vec<BlockListExplanation>, CommandError> {
+    let explain_request = BlockListExplainRequest {
+        values: request.values,
+        limit: request.limit,
+        account: arguments.account.clone(),
+        min_score: arguments.min_score,
+    };
+    Ok(client.call(super::listing::EXPLAIN, &explain_request)?.explanations)
+}
+
+fn render_output(result: &SearchOutput) -> String {
+    let mut rendered = text::render_results(&result.response.found);
+    rendered.extend(result.explanations.iter().map(text::render_explanation));
+
+    let counts = UnreadableCounts { objects: result.response.unreadable_objects, documents: 0 };
+    if let Some(loss) = unreadable::describe_unreadable_counts(counts) {
+        rendered += &format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n");
+    }
+    rendered
+}
+
+#[derive(Debug, Args)]
+pub struct SearchArguments {
+    /// Values to find. `198.51.100.0/24` matches the addresses in it, `*.evil.example` the subdomains. With
+    /// --text or a filter, an object must have all of them.
+    #[arg(value_name = "VALUE", required_unless_present_any = ["file", "conditions"])]
+    values: Vec<String>,
+    /// Read more values from this file, one per line; `-` for standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "conditions")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    conditions: SearchFilterArguments,
+    /// Maximum number of objects per value, or per page with --text or a filter.
+    #[arg(long)]
+    limit: Option<usize>,
+    /// Print a table of known and unknown values. --file may then also contain free text, from which the values are extracted.
+    #[arg(long, conflicts_with_all = ["conditions", "explain", "limit"])]
+    table: bool,
+    /// Print the objects, or the table of values, as CSV.
+    #[arg(long, conflicts_with = "explain")]
+    csv: bool,
+    /// Explain why each value is or is not in the block lists.
+    #[arg(long, conflicts_with = "conditions")]
+    explain: bool,
+    /// Search as this account, or explain its block lists [default: your own organisation].
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+    /// Explain the block lists as requested with this `min_score`.
+    #[arg(long, value_name = "SCORE", requires = "explain", value_parser = detection::parse_min_score)]
+    min_score: Option<u8>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+#[group(id = "conditions", multiple = true)]
+struct SearchFilterArguments {
+    /// Words that an object has in its title, tags, names or descriptions: `heron`, `ransom*`, `"cozy bear"`, `heron OR egret`.
+    /// Case and accents are ignored.
+    #[arg(long, value_name = "WORDS")]
+    text: Option<String>,
+    /// Only objects that name this actor, malware, campaign, technique, vulnerability or product, such as `actor:APT28`.
+    /// Aliases, sub-techniques and former ids count too.
+    #[arg(long, value_name = "KIND:NAME")]
+    topic: Vec<String>,
+    /// Only objects from these hubs: country codes, domains, `self` or `others`, such as `EE,LU`.
+    #[arg(long, value_name = "HUB,..", value_delimiter = ',')]
+    from: Vec<String>,
+    /// Only objects that name one of these sectors, such as `energy,health`.
+    #[arg(long, value_delimiter = ',')]
+    sector: Vec<String>,
+    /// Only objects of one of these formats, such as `misp,csaf`.
+    #[arg(long, value_delimiter = ',')]
+    format: Vec<String>,
+    /// Only objects whose strictest label is one of these, such as `green,amber`.
+    #[arg(long, value_delimiter = ',')]
+    tlp: Vec<String>,
+    /// Only objects stored since then: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
+    #[arg(long, value_name = "WHEN")]
+    since: Option<String>,
+    /// Only objects stored until then. A year, month or day counts in full.
+    #[arg(long, value_name = "WHEN")]
+    until: Option<String>,
+    /// Only objects that their author dated then or later, in the forms of --since. One without a date counts as reported on arrival.
+    #[arg(long, value_name = "WHEN")]
+    reported_since: Option<String>,
+    /// Only objects that their author dated then or earlier.
+    #[arg(long, value_name = "WHEN")]
+    reported_until: Option<String>,
+    /// The order of the objects: `relevance` (matches in titles and actors first), `newest`, `oldest` or `title` [default: newest].
+    #[arg(long, value_name = "ORDER")]
+    sort: Option<SearchSortOrder>,
+    /// Continue at a cursor that an earlier call printed.
+    #[arg(long)]
+    cursor: Option<String>,
+}
+
+/// Searches objects by words and filters, and prints one page of hits as text, JSON or CSV.
+fn search_and_print_objects(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+    let request = build_request(arguments);
+    let page = client.call(SEARCH_OBJECTS, &AccountScopedRequest { account: arguments.account.clone(), request })?;
+
+    if page.indexing {
+        eprintln!("{INDEXING}");
+    }
+    for note in &page.ambiguous {
+        eprintln!("note: {}", escape_untrusted(note));
+    }
+
+    print_page(&page, arguments, output);
+    Ok(report_search_outcome(!page.hits.is_empty(), page.incomplete))
+}
+
+/// Translates the command's arguments into a search request.
+fn build_request(arguments: &SearchArguments) -> SearchRequest {
+    let conditions = &arguments.conditions;
+    SearchRequest {
+        text: conditions.text.clone().unwrap_or_default(),
+        values: arguments.values.clone(),
+        topics: conditions.topic.clone(),
+        countries: conditions.from.clone(),
+        sectors: conditions.sector.clone(),
+        formats: conditions.format.clone(),
+        tlp: conditions.tlp.clone(),
+        since: conditions.since.clone(),
+        until: conditions.until.clone(),
+        reported_since: conditions.reported_since.clone(),
+        reported_until: conditions.reported_until.clone(),
+        sort: conditions.sort.unwrap_or_default(),
+        limit: arguments.limit,
+        cursor: conditions.cursor.clone(),
+        export: arguments.csv.then_some(ResultExportFormat::Csv),
+    }
+}
+
+/// Prints the hits as CSV, text or JSON.
+fn print_page(page: &SearchPage, arguments: &SearchArguments, output: Output) {
+    let conditions = &arguments.conditions;
+    if arguments.csv {
+        // Notes go to standard error, so that standard output is valid CSV.
+        eprint!("{}{}", describe_search_fallback(page), render_paging_hints(page));
+        Output::TEXT.print(page, SearchPage::to_csv);
+    } else {
+        output.print(page, render_page);
+        if !output.json && conditions.text.is_some() && conditions.sort.is_none() && page.hits.len() > 1 {
+            eprintln!("hint: the latest to arrive come first; `--sort relevance` lists the best matches first");
+        }
+    }
+}
+
+fn render_page(page: &SearchPage) -> String {
+    if page.hits.is_empty() {
+        return format!("No object matches. {RED_NOT_SEARCHED}\n");
+    }
+    let rows: String = page.hits.iter().map(render_hit).collect();
+    format!("{}{}{rows}{}", describe_search_fallback(page), render_heading(), render_paging_hints(page))
+}
+
+/// As in `cresset list`, with a line for the author's date, and one for the match if the title does not show it.
+fn render_hit(hit: &ObjectSearchHit) -> String {
+    let observed = hit.object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
+    let first_line = render_hit_columns(hit);
+    format!("{first_line}  reported {}{observed}\n{}", hit.object.format_reported_day(), render_snippet_line(hit))
+}
+
+/// Renders a hit in the columns of `cresset list`.
+fn render_hit_columns(ObjectSearchHit { object, .. }: &ObjectSearchHit) -> String {
+    let title = match (object.title.as_str(), object.format.as_str()) {
+        ("", format) => format!("({format}, no title)"),
+        (title, "misp") => title.to_owned(),
+        (title, format) => format!("{title} ({format})"),
+    };
+    let title = title_with_exercise_marker(&title, object.exercise);
+
+    let country = object.country.as_deref().unwrap_or("-");
+    let (from, title) = format_origin_and_title_cells(country, object.imported_from.as_deref(), &title);
+    let tlp = object.tlp.label().trim_start_matches("TLP:");
+    align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title])
+}
+
+/// Renders the text that matched. Empty if the title already shows it.
+fn render_snippet_line(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
+    let Some(snippet) = snippet else { return String::new() };
+    if snippet.field == PassageKind::Title.name() || snippet.format_line() == object.title {
+        return String::new();
+    }
+    format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.format_line()))
+}
+
+fn describe_search_fallback(page: &SearchPage) -> &'static str {
+    if page.as_prefixes {
+        "No object contains these exact words. These objects contain words that start with them, or names that end in them.\n\n"
+    } else if page.only_catalogues {
+        "No report contains these words. These objects are catalogues.\n\n"
+    } else {
+        ""
+    }
+}
+
+fn render_paging_hints(page: &SearchPage) -> String {
+    let line =
+        |next: &str| format!("\nFor more objects, repeat the command with --cursor {}\n", escape_untrusted(next));
+    let groups = |size: usize| {
+        format!("\nHits are ranked {size} at a time, beginning with the latest matches in titles and names.\n")
+    };
+    page.ranked_in_groups_of.map(groups).unwrap_or_default() + &page.next.as_deref().map(line).unwrap_or_default()
+}
+
+const INDEXING: &str =
+    "this hub is still indexing its objects after an upgrade: the result is complete, but searches are slow";
+
+/// Returns the exit code of a search made as an account, and warns if the result may be incomplete.
+fn report_search_outcome(is_found: bool, is_incomplete: bool) -> ExitCode {
+    if is_incomplete {
+        eprintln!("INCOMPLETE: this hub cannot read some of its objects; `cresset doctor` says what to do");
+    }
+    match (is_found, is_incomplete) {
+        (true, _) => ExitCode::Ok,
+        (false, false) => ExitCode::NotFound,
+        (false, true) => ExitCode::Integrity,
+    }
+}
+
+fn show_value_lookup_table(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
+    let list = arguments.file.as_deref().map(|file| files::read_and_decode_text(file, LIST_BYTES_MAX)).transpose()?;
+    let request = LookupRequest {
+        values: arguments.values.clone(),
+        text: list.unwrap_or_default(),
+        export: arguments.csv.then_some(ResultExportFormat::Csv),
+        known_only: false,
+    };
+    let table = client.call(LOOK_UP_VALUES, &AccountScopedRequest { account: arguments.account.clone(), request })?;
+    if arguments.csv {
+        Output::TEXT.print(&table, LookupTable::to_csv);
+    } else {
+        output.print(&table, render_table);
+    }
+    if !output.json && !table.values.iter().any(LookupRow::is_known) {
+        eprintln!("{RED_NOT_SEARCHED}");
+    }
+    Ok(report_search_outcome(table.values.iter().any(LookupRow::is_known), table.incomplete))
+}
+
+fn render_table(found: &LookupTable) -> String {
+    let mut table = Table::with_heading(
+        0,
+        &["value", "read as", "objects", "from", "first (UTC)", "last (UTC)", "benign", "verdict"],
+    );
+    for row in &found.values {
+        let objects = format!("{}{}", row.objects, if row.more { "+" } else { "" });
+        let [first, last] =
+            [row.first_report, row.last_report].map(|time| time.map(format_to_minute).unwrap_or_default());
+        let benign = row.benign.as_deref().unwrap_or_default();
+        let from = format_hubs_with_imports(&row.countries.join(" "), &row.imported_from);
+        table.add_row([&row.value, &row.kind, &objects, &from, &first, &last, benign, &row.describe()]);
+    }
+    let known = found.values.iter().filter(|row| row.is_known()).count();
+    format!("{}\nKnown: {known} of {}\n", table.render(), pluralise_count(found.values.len(), "value"))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Search {
+        #[command(flatten)]
+        arguments: SearchArguments,
+    }
+
+    /// Whether the arguments are a search for objects; `None` if they are refused.
+    fn has_conditions(arguments: &str) -> Option<bool> {
+        let parsed = Search::try_parse_from(std::iter::once("search").chain(arguments.split_whitespace())).ok()?;
+        Some(parsed.arguments.conditions != SearchFilterArguments::default())
+    }
+
+    #[test]
+    fn words_or_filters_make_it_a_search_for_objects() {
+        for arguments in ["--text heron", "--since 12h", "192.0.2.1 --from EE,LU --csv", "--sort title"] {
+            assert_eq!(has_conditions(arguments), Some(true), "{arguments}");
+        }
+        for arguments in ["192.0.2.1", "--file list --table", "192.0.2.1 --explain --account grid"] {
+            assert_eq!(has_conditions(arguments), Some(false), "{arguments}");
+        }
+        for arguments in ["", "--csv", "--text heron --explain", "--text heron --file list", "--sort size"] {
+            assert_eq!(has_conditions(arguments), None, "{arguments}");
+        }
+    }
+
+    #[test]
+    fn a_hit_says_where_it_matched_and_stays_text() {
+        let object = json!({
+            "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e", "title": "Beacons", "format": "stix", "tlp": "TLP:AMBER",
+            "country": null, "organisation": null, "stored_at": 1_790_000_000, "reported_at": 1_500_000_000, "tags": [],
+        });
+        let snippet =
+            json!({ "field": "description", "before": "…of the ", "text": "Heron", "after": " \u{202e}gang" });
+        let page = json!({
+            "hits": [{ "object": object, "snippet": snippet }], "next": "abc", "total": null, "as_prefixes": false,
+            "indexing": false, "incomplete": false,
+        });
+        let expected = "\
+STORED (UTC)      FROM  TLP           OBJECT                                TITLE
+2026-09-21 14:13  -     AMBER         5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e  Beacons (stix)
+  reported 2017-07-14
+  description: …of the Heron \\u{202e}gang
+
+For more objects, repeat the command with --cursor abc
+";
+        assert_eq!(render_page(&serde_json::from_value(page).unwrap()), expected);
+    }
+}
