@@ -491,13 +491,13 @@ fn normalise_name_unless_ignored(entry: &fs::DirEntry) -> Option<String> {
 }
 
 /// A larger document is not parsed once more only for its title.
-const DOCUMENT_BYTES_MAX: usize = 8 << 20;
+const TITLED_BYTES_MAX: usize = 8 << 20;
 
 /// The title of each object of a document, as `cresset list` shows it. `None` if only the hub can parse the document.
 ///
 /// The hub's response has no titles, and a dry run stores nothing to ask about.
 fn extract_titles(format: &dyn Format, document: &[u8]) -> Option<Vec<String>> {
-    if document.len() > DOCUMENT_BYTES_MAX {
+    if document.len() > TITLED_BYTES_MAX {
         return None;
     }
 

@@ -1,8 +1,6 @@
 //! The control routes for searches, related objects and profiles. Those that read take an [`AccountScopedRequest`].
 
 use axum::Router;
-use axum::body::Body;
-use axum::extract::State;
 use cresset_api::reading::{AccountScopedRequest, read_as_account};
 use cresset_api::{Operation, Routes};
 use cresset_gateway::GatewayContext;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use cresset_api::routes::run_blocking;
 use cresset_gateway::body::read_body;
 use cresset_gateway::{Caller, HttpError};

@@ -20,4 +20,5 @@ mod tests;
 mod verify;
 
 pub use control::SUBMIT_RENEWAL;
+pub use overview::ProposalOverview;
 pub use service::ProposalService;

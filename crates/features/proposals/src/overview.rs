@@ -17,7 +17,7 @@ const RIVALS: &str =
 
 /// `GET /v1/proposals`. Times are POSIX seconds.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ProposalOverview {
+pub struct ProposalOverview {
     pub(crate) roster_version: u64,
     pub(crate) roster_expires: u64,
     pub(crate) waiting: Vec<WaitingItem>,

@@ -144,7 +144,9 @@ fn client_exit_code(error: &ClientError) -> ExitCode {
             ExitCode::Unreachable
         }
         ClientError::Request(_) => ExitCode::Usage,
-        ClientError::Answer(_) | ClientError::Json(_) | ClientError::Runtime(_) => ExitCode::Failure,
+        ClientError::Answer(_) | ClientError::Json(_) | ClientError::Query(_) | ClientError::Runtime(_) => {
+            ExitCode::Failure
+        }
         ClientError::Refused(answer) => match answer.code {
             ErrorCode::NotFound => ExitCode::NotFound,
             ErrorCode::Busy | ErrorCode::DiskFull | ErrorCode::Standby => ExitCode::Busy,

@@ -1,8 +1,7 @@
 //! Checks the parser process and the outside systems, through the running hub where there is one.
 
 use cresset_api::Operation;
-use cresset_api::client::{ClientError, ControlClient};
-use cresset_api::error::ErrorCode;
+use cresset_api::client::ControlClient;
 use cresset_api::output::target;
 use cresset_control::status::PARSER;
 use cresset_control::status::targets::format_failure_warning;

@@ -21,7 +21,6 @@ use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-use super::arguments::PublishArguments;
 use super::suggestion::complete_suggested_command;
 use super::{ConfirmWithdrawalsResponse, HeldPublishList, holds};
 use crate::documents::{ValidatedFile, ValidatedFiles};

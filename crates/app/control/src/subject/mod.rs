@@ -33,17 +33,20 @@ pub struct SubjectRequests {
 /// Request: `{"value": "..."}`, `rest` (`"withdraw"`, `"republish"` or `{"replace": "..."}`), `from`.
 /// Response: one step of a search: objects with the value in any version, each with the hubs and accounts that got it;
 /// `next` to continue; in the last step, other `items` with the value and what is `unseen`.
-const FIND: Operation<SubjectFindRequest, SubjectSearchResults> = Operation::post("/v1/subject/find").reading();
+const FIND: Operation<SubjectFindRequest, SubjectSearchResults> =
+    Operation::post("/v1/subject/find").up_to(REQUEST_BYTES_MAX).reading();
 
 /// Request: `{"value": "...", "reason": "..."}`, `rest`, `objects` (UUIDs), `items` (as found).
 /// Response: an own object is published again as `rest` says, then withdrawn for personal data and destroyed up to its
 /// last version with the value; another hub's copies and the items lose the value if they have `keeps_rest`, and are
 /// destroyed otherwise, unless `rest` replaces; a legal hold wins; the value goes on the suppression list.
-const ERASE: Operation<SubjectEraseRequest, ErasureReport> = Operation::post("/v1/subject/erase");
+const ERASE: Operation<SubjectEraseRequest, ErasureReport> =
+    Operation::post("/v1/subject/erase").up_to(REQUEST_BYTES_MAX);
 
 /// Request: `{"value": "...", "reason": "..."}`.
 /// Response: takes the value off the suppression list; the recorded order.
-const ALLOW: Operation<SubjectAllowRequest, OperatorActionRecord> = Operation::post("/v1/subject/allow");
+const ALLOW: Operation<SubjectAllowRequest, OperatorActionRecord> =
+    Operation::post("/v1/subject/allow").up_to(REQUEST_BYTES_MAX);
 
 pub(crate) fn routes(requests: SubjectRequests) -> Router {
     Routes::new(requests)
