@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
 use cresset_audit::replay::{ReplayRequest, replay};
 use cresset_audit::source::InMemoryBundle;
+use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::merkle::{leaf_hash, node_hash};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
@@ -52,7 +53,7 @@ fn run(bundle: &InMemoryBundle, consortium: ConsortiumId) {
         until: None,
         hubs: Vec::new(),
     });
-    assert_eq!(report.verdict, "SIGNED-ONLY", "{}", report.to_text());
+    assert_eq!(report.verdict, Verdict::SignedOnly, "{}", report.to_text());
 }
 
 fn floor(bundle: &InMemoryBundle) {

@@ -8,8 +8,7 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::formatting::sanitise_for_terminal;
-use crate::names::HubNameTable;
+use crate::formatting::{HubNameTable, sanitise_for_terminal};
 
 /// Maximum number of alert steps kept per log. The oldest are dropped first.
 const STEPS_MAX: usize = 20_000;
@@ -65,15 +64,9 @@ pub(crate) struct AlertRecords {
 struct LoggedAlertStep {
     share: AlertShare,
     index: u64,
+    /// That of the release if the bundle has it, and otherwise that of the step's own leaf.
     time: u64,
     release: Option<RecentRelease>,
-}
-
-impl LoggedAlertStep {
-    /// Returns the time of the step's release if the bundle has it, and otherwise that of its own leaf.
-    fn release_or_leaf_time(&self) -> u64 {
-        self.release.map_or(self.time, |release| release.time)
-    }
 }
 
 #[derive(Clone, Copy)]
@@ -113,6 +106,7 @@ impl AlertRecords {
         } else {
             None
         };
+        let time = release.map_or(time, |release| release.time);
         self.steps.push_back(LoggedAlertStep { share, index, time, release });
     }
 
@@ -162,9 +156,7 @@ fn build_timeline(
     mut logged: Vec<(HubId, &LoggedAlertStep)>,
     names: &HubNameTable,
 ) -> AlertTimeline {
-    logged.sort_by_key(|(hub, step)| {
-        (step.release_or_leaf_time(), step.share.warning, step.share.step, *hub, step.index)
-    });
+    logged.sort_by_key(|(hub, step)| (step.time, step.share.warning, step.share.step, *hub, step.index));
     drop_duplicate_acknowledgements(&mut logged);
 
     // The step that sent the alert describes it. If no bundle has that step, use the earliest one.
@@ -173,29 +165,18 @@ fn build_timeline(
     let aware = first_share.and_then(|share| share.aware).map(|time| time.0);
     let exercise = first_share.is_some_and(|share| share.exercise);
 
-    let steps = logged.iter().map(|(hub, step)| build_timeline_step(hub, step, aware, names)).collect();
-
-    AlertTimeline { alert: alert.hyphenated(), exercise, aware, steps }
-}
-
-/// Builds one row of a timeline. Elapsed time counts from `aware`, when the sender learnt of the incident.
-fn build_timeline_step(
-    hub: &HubId,
-    step: &LoggedAlertStep,
-    aware: Option<u64>,
-    names: &HubNameTable,
-) -> AlertTimelineStep {
-    let time = step.release_or_leaf_time();
-    AlertTimelineStep {
-        time,
-        elapsed_s: aware.and_then(|aware| time.checked_sub(aware)),
+    let to_row = |(hub, step): &(HubId, &LoggedAlertStep)| AlertTimelineStep {
+        time: step.time,
+        elapsed_s: aware.and_then(|aware| step.time.checked_sub(aware)),
         step: step_name(step.share.step),
         warning: step.share.warning.map(|warning| warning.hyphenated()),
         what: describe_step(hub, step, names),
         by: names.domain(hub).to_owned(),
         index: step.index,
         release: step.release.map(|release| release.index),
-    }
+    };
+
+    AlertTimeline { alert: alert.hyphenated(), exercise, aware, steps: logged.iter().map(to_row).collect() }
 }
 
 /// Both hubs log an acknowledgement. Drops the sender's record if the acknowledging hub's own record is available.
@@ -227,7 +208,11 @@ fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable
 
     // A claim to have sent something should be backed by a release, the logged decision to share it. This suffix
     // warns the reader where that backing is lacking.
-    let evidence = describe_release_caveat(*release);
+    let evidence = match release {
+        Some(release) if release.has_recipients => "",
+        Some(_) => " (no member gets it)",
+        None => " (its release is not in the bundle)",
+    };
 
     let has_no_recipients = release.is_some_and(|release| !release.has_recipients);
     // Set if the step records another hub's acknowledgement.
@@ -255,14 +240,5 @@ fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable
                 sanitise_for_terminal(share.channel.as_deref().unwrap_or_default())
             )
         }
-    }
-}
-
-/// Returns a remark if a step's release reached nobody, or is not shown.
-const fn describe_release_caveat(release: Option<RecentRelease>) -> &'static str {
-    match release {
-        Some(release) if release.has_recipients => "",
-        Some(_) => " (no member gets it)",
-        None => " (its release is not in the bundle)",
     }
 }

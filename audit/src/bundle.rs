@@ -1,32 +1,28 @@
 //! Opens an audit bundle (a hub's export of logs and rosters) and verifies its files against the manifest.
 
-mod error;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 
-use aws_lc_rs::digest;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
-use cresset_protocol::domain;
 use cresset_protocol::ids::{LogId, PolicyDigest, TreeSize};
 use cresset_protocol::limits::{
     BACKUP_BYTES_MAX, BUNDLE_FILES_MAX, BUNDLE_MANIFEST_BYTES_MAX, NOTE_BYTES_MAX, RELEASE_AUDIT_BYTES_MAX,
     ROSTER_FRAME_BYTES_MAX, SHARE_BYTES_MAX,
 };
 use cresset_protocol::log::bundle::{
-    BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH, Sidecar,
-    file_digest,
+    BundleError, BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH,
+    Sidecar, file_digest,
 };
 use cresset_protocol::log::bundle_signature::{SIGNATURE_BYTES_MAX, SIGNATURE_PATH};
 use cresset_protocol::log::leaf::LEAF_BYTES;
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
+use thiserror::Error;
 
-pub use self::error::BundleReadError;
-pub(crate) use self::error::format_archive_name;
-use crate::archive::TarBundle;
-use crate::progress::{ProgressObserver, ReplayStage, StageProgress};
-use crate::source::{BundleSource, SourceError};
+use crate::formatting::sanitise_for_terminal;
+use crate::request::{ProgressObserver, ReplayStage, StageProgress};
+use crate::source::{ArchiveError, BundleSource, SourceError, TarBundle};
+use crate::verdict::Verdict;
 
 /// A bundle whose files all match the digests in its manifest.
 pub struct Bundle<'s> {
@@ -70,7 +66,7 @@ impl BundlePart {
     ) -> Result<T, BundleReadError> {
         let name_archive = |fault: BundleReadError| fault.into_archive_error(&self.path);
         let archive = TarBundle::open(&self.path).map_err(|error| name_archive(error.into()))?;
-        let bundle = Bundle::open_lazily(&archive).map_err(name_archive)?;
+        let (bundle, _) = Bundle::open_lazily(&archive).map_err(name_archive)?;
         if bundle.digest != self.digest {
             return Err(name_archive(BundleReadError::Changed));
         }
@@ -124,13 +120,8 @@ impl<'s> Bundle<'s> {
         Self::open_with_progress(source, None)
     }
 
-    /// Reads only the manifest and the signature. Each other file is verified when it is read.
-    pub(crate) fn open_lazily(source: &'s dyn BundleSource) -> Result<Self, BundleReadError> {
-        Self::open_and_list_paths(source).map(|(bundle, _)| bundle)
-    }
-
-    /// Also returns the paths that the source has.
-    fn open_and_list_paths(source: &'s dyn BundleSource) -> Result<(Self, BTreeSet<String>), BundleReadError> {
+    /// Reads only the manifest and the signature, and lists the source's paths. Each other file is verified when it is read.
+    pub(crate) fn open_lazily(source: &'s dyn BundleSource) -> Result<(Self, BTreeSet<String>), BundleReadError> {
         let bytes = source.read(MANIFEST_PATH, BUNDLE_MANIFEST_BYTES_MAX)?;
         let manifest = BundleManifest::decode(&bytes)?;
         let digest = file_digest(&bytes);
@@ -155,7 +146,7 @@ impl<'s> Bundle<'s> {
         source: &'s dyn BundleSource,
         observer: Option<ProgressObserver<'_>>,
     ) -> Result<Self, BundleReadError> {
-        let (bundle, present_paths) = Self::open_and_list_paths(source)?;
+        let (bundle, present_paths) = Self::open_lazily(source)?;
         let progress = StageProgress::new(observer, ReplayStage::Files, bundle.manifest.files.len() as u64);
 
         // Collect the missing files before failing, so that the error can say how many there are.
@@ -172,7 +163,13 @@ impl<'s> Bundle<'s> {
                 missing.push(path.clone());
             }
         }
-        check_no_files_missing(&missing)?;
+        match missing.as_slice() {
+            [] => {}
+            [only] => return Err(BundleReadError::Missing(only.clone())),
+            [first, rest @ ..] => {
+                return Err(BundleReadError::SeveralMissing { first: first.clone(), more: rest.len() });
+            }
+        }
 
         // A bundle file that the manifest omits would escape the audit.
         match present_paths.iter().find(|path| bundle.is_omitted_from_manifest(path)) {
@@ -245,7 +242,7 @@ impl<'s> Bundle<'s> {
         let Some(file) = self.manifest.file(path) else { return Ok(None) };
         let max = self.size_limit(path).ok_or_else(|| BundleReadError::Unknown(path.to_owned()))?;
         let content = source.read(path, max)?;
-        if matches_digest(file, &content) { Ok(Some(content)) } else { Err(BundleReadError::Digest(path.to_owned())) }
+        if file.matches(&content) { Ok(Some(content)) } else { Err(BundleReadError::Digest(path.to_owned())) }
     }
 
     /// Reads a file that the manifest must list.
@@ -301,30 +298,6 @@ fn check_no_symlinked_parent(path: &str, present_paths: &BTreeSet<String>) -> Re
         Some(link) => Err(SourceError::NotPlain(link.to_owned())),
         None => Ok(()),
     }
-}
-
-/// Turns a list of missing files into an error that names the first.
-fn check_no_files_missing(missing: &[String]) -> Result<(), BundleReadError> {
-    match missing {
-        [] => Ok(()),
-        [only] => Err(BundleReadError::Missing(only.clone())),
-        [first, rest @ ..] => Err(BundleReadError::SeveralMissing { first: first.clone(), more: rest.len() }),
-    }
-}
-
-fn matches_digest(file: &BundledFile, content: &[u8]) -> bool {
-    file.bytes == content.len() as u64 && digest_file(content) == file.digest
-}
-
-/// Like [`file_digest`], but with aws-lc's faster SHA-256. Hashing every file twice is a large part of a replay.
-pub(crate) fn digest_file(content: &[u8]) -> [u8; 32] {
-    let mut hash = digest::Context::new(&digest::SHA256);
-    hash.update(domain::BUNDLE.as_bytes());
-    hash.update(content);
-
-    let mut bytes = [0; 32];
-    bytes.copy_from_slice(hash.finish().as_ref());
-    bytes
 }
 
 /// Returns the size limit for the file at `path` in a log's directory, or `None` if a log with `size` leaves has no
@@ -394,4 +367,125 @@ fn is_conflicting_roster_name(name: &str) -> bool {
 fn is_numbered_file(name: &str, digits: usize) -> bool {
     let number = name.strip_suffix(".cbor");
     number.is_some_and(|number| number.len() == digits && number.bytes().all(|b| b.is_ascii_digit()))
+}
+
+/// An error in opening or reading a bundle.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum BundleReadError {
+    /// A file cannot be read.
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// The manifest, or another file of the layout, is malformed.
+    #[error(transparent)]
+    Layout(#[from] BundleError),
+    /// A file that the manifest lists is missing.
+    #[error("`{0}` is missing")]
+    Missing(String),
+    /// Several files that the manifest lists are missing.
+    #[error("`{first}` is missing, and {more} more files")]
+    SeveralMissing {
+        /// The path of the first missing file.
+        first: String,
+        /// The number of other missing files.
+        more: usize,
+    },
+    /// A file belongs to the bundle layout, but the manifest does not list it.
+    #[error("`{0}` is not listed in the manifest: it was left out, or two exports were copied into one directory")]
+    Surplus(String),
+    /// A listed path is not part of the bundle layout, or does not match the size of its log.
+    #[error("unexpected file `{0}` in the bundle")]
+    Unknown(String),
+    /// A file does not match its digest.
+    #[error("`{0}` does not match its digest in the manifest")]
+    Digest(String),
+    /// The manifest marks more than one log as the exporting hub's own.
+    #[error("two logs claim to be the exporting hub's own")]
+    TwoOwners,
+    /// An archive cannot be opened.
+    #[error("it {0}")]
+    Archive(ArchiveError),
+    /// An archive was replaced after it had been verified.
+    #[error("it changed during the replay")]
+    Changed,
+    /// One of a directory's archives has a fault.
+    #[error("`{name}`: {fault}")]
+    InArchive {
+        /// The archive's file name.
+        name: String,
+        fault: Box<BundleReadError>,
+    },
+    /// The archives of a directory leave a gap.
+    #[error("a bundle is missing {place}: none has {content}")]
+    Gap {
+        /// Where it belongs among the others.
+        place: String,
+        /// The first thing that is missing.
+        content: String,
+    },
+    /// Two archives of one hub contradict each other.
+    #[error("it has another history of {origin} than `{other}`")]
+    Conflict {
+        /// The log.
+        origin: String,
+        /// The file name of the earlier archive.
+        other: String,
+    },
+}
+
+impl From<ArchiveError> for BundleReadError {
+    fn from(error: ArchiveError) -> Self {
+        Self::Archive(error)
+    }
+}
+
+/// The file name of an archive, for a message.
+pub(crate) fn format_archive_name(path: &Path) -> String {
+    sanitise_for_terminal(&path.file_name().unwrap_or_default().to_string_lossy())
+}
+
+impl BundleReadError {
+    /// Says which of a directory's archives has this fault.
+    pub(crate) fn into_archive_error(self, path: &Path) -> Self {
+        match self {
+            Self::InArchive { .. } => self,
+            fault => Self::InArchive { name: format_archive_name(path), fault: Box::new(fault) },
+        }
+    }
+
+    /// The fault itself, in whichever archive it is.
+    pub fn root_fault(&self) -> &Self {
+        match self {
+            Self::InArchive { fault, .. } => fault,
+            fault => fault,
+        }
+    }
+
+    /// What the auditor should do about a bundle that could be read, but not opened.
+    pub(crate) fn remedy(&self) -> &'static str {
+        match self.root_fault() {
+            Self::Gap { .. } => "add it to the directory, or an archive of that time from `cresset audit export`",
+            Self::Conflict { .. } => "keep both, and let `cresset-audit watch --once` tell whether both are signed",
+            _ => "get a fresh copy of the bundle",
+        }
+    }
+
+    /// Whether the error is on the auditor's side (an unreadable copy or an outdated program), not in the bundle's content.
+    pub fn is_unreadable(&self) -> bool {
+        matches!(
+            self.root_fault(),
+            Self::Archive(_)
+                | Self::Changed
+                | Self::Source(SourceError::Io { .. } | SourceError::NotPlain(_))
+                | Self::Layout(BundleError::Layout(_))
+        )
+    }
+
+    /// Returns INCOMPLETE for missing data, and INVALID for incorrect data.
+    pub(crate) fn verdict(&self) -> Verdict {
+        let is_absent = matches!(
+            self.root_fault(),
+            Self::Gap { .. } | Self::Missing(_) | Self::SeveralMissing { .. } | Self::Surplus(_)
+        );
+        if is_absent || self.is_unreadable() { Verdict::Incomplete } else { Verdict::Invalid }
+    }
 }

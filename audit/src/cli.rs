@@ -2,37 +2,32 @@
 
 mod audit_args;
 mod questions;
-mod replay;
-mod rosters;
-mod static_log;
 mod streams;
-mod timestamps;
-mod watch;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
-use cresset_audit::evidence;
-use cresset_audit::flip::{FlipTestPlan, POSITIONS_PER_FILE, flip_test};
+use cresset_audit::flip::{FlipTestPlan, flip_test};
 use cresset_audit::keys::policy_lines;
 use cresset_audit::questions::AuditQuery;
-use cresset_audit::replay::{ReplayRequest, replay};
-use cresset_audit::report::Report;
-use cresset_audit::source::BundleSource;
-use cresset_cli::{FileKind, HelpLayout};
-use cresset_protocol::ids::ConsortiumId;
+use cresset_audit::replay::{ReplayRequest, RetainedData, replay};
+use cresset_audit::source::{BundleSource, DirectoryBundle};
+use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
+use cresset_audit::verdict::Verdict;
+use cresset_audit::watch::{WatchLimits, WatchStatus, Watcher, replace_file};
+use cresset_audit::{evidence, page, static_log};
+use cresset_cli::{FileKind, HelpLayout, period};
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
+use jiff::Timestamp;
+use serde_json::json;
 
-use self::audit_args::{RequirementArgs, parse_or_read_consortium_id};
+use self::audit_args::{AuditArgs, DOES_NOT_VERIFY, RequirementArgs, RosterSourceArgs, parse_or_read_consortium_id};
 use self::questions::{CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
-use self::replay::ReplayArgs;
-use self::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
-use self::static_log::VerifyTilesArgs;
 use self::streams::{print, read_file_with_size_limit};
-use self::timestamps::TimestampsArgs;
-use self::watch::WatchArgs;
-use crate::locate::open_bundle_source;
+use crate::locate::{AuditUsageError, open_bundle_source};
 
 pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
@@ -154,18 +149,8 @@ struct FlipTestArgs {
     bundle: PathBuf,
     #[command(flatten)]
     terms: RequirementArgs,
-    /// Minimum number of bits to flip.
-    #[arg(long, default_value_t = 2_000)]
-    flips: u64,
-    /// Positions to flip in each file, in addition to its first and last byte.
-    #[arg(long, default_value_t = POSITIONS_PER_FILE)]
-    per_file: u64,
-    /// Seed for the random positions.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// Update the manifest after each flip, so that only content checks can detect it.
-    #[arg(long)]
-    resealed: bool,
+    #[command(flatten)]
+    plan: FlipTestPlan,
 }
 
 impl Cli {
@@ -174,7 +159,7 @@ impl Cli {
             Command::Replay(args) => args.replay_and_write_reports(self.json),
             Command::Watch(args) => args.watch_inboxes(self.json),
             Command::Releases(args) => args.run_releases_query(self.json),
-            Command::Journey(args) => args.run_journey_query(self.json),
+            Command::Journey(args) => args.asked.replay_and_print_answer(&AuditQuery::Journey(args.object), self.json),
             Command::Transfers(args) => args.run_query_for_period(AuditQuery::Transfers, self.json),
             Command::Matches(args) => args.run_matches_query(self.json),
             Command::Members(args) => args.run_query_for_period(AuditQuery::Members, self.json),
@@ -216,22 +201,209 @@ impl EvidenceVerifyArgs {
 impl FlipTestArgs {
     fn run_flip_test(self) -> Result<u8> {
         let request = self.terms.build_request(Vec::new())?;
-        let mut once = |source: &dyn BundleSource| -> Report {
-            replay(&ReplayRequest {
-                sources: vec![source],
-                consortium: request.consortium,
-                demand: request.demand.clone(),
-                public_only: request.public_only,
-                until: request.until,
-                hubs: request.hubs.clone(),
-            })
-        };
+        let mut once = |source: &dyn BundleSource| replay(&ReplayRequest { sources: vec![source], ..request.clone() });
 
-        let plan =
-            FlipTestPlan { flips: self.flips, per_file: self.per_file, seed: self.seed, resealed: self.resealed };
-        let report = flip_test(&*open_bundle_source(&self.bundle)?, plan, &mut once)?;
+        let report = flip_test(&*open_bundle_source(&self.bundle)?, self.plan, &mut once)?;
         print(&(serde_json::to_string_pretty(&report)? + "\n"))?;
         Ok(u8::from(!report.unnoticed.is_empty()))
+    }
+}
+
+#[derive(Args)]
+struct ReplayArgs {
+    #[command(flatten)]
+    audit: AuditArgs,
+    /// Write the readable report to a file.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+    /// Write a summary for decision makers: one printable page that needs no network.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+impl ReplayArgs {
+    /// Replays the bundles, writes the requested reports, and returns the exit code of the verdict.
+    fn replay_and_write_reports(self, json: bool) -> Result<u8> {
+        // Only the HTML page lists single releases.
+        let retained = if self.html.is_some() { RetainedData::Releases } else { RetainedData::Nothing };
+        let replay = self.audit.replay_bundles(retained)?;
+        let report = &replay.report;
+
+        if let Some(path) = &self.report {
+            write_output_file(path, "report", &report.to_text())?;
+        }
+        if let Some(path) = &self.html {
+            write_output_file(path, "page", &page::render(&replay))?;
+        }
+
+        let verdict_line = || format!("{} result sha256:{}\n", report.verdict, report.digest());
+        if json {
+            print(&report.to_json())?;
+            eprint!("{}", verdict_line());
+        } else if self.report.is_some() || self.html.is_some() {
+            print(&verdict_line())?;
+            if report.verdict == Verdict::SignedOnly {
+                eprintln!("{}", report.confirmation_in_words().join("\n"));
+            }
+        } else {
+            print(&report.to_text())?;
+        }
+
+        Ok(report.verdict.exit_code_for(self.audit.require))
+    }
+}
+
+fn write_output_file(path: &Path, what: &str, text: &str) -> Result<()> {
+    cresset_cli::write_whole_file(path, text.as_bytes(), 0o666)
+        .with_context(|| format!("cannot write `{}`", path.display()))?;
+    eprintln!("Wrote the {what} to {}", std::path::absolute(path).as_deref().unwrap_or(path).display());
+    Ok(())
+}
+
+#[derive(Args)]
+struct VerifyTilesArgs {
+    /// The directory with `checkpoint` and `tile`, from `cresset log export-tiles` or a copy of a bucket.
+    directory: PathBuf,
+    #[command(flatten)]
+    rosters: RosterSourceArgs,
+}
+
+impl VerifyTilesArgs {
+    fn verify_and_print_result(self, json: bool) -> Result<u8> {
+        if !self.directory.join("checkpoint").is_file() {
+            let cause = format!("`{}` contains no checkpoint", self.directory.display());
+            let hint = "in a copy of a bucket, specify the directory DOMAIN/prov/GENERATION";
+            return Err(AuditUsageError::usage(&cause, hint).into());
+        }
+
+        let result =
+            static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.load_verified_roster_chain()?);
+        let output = match &result {
+            _ if json => {
+                let log = result.as_ref().ok();
+                let reason = result.as_ref().err();
+                format!("{:#}\n", json!({ "verified": result.is_ok(), "log": log, "reason": reason }))
+            }
+            Ok(log) => {
+                let time = Timestamp::from_second(log.time.cast_signed()).unwrap_or(Timestamp::MAX);
+                format!("VERIFIED: {}\n  {} leaves, root {}\n  signed {time}\n", log.origin, log.size, log.root)
+            }
+            Err(reason) => format!("NOT VERIFIED: {reason}\n"),
+        };
+        print(&output)?;
+        Ok(if result.is_ok() { 0 } else { DOES_NOT_VERIFY })
+    }
+}
+
+/// Maximum size of the certificate file. A system's whole trust store has about 250 kB.
+const AUTHORITIES_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Args)]
+struct TimestampsArgs {
+    /// Bundle archive or directory.
+    bundle: PathBuf,
+    /// Certificates of the time-stamp authority or its CA (PEM or DER), from a source that you trust.
+    #[arg(long, value_name = "FILE")]
+    authority: PathBuf,
+    /// Report a gap if a leaf gets no time stamp within this duration.
+    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = cresset_cli::duration::parse_seconds)]
+    within: u64,
+}
+
+impl TimestampsArgs {
+    /// Verifies the bundle's time stamps, prints the result, and returns the exit code.
+    fn verify_and_print_result(self, json: bool) -> Result<u8> {
+        let certificates = read_file_with_size_limit(&self.authority, AUTHORITIES_BYTES_MAX)?;
+        let Some(authorities) = TimestampAuthorities::parse(&certificates) else {
+            let cause = format!("`{}` contains no valid certificate", self.authority.display());
+            let hint = "get the time-stamp authority's certificate, or its CA's, in PEM or DER";
+            return Err(AuditUsageError::usage(&cause, hint).into());
+        };
+
+        let result = match timestamps::verify(&*open_bundle_source(&self.bundle)?, &authorities, self.within) {
+            Err(TimestampsError::Bundle(fault)) => return Err(AuditUsageError::unreadable(&self.bundle, &fault).into()),
+            other => other?,
+        };
+
+        let code = result.defect().map_or(0, Verdict::exit_code);
+        if json {
+            let output = serde_json::json!({
+                "format": "cresset-audit-timestamps/1",
+                "verdict": result.defect().map_or("STAMPED", Verdict::name),
+                "exit_code": code,
+                "within": result.within,
+                "logs": result.logs,
+            });
+            print(&format!("{output:#}\n"))?;
+        } else {
+            print(&format!("{result}\n"))?;
+        }
+        Ok(code)
+    }
+}
+
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+struct WatchArgs {
+    /// Directories in which bundles arrive as `*.tar` files. Nothing in them is changed.
+    #[arg(required = true, value_name = "DIRECTORY")]
+    inboxes: Vec<PathBuf>,
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
+    #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
+    consortium: ConsortiumId,
+    /// Directory for what has been verified and found. It is created if needed.
+    #[arg(long, value_name = "DIRECTORY")]
+    state: PathBuf,
+    /// Verify what has arrived, print the status and exit.
+    #[arg(long)]
+    once: bool,
+    /// Keep Prometheus metrics in this file, for the textfile collector of node_exporter.
+    #[arg(long, value_name = "FILE")]
+    metrics: Option<PathBuf>,
+    /// Report a hub whose newest bundle is older than this.
+    #[arg(long, value_name = "HOURS", default_value_t = 3)]
+    max_age_hours: u32,
+    /// Leave out what was found before this time, once you have dealt with it.
+    #[arg(long, value_name = "TIME", value_parser = period::parse_start)]
+    since: Option<UnixSeconds>,
+    /// Use this time instead of the clock, to check bundles from an archive.
+    #[arg(long, value_name = "TIME", value_parser = period::parse_end, requires = "once")]
+    now: Option<UnixSeconds>,
+}
+
+impl WatchArgs {
+    /// Scans the inboxes for new bundles in an endless loop. With `--once`, scans once and returns the exit code.
+    fn watch_inboxes(self, json: bool) -> Result<u8> {
+        let mut watcher = Watcher::open(&self.state, self.consortium)
+            .with_context(|| format!("cannot use the state directory `{}`", self.state.display()))?;
+
+        let mut previous_status: Option<WatchStatus> = None;
+        loop {
+            let now = self.now.unwrap_or(UnixSeconds(SystemTime::UNIX_EPOCH.elapsed()?.as_secs()));
+            let new_leaves = watcher.scan(&self.inboxes, now)?;
+            let max_age = u64::from(self.max_age_hours) * 3_600;
+            let status = watcher.status(&WatchLimits { now, max_age, since: self.since });
+
+            // Print only changes, so that an idle watcher stays silent.
+            if previous_status.as_ref() != Some(&status) {
+                print(&if json {
+                    serde_json::to_string(&status)? + "\n"
+                } else {
+                    status.to_text(new_leaves, previous_status.as_ref())
+                })?;
+            }
+            if let Some(path) = &self.metrics {
+                replace_file(path, status.to_metrics(now).as_bytes())
+                    .with_context(|| format!("cannot write `{}`", path.display()))?;
+            }
+
+            if self.once {
+                return Ok(status.exit_code());
+            }
+            previous_status = Some(status);
+            std::thread::sleep(SCAN_INTERVAL);
+        }
     }
 }
 

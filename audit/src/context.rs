@@ -8,14 +8,14 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::chain::RosterChain;
 
 use crate::facts::RetainedData;
-use crate::finding::Findings;
 use crate::journey::{DeferredStatements, JourneyIndex};
 use crate::partners::PartnerAgreements;
-use crate::progress::StageProgress;
+use crate::request::StageProgress;
 use crate::scope::AuditScope;
 use crate::signature::VerifiedBundleSignature;
 use crate::suspensions::Suspensions;
 use crate::tiles::ReplayedTree;
+use crate::verdict::Findings;
 
 /// The read-only inputs against which every log of a replay is checked.
 pub(crate) struct ReplayContext<'a> {

@@ -3,18 +3,15 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{LogId, UnixSeconds};
-use cresset_protocol::log::bundle::{LogPaths, decode_leaves, leaf_bundles};
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::tile::TILE_WIDTH;
 
 use crate::context::ReplayContext;
-use crate::finding::Findings;
 use crate::formatting::format_rfc3339;
 use crate::log::{LogReplay, ReplaysByLog};
 use crate::membership::find_log_entry;
 use crate::replicas::{Replica, Replicas};
 use crate::silence::STALE_SECONDS;
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 
 /// Checks that the auditor was given all of each log under audit, since a hub could hide an entry by cutting its
 /// export (bundle) short. Each gap is added to `findings`. `replicas` has the copies of each log from all bundles,
@@ -39,9 +36,14 @@ pub(crate) fn report_log_coverage_gaps(
         let Some(replay) = replays.get(log) else { continue };
 
         // Signed data may prove that this log, or a log that its hub has seen, is longer than our copy.
-        let truncations = find_signs_of_truncation(cx, replay, longest, replays);
+        let truncations = [
+            describe_leaves_beyond_bundle(cx, replay, longest),
+            describe_confirmation_beyond_bundles(replay, longest, replays),
+            describe_receipts_beyond_bundle(cx, replay, replays),
+            describe_gap_before_period_end(cx, replay),
+        ];
         let short_replicas = describe_short_replicas(cx, replay, replicas, replays);
-        for message in truncations.into_iter().chain(short_replicas) {
+        for message in truncations.into_iter().flatten().chain(short_replicas) {
             findings.of_log(Verdict::Incomplete, log, message);
         }
     }
@@ -58,23 +60,16 @@ fn report_missing_own_bundle(cx: &ReplayContext<'_>, log: &LogId, replays: &mut 
 
     let counts = &mut replay.records.counts;
     counts.openings_missing = replay.records.unopened_count - counts.erased;
-    findings.of_log(Verdict::Incomplete, log, describe_missing_own_bundle(replay));
-}
 
-/// Describes each sign that the log goes on beyond what the bundles show.
-fn find_signs_of_truncation(
-    cx: &ReplayContext<'_>,
-    replay: &LogReplay,
-    longest: &Replica<'_>,
-    replays: &ReplaysByLog,
-) -> Vec<String> {
-    let signs = [
-        describe_leaves_beyond_bundle(cx, replay, longest),
-        describe_confirmation_beyond_bundles(replay, longest, replays),
-        describe_receipts_beyond_bundle(cx, replay, replays),
-        describe_gap_before_period_end(cx, replay),
-    ];
-    signs.into_iter().flatten().collect()
+    let missing = match replay.records.counts.openings_missing {
+        0 => String::new(),
+        count => format!(" and {count} private openings are missing (leaves {})", replay.records.unopened),
+    };
+    let message = format!(
+        "the bundle of the log's own hub was not provided, so no decision was replayed{missing}: ask that hub for the \
+         bundle of this log, or audit the public part with `--public-only`"
+    );
+    findings.of_log(Verdict::Incomplete, log, message);
 }
 
 /// Reports logs that should still grow, but have no recent checkpoint.
@@ -100,21 +95,18 @@ fn is_open_and_active(replay: &LogReplay) -> bool {
     !replay.records.closed && replay.owner.as_ref().is_none_or(|owner| owner.active)
 }
 
-fn describe_missing_own_bundle(replay: &LogReplay) -> String {
-    let missing = match replay.records.counts.openings_missing {
-        0 => String::new(),
-        count => format!(" and {count} private openings are missing (leaves {})", replay.records.unopened),
-    };
-    format!(
-        "the bundle of the log's own hub was not provided, so no decision was replayed{missing}: ask that hub for the \
-         bundle of this log, or audit the public part with `--public-only`"
-    )
-}
-
 /// Reports leaves that another bundle has and the hub's own lacks. Ignores HEADS leaves, which a hub adds every few minutes.
 fn describe_leaves_beyond_bundle(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
-    let LaterLeaves { counts_by_kind, earliest } = count_leaves_beyond_replay(cx, replay, longest)?;
+    let mut counts_by_kind = BTreeMap::<_, u64>::new();
+    let mut earliest = UnixSeconds(u64::MAX);
+    longest.visit_leaves_from(end, |_, leaf| {
+        let is_harmless = leaf.kind == LeafKind::Heads || (cx.public_only && leaf.kind == LeafKind::Private);
+        if !is_harmless && cx.period.until.is_none_or(|until| leaf.time <= until) {
+            *counts_by_kind.entry(leaf.kind.name()).or_default() += 1;
+            earliest = earliest.min(leaf.time);
+        }
+    })?;
     if counts_by_kind.is_empty() {
         return None;
     }
@@ -127,47 +119,6 @@ fn describe_leaves_beyond_bundle(cx: &ReplayContext<'_>, replay: &LogReplay, lon
         counts.join(", "),
         format_rfc3339(earliest.0.saturating_sub(1))
     ))
-}
-
-/// The leaves of a replica that lie beyond the end of the hub's own bundle.
-struct LaterLeaves {
-    counts_by_kind: BTreeMap<&'static str, u64>,
-    earliest: UnixSeconds,
-}
-
-/// Counts the leaves that `longest` has and `replay` lacks. `None` on a read error, which that replica's replay reports.
-fn count_leaves_beyond_replay(
-    cx: &ReplayContext<'_>,
-    replay: &LogReplay,
-    longest: &Replica<'_>,
-) -> Option<LaterLeaves> {
-    let end = replay.listed.size.0;
-    let paths = LogPaths(replay.listed.log);
-
-    let mut later = LaterLeaves { counts_by_kind: BTreeMap::new(), earliest: UnixSeconds(u64::MAX) };
-    for (number, width) in leaf_bundles(longest.listed.size) {
-        let first_index = number * TILE_WIDTH;
-        if first_index + width <= end {
-            continue;
-        }
-
-        let bytes = longest.bundle.require(&paths.leaves(number, width)).ok()?;
-        let leaves = decode_leaves(&bytes).ok()?;
-        for (index, leaf) in (first_index..).zip(leaves) {
-            if index >= end && is_needed_for_audit(cx, leaf.kind, leaf.time) {
-                *later.counts_by_kind.entry(leaf.kind.name()).or_default() += 1;
-                later.earliest = later.earliest.min(leaf.time);
-            }
-        }
-    }
-    Some(later)
-}
-
-/// Returns whether the audit is incomplete without a leaf of this kind and time.
-fn is_needed_for_audit(cx: &ReplayContext<'_>, kind: LeafKind, time: UnixSeconds) -> bool {
-    let is_harmless = kind == LeafKind::Heads || (cx.public_only && kind == LeafKind::Private);
-    let is_in_period = cx.period.until.is_none_or(|until| time <= until);
-    is_in_period && !is_harmless
 }
 
 /// Reports if another hub confirmed more of the log than any bundle contains.
@@ -241,7 +192,10 @@ fn describe_short_replicas(
             continue;
         }
 
-        let name = format_log_name(cx, log);
+        let name = match cx.chain.as_ref().and_then(|chain| find_log_entry(chain, log)) {
+            Some((_, entry)) => entry.origin.clone(),
+            None => log.to_string(),
+        };
         faults.push(format!(
             "this hub confirms {needed} leaves of log {name}, and the bundles have {available}: add another hub's bundle"
         ));
@@ -255,13 +209,5 @@ fn required_replica_size(log: &LogId, confirmed_size: u64, replays: &ReplaysByLo
     match prologues.find(|prologue| prologue.log == *log) {
         Some(prologue) => prologue.size.0.min(confirmed_size),
         None => confirmed_size,
-    }
-}
-
-/// Names a log by its origin, or by its id if no roster lists it.
-fn format_log_name(cx: &ReplayContext<'_>, log: &LogId) -> String {
-    match cx.chain.as_ref().and_then(|chain| find_log_entry(chain, log)) {
-        Some((_, entry)) => entry.origin.clone(),
-        None => log.to_string(),
     }
 }

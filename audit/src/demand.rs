@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::signing::LogKeys;
+use cresset_protocol::log::checkpoint::{LONG_ID_ML_DSA_65, LONG_ID_P384};
+use cresset_protocol::log::note::KeyHint;
+use cresset_protocol::signing::{LogKeys, MlDsa65PublicKey, P384PublicKey};
 use thiserror::Error;
-
-use crate::verifier_key::NamedKey;
 
 /// The confirmations that a leaf needs to count as witnessed.
 #[derive(Clone, Debug)]
@@ -44,11 +44,13 @@ impl QuorumFraction {
 }
 
 /// A parsed witness policy file. Each witness is a member's log, whose signed HEADS leaves act as cosignatures.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct WitnessPolicy {
     logs: Vec<NamedKey>,
     witnesses: BTreeMap<String, NamedKey>,
     groups: BTreeMap<String, (usize, Vec<String>)>,
+    /// Those that belong to a group.
+    members: BTreeSet<String>,
     quorum: Option<String>,
 }
 
@@ -64,7 +66,7 @@ impl WitnessPolicy {
     /// # Errors
     /// Fails if the file is too large, has an invalid line, or has no quorum line.
     pub fn parse(text: &str) -> Result<Self, WitnessPolicyError> {
-        let mut parser = WitnessPolicyParser::default();
+        let mut policy = Self::default();
         if text.len() > POLICY_FILE_BYTES_MAX {
             return Err(WitnessPolicyError::TooLarge(text.len()));
         }
@@ -79,12 +81,15 @@ impl WitnessPolicy {
             if words.first().is_none_or(|word| word.starts_with('#')) {
                 continue;
             }
-            parser.parse_and_add_definition(&words).map_err(line_error)?;
+            policy.parse_and_add_definition(&words).map_err(line_error)?;
         }
 
-        let quorum = parser.quorum.ok_or(WitnessPolicyError::NoQuorum)?;
-        let quorum = (quorum != NOBODY).then_some(quorum);
-        Ok(Self { logs: parser.logs, witnesses: parser.witnesses, groups: parser.groups, quorum })
+        if policy.quorum.is_none() {
+            return Err(WitnessPolicyError::NoQuorum);
+        }
+        policy.quorum.take_if(|name| name == NOBODY);
+
+        Ok(policy)
     }
 
     /// Whether the policy lists this log; `None` if it lists no logs at all.
@@ -111,18 +116,7 @@ impl WitnessPolicy {
             None => witnesses.contains(name),
         }
     }
-}
 
-#[derive(Default)]
-struct WitnessPolicyParser {
-    logs: Vec<NamedKey>,
-    witnesses: BTreeMap<String, NamedKey>,
-    groups: BTreeMap<String, (usize, Vec<String>)>,
-    members: BTreeSet<String>,
-    quorum: Option<String>,
-}
-
-impl WitnessPolicyParser {
     /// Adds the definition on one line of a policy file, which is already split into `tokens`.
     fn parse_and_add_definition(&mut self, tokens: &[&str]) -> Result<(), &'static str> {
         if self.logs.len() + self.witnesses.len() + self.groups.len() >= DEFINITIONS_MAX {
@@ -223,7 +217,6 @@ fn parse_threshold(threshold: &str, member_count: usize) -> Result<usize, &'stat
 
 /// An error in parsing a witness policy file.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum WitnessPolicyError {
     /// The file exceeds the size limit.
     #[error("policy file of {0} bytes is over the limit of {POLICY_FILE_BYTES_MAX}")]
@@ -241,11 +234,85 @@ pub enum WitnessPolicyError {
     NoQuorum,
 }
 
+const TYPE_UNASSIGNED: u8 = 0xff;
+
+/// A verifier key as policy files write it (C2SP signed-note): `<name>+<key id>+<base64 of type, long id, key>`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NamedKey {
+    /// Key name: the origin of a log.
+    pub(crate) name: String,
+    pub(crate) key: VerifierPublicKey,
+}
+
+/// A public key. Keys of unsupported types are kept, but never match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum VerifierPublicKey {
+    P384(P384PublicKey),
+    MlDsa65(MlDsa65PublicKey),
+    Foreign(Vec<u8>),
+}
+
+impl NamedKey {
+    /// Parses a verifier key. Returns `None` if it is malformed or its key id does not match.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (name, rest) = text.split_once('+')?;
+        let (id, data) = rest.split_once('+')?;
+        let data = data_encoding::BASE64.decode(data.as_bytes()).ok()?;
+        let id = data_encoding::HEXLOWER.decode(id.as_bytes()).ok()?;
+        if name.is_empty() || id.len() != 4 {
+            return None;
+        }
+
+        let key = parse_key_and_check_id(name, &id, &data)?;
+        Some(Self { name: name.to_owned(), key })
+    }
+
+    /// Whether this key is named `origin` and is one of `keys`.
+    fn belongs_to_log(&self, origin: &str, keys: &LogKeys) -> bool {
+        let same = match &self.key {
+            VerifierPublicKey::P384(key) => *key == keys.p384,
+            VerifierPublicKey::MlDsa65(key) => *key == keys.ml_dsa_65,
+            VerifierPublicKey::Foreign(_) => false,
+        };
+        same && self.name == origin
+    }
+}
+
+/// Formats a log's P-384 key for a policy file. Listing one of its two keys is enough, because checkpoints need both signatures.
+pub(crate) fn format_verifier_key(origin: &str, keys: &LogKeys) -> String {
+    let key = keys.p384.as_bytes();
+    let id = data_encoding::HEXLOWER.encode(&KeyHint::of(origin, LONG_ID_P384, key).0);
+    let data = [&[TYPE_UNASSIGNED], LONG_ID_P384.as_bytes(), key].concat();
+    format!("{origin}+{id}+{}", data_encoding::BASE64.encode(&data))
+}
+
+/// Parses a key that follows its type byte. Returns `None` if `data` is empty, or a supported key has another `id`.
+fn parse_key_and_check_id(name: &str, id: &[u8], data: &[u8]) -> Option<VerifierPublicKey> {
+    let (kind, body) = data.split_first()?;
+    if *kind == TYPE_UNASSIGNED
+        && let Some((long_id, key)) = parse_supported_key(body)
+    {
+        let expected = KeyHint::of(name, long_id, body.get(long_id.len()..)?);
+        return (expected.0.as_slice() == id).then_some(key);
+    }
+
+    // Other key types compute their ids differently. Such keys never match, so their ids are not checked.
+    Some(VerifierPublicKey::Foreign(data.to_vec()))
+}
+
+fn parse_supported_key(body: &[u8]) -> Option<(&'static str, VerifierPublicKey)> {
+    if let Some(key) = body.strip_prefix(LONG_ID_P384.as_bytes()) {
+        return Some((LONG_ID_P384, VerifierPublicKey::P384(P384PublicKey::try_from(key).ok()?)));
+    }
+    let key = body.strip_prefix(LONG_ID_ML_DSA_65.as_bytes())?;
+    Some((LONG_ID_ML_DSA_65, VerifierPublicKey::MlDsa65(MlDsa65PublicKey::try_from(key).ok()?)))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::verifier_key;
     use cresset_protocol::signing::{MlDsa65PublicKey, P384PublicKey};
+
+    use super::*;
 
     fn keys(n: u8) -> LogKeys {
         LogKeys { p384: P384PublicKey::from([n; 97]), ml_dsa_65: MlDsa65PublicKey::from([n; 1952]) }
@@ -256,11 +323,11 @@ mod tests {
     }
 
     fn policy(rest: &str) -> Result<WitnessPolicy, WitnessPolicyError> {
-        let mut text = format!("# members\n\nlog {}\n", verifier_key::format_verifier_key(&origin(0), &keys(0)));
+        let mut text = format!("# members\n\nlog {}\n", format_verifier_key(&origin(0), &keys(0)));
         for n in 1..=4 {
             text.push_str(&format!(
                 "\twitness  W{n} {} https://w.example\n",
-                verifier_key::format_verifier_key(&origin(n), &keys(n))
+                format_verifier_key(&origin(n), &keys(n))
             ));
         }
         WitnessPolicy::parse(&(text + rest))
@@ -303,7 +370,7 @@ mod tests {
         check("group X any\n", "expected a valid `log`, `witness`, `group` or `quorum` line");
         check("witness W9 junk\n", "invalid verifier key");
         check("quorum\x07 W1\n", "control character");
-        let twice = format!("witness W9 {}\n", verifier_key::format_verifier_key(&origin(1), &keys(1)));
+        let twice = format!("witness W9 {}\n", format_verifier_key(&origin(1), &keys(1)));
         check(&twice, "duplicate witness key");
         assert_eq!(policy("").unwrap_err(), WitnessPolicyError::NoQuorum);
     }
@@ -316,5 +383,28 @@ mod tests {
         check(QuorumFraction::Any, [None, Some(1), Some(1), Some(1), Some(1), Some(1)]);
         check(QuorumFraction::Majority, [None, None, Some(2), Some(2), Some(3), Some(14)]);
         check(QuorumFraction::Full, [None, None, Some(2), Some(3), Some(3), Some(18)]);
+    }
+
+    #[test]
+    fn a_key_comes_back_under_its_own_name_and_id_only() {
+        let text = format_verifier_key("hub.at.example/prov/1", &keys(4));
+        let key = NamedKey::parse(&text).unwrap();
+        assert!(
+            key.belongs_to_log("hub.at.example/prov/1", &keys(4))
+                && !key.belongs_to_log("hub.lu.example/prov/1", &keys(4))
+        );
+        let other = LogKeys { p384: P384PublicKey::from([9; 97]), ..keys(4) };
+        assert!(!key.belongs_to_log("hub.at.example/prov/1", &other));
+        assert_eq!(NamedKey::parse(&text.replacen("hub.at", "hub.lu", 1)), None);
+        for wrong in ["", "a", "a+b", "a+00000000+", "+00000000+AA==", "a+0000+AA==", "a+00000000+A"] {
+            assert_eq!(NamedKey::parse(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn foreign_keys_are_read_and_match_nothing() {
+        let key = NamedKey::parse("witness.example+00000000+AQID").unwrap();
+        assert_eq!(key.key, VerifierPublicKey::Foreign(vec![1, 2, 3]));
+        assert!(!key.belongs_to_log("witness.example", &keys(4)));
     }
 }

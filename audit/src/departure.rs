@@ -115,23 +115,17 @@ impl DisposalTracker {
 
         // A contradiction, such as declaring everything destroyed after keeping a copy, is reported only if all
         // statements are at hand.
-        if !has_gaps && let Some(message) = describe_destruction_claim_mismatch(declared, kept) {
+        let declares_kept = declared == DestructionStatus::SomeKept;
+        if !has_gaps && declares_kept != (kept > 0) {
+            let declaration =
+                if declares_kept { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
+            let message =
+                format!("CLOSE declares that the hub {declaration}, but its statements show that it keeps {kept}");
             faults.push((Verdict::Invalid, message));
         }
 
         (counts, faults)
     }
-}
-
-/// Describes how the declaration contradicts the number of objects that the hub has `kept`, if it does.
-fn describe_destruction_claim_mismatch(declared: DestructionStatus, kept: u64) -> Option<String> {
-    let declares_kept = declared == DestructionStatus::SomeKept;
-    if declares_kept == (kept > 0) {
-        return None;
-    }
-
-    let declaration = if declares_kept { "keeps some objects of other hubs" } else { "keeps no objects of other hubs" };
-    Some(format!("CLOSE declares that the hub {declaration}, but its statements show that it keeps {kept}"))
 }
 
 impl DepartureDeclaration {

@@ -77,7 +77,7 @@ pub struct TreeSummary {
 /// # Errors
 /// Returns a message if the bundle cannot be opened or has no valid roster chain.
 pub fn chain_of_bundle(source: &dyn BundleSource, consortium: &ConsortiumId) -> Result<RosterChain, String> {
-    membership::verify_rosters_or_fail(&Bundle::open(source).map_err(|error| format_error(&error))?, consortium)
+    membership::verify_rosters_or_fail(&Bundle::open(source).map_err(format_error)?, consortium)
 }
 
 /// Verifies and returns the roster chain of a roster file.
@@ -85,8 +85,8 @@ pub fn chain_of_bundle(source: &dyn BundleSource, consortium: &ConsortiumId) -> 
 /// # Errors
 /// Returns a message if the file is malformed or fails verification.
 pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterChain, String> {
-    let file = RosterFile::from_bytes(bytes).map_err(|error| format_error(&error))?;
-    RosterChain::verify_file(consortium, &file, ANY_TIME, &Verifier).map_err(|error| format_error(&error))
+    let file = RosterFile::from_bytes(bytes).map_err(format_error)?;
+    RosterChain::verify_file(consortium, &file, ANY_TIME, &Verifier).map_err(format_error)
 }
 
 /// Verifies a roster file against the consortium id derived from its own first roster. The caller must check that id.
@@ -94,10 +94,9 @@ pub fn chain_of_file(bytes: &[u8], consortium: &ConsortiumId) -> Result<RosterCh
 /// # Errors
 /// Returns a message if the file is malformed or fails verification.
 pub fn chain_of_any_file(bytes: &[u8]) -> Result<RosterChain, String> {
-    let file = RosterFile::from_bytes(bytes).map_err(|error| format_error(&error))?;
+    let file = RosterFile::from_bytes(bytes).map_err(format_error)?;
     let founding = file.rosters.first().ok_or("the roster file is empty")?;
-    RosterChain::verify_file(&consortium_id(&founding.body), &file, ANY_TIME, &Verifier)
-        .map_err(|error| format_error(&error))
+    RosterChain::verify_file(&consortium_id(&founding.body), &file, ANY_TIME, &Verifier).map_err(format_error)
 }
 
 /// Verifies evidence that a hub signed two conflicting histories of its append-only log (a fork). The hub's keys
@@ -112,7 +111,7 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
 
     let share: EvidenceShare = match codec::decode(bytes, SHARE_BYTES_MAX) {
         Ok(share) => share,
-        Err(error) => return EvidenceReport { reason: Some(format_error(&error)), ..unproven },
+        Err(error) => return EvidenceReport { reason: Some(format_error(error)), ..unproven },
     };
 
     let log = match find_accused_log(chain, &share) {

@@ -13,10 +13,9 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::publish_share::PublishShare;
 
 use crate::formatting::sanitise_for_terminal;
-use crate::labels::TlpSet;
-use crate::matching::MatchSummary;
 
 /// The data that a replay retains for later queries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -278,5 +277,83 @@ impl ReleaseReasons {
             overrides: Interventions::of_record(table.bytes),
             withheld: audit.recipients.iter().enumerate().map(|(at, recipient)| (recipient.hub, rules(at))).collect(),
         }
+    }
+}
+
+/// One bit for each label, because a replay holds a set for every release.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct TlpSet(u8);
+
+impl TlpSet {
+    pub(crate) const fn contains(self, tlp: Tlp) -> bool {
+        self.0 & (1 << tlp as u8) != 0
+    }
+
+    pub(crate) const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    pub(crate) fn strictest(self) -> Option<Tlp> {
+        Tlp::ALL.into_iter().rfind(|tlp| self.contains(*tlp))
+    }
+}
+
+impl From<Tlp> for TlpSet {
+    fn from(tlp: Tlp) -> Self {
+        Self(1 << tlp as u8)
+    }
+}
+
+impl FromIterator<Tlp> for TlpSet {
+    fn from_iter<I: IntoIterator<Item = Tlp>>(labels: I) -> Self {
+        labels.into_iter().map(Self::from).fold(Self::default(), Self::union)
+    }
+}
+
+const MEDIA_TYPE: &str = "application/vnd.cresset.match+json";
+const TAGS_PER_ATTRIBUTE: u64 = 1_024;
+/// The padded attribute count of the smallest offers. Fixed fields dominate them, so the usual size formula does not apply.
+const SMALLEST_OFFER: u64 = 16;
+
+/// The kind and size class of a private-matching message, derived from its PUBLISH record
+/// (`protocol-spec/19-matching.md`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MatchSummary {
+    pub(crate) kind: MatchKind,
+    /// The element count of a query or response, or an offer's maximum tag count, including padding. 0 for a rejection.
+    pub(crate) size: u64,
+}
+
+cresset_protocol::states! {
+    pub(crate) enum MatchKind {
+        Offer = "offer",
+        Query = "query",
+        Answer = "answer",
+        Refusal = "refusal",
+    }
+}
+
+impl MatchSummary {
+    /// Requires the exact format and marking of a message, so that no other object can pose as one and escape the release lists.
+    pub(crate) fn from_publish_share(share: &PublishShare) -> Option<Self> {
+        let marking = &share.marking;
+        if share.media_type != MEDIA_TYPE || marking.tlp != Tlp::AmberStrict || marking.purposes.len() != 1 {
+            return None;
+        }
+
+        let name = marking.purposes.first()?.strip_prefix("match-")?;
+        let kind = [MatchKind::Offer, MatchKind::Query, MatchKind::Answer, MatchKind::Refusal]
+            .into_iter()
+            .find(|kind| kind.name() == name)?;
+
+        // Padding to a power of two doubles the count twice (for fixed fields, then system leaves): 16 elements give 64.
+        let attributes = share.padded_count / 4;
+        let size = match kind {
+            MatchKind::Offer if share.padded_count <= SMALLEST_OFFER => 2 * TAGS_PER_ATTRIBUTE,
+            MatchKind::Offer => attributes * TAGS_PER_ATTRIBUTE,
+            MatchKind::Query | MatchKind::Answer => attributes,
+            MatchKind::Refusal => 0,
+        };
+        Some(Self { kind, size })
     }
 }

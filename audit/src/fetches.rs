@@ -3,11 +3,11 @@
 use cresset_protocol::ids::LogId;
 
 use crate::attachments::{FetchJustification, FetchPermission, FetchRecord};
-use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
+use crate::context::{ReplayAccumulator, ReplayContext};
 use crate::facts::{LeafEvent, LeafEventKind};
+use crate::formatting::HubNameTable;
 use crate::journey::JourneyStep;
 use crate::log::{LogReplay, ReplaysByLog};
-use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
 /// Checks that hubs served large attachments only to hubs with which they had been shared. Each logged download
@@ -25,21 +25,24 @@ pub(crate) fn check_and_record_fetches(
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
         for fetch in &replay.records.attachments.fetches {
-            // Find the log and position of the closest release, which may not permit this download. The call reports
-            // any fault itself.
-            let Some((release_log, release)) = check_fetch_and_find_release(replay, fetch, replays, &names, results)
-            else {
-                continue;
-            };
-            results.journeys.add_step_for_leaf(
-                &release_log,
-                release,
-                build_download_journey_step(owner, fetch, &names),
-            );
+            let hub = names.domain(&fetch.hub);
+            let closest = find_fetch_justification_across_logs(replay, fetch, replays);
+            if let Some((verdict, fault)) = find_fetch_fault(replay, fetch, closest.map(|(best, _)| best.permission)) {
+                let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
+                results.findings.of_leaf(verdict, log, fetch.leaf, what);
+            }
+
+            // The closest release gets the download into its history, even if it does not permit it.
+            let Some((FetchJustification { release, .. }, release_log)) = closest else { continue };
+            let FetchRecord { leaf, time, .. } = *fetch;
+            let step =
+                JourneyStep { by: owner.domain.clone(), index: leaf, time, what: format!("content served to {hub}") };
+            results.journeys.add_step_for_leaf(&release_log, release, step);
 
             // Queries may use only log entries that the hub has validly signed.
-            if fetch.leaf < replay.records.signed_size {
-                events.push((*log, release_log, build_served_event(owner, fetch, release)));
+            if leaf < replay.records.signed_size {
+                let kind = LeafEventKind::Served(fetch.hub);
+                events.push((*log, release_log, LeafEvent { target: release, by: owner.hub, leaf, time, kind }));
             }
         }
     }
@@ -50,38 +53,6 @@ pub(crate) fn check_and_record_fetches(
             replay.records.facts.record_event(release_log, event);
         }
     }
-}
-
-/// Reports a download that no release permits. Returns the log and index of the closest release, if there is one.
-fn check_fetch_and_find_release(
-    replay: &LogReplay,
-    fetch: &FetchRecord,
-    replays: &ReplaysByLog,
-    names: &HubNameTable,
-    results: &mut ReplayAccumulator,
-) -> Option<(LogId, u64)> {
-    let justification = find_fetch_justification_across_logs(replay, fetch, replays);
-    let permission = justification.map(|(best, _)| best.permission);
-
-    if let Some((verdict, fault)) = find_fetch_fault(replay, fetch, permission) {
-        let hub = names.domain(&fetch.hub);
-        let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
-        results.findings.of_leaf(verdict, &replay.listed.log, fetch.leaf, what);
-    }
-    justification.map(|(best, release_log)| (release_log, best.release))
-}
-
-/// Describes a download for the object's history in the report.
-fn build_download_journey_step(owner: &LogOwner, fetch: &FetchRecord, names: &HubNameTable) -> JourneyStep {
-    let hub = names.domain(&fetch.hub);
-    let what = format!("content served to {hub}");
-    JourneyStep { by: owner.domain.clone(), index: fetch.leaf, time: fetch.time, what }
-}
-
-/// Describes a download for the query commands.
-fn build_served_event(owner: &LogOwner, fetch: &FetchRecord, release: u64) -> LeafEvent {
-    let kind = LeafEventKind::Served(fetch.hub);
-    LeafEvent { target: release, by: owner.hub, leaf: fetch.leaf, time: fetch.time, kind }
 }
 
 /// Finds the release that best justifies a fetch, in the same log or an earlier generation. Also returns that log's id.

@@ -9,7 +9,7 @@ use serde::Serialize;
 use thiserror::Error;
 
 use crate::report::Report;
-use crate::source::{AlteredBundle, BundleSource, InMemoryBundle, SourceError};
+use crate::source::{BundleSource, InMemoryBundle, SourceError};
 use crate::verdict::Verdict;
 
 /// Default number of positions to flip in each file, in addition to its first and last byte.
@@ -18,15 +18,19 @@ pub const POSITIONS_PER_FILE: u64 = 50;
 const BUNDLE_BYTES_MAX: usize = 1 << 30;
 
 /// The parameters of a bit-flip test.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, clap::Args)]
 pub struct FlipTestPlan {
-    /// Minimum total number of bits to flip.
+    /// Minimum number of bits to flip.
+    #[arg(long, default_value_t = 2_000)]
     pub flips: u64,
     /// Positions to flip in each file, in addition to its first and last byte.
+    #[arg(long, default_value_t = POSITIONS_PER_FILE)]
     pub per_file: u64,
-    /// Seed for the random choice of positions and bits.
+    /// Seed for the random positions.
+    #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Whether to update the manifest after each flip, so that only content checks can detect it.
+    /// Update the manifest after each flip, so that only content checks can detect it.
+    #[arg(long)]
     pub resealed: bool,
 }
 
@@ -77,41 +81,36 @@ pub fn flip_test(
         memory.0.remove(SIGNATURE_PATH);
     }
 
-    // The verdict to compare with. This fails if the bundle is already invalid, or if the two runs disagree.
-    let untouched = replay_and_check_unaltered_bundle(&memory, replay)?;
+    // A changed verdict means something only if this one can get worse, and is reproducible.
+    let untouched = replay(&memory);
+    if untouched.verdict == Verdict::Invalid {
+        return Err(FlipError::Invalid);
+    }
+    if replay(&memory).digest() != untouched.digest() {
+        return Err(FlipError::Undetermined);
+    }
 
     // Flip one bit at a time. A flip that leaves the verdict unchanged went unnoticed.
     let mut verdicts = BTreeMap::new();
     let mut unnoticed = Vec::new();
     let mut flips = 0;
     for flip in choose_flips(&memory, plan) {
-        let Some(altered) = build_bundle_with_flipped_bit(&memory, &flip, plan.resealed) else { continue };
-        let verdict = replay(&altered).verdict();
+        let Some(altered) = alter_files(&memory, &flip, plan.resealed) else { continue };
+        let originals: Vec<_> = altered.keys().filter_map(|path| memory.0.remove_entry(path)).collect();
+        memory.0.extend(altered);
+        let verdict = replay(&memory).verdict;
+        memory.0.extend(originals);
+
         *verdicts.entry(verdict.name()).or_default() += 1;
         flips += 1;
-        if verdict == untouched.verdict() {
+        if verdict == untouched.verdict {
             unnoticed.push(flip);
         }
     }
 
     let files = memory.0.len() as u64;
     let result = untouched.digest();
-    Ok(FlipReport { untouched: untouched.verdict().name(), result, files, flips, verdicts, unnoticed })
-}
-
-/// Replays the untouched bundle. A changed verdict means something only if this one can get worse, and is reproducible.
-fn replay_and_check_unaltered_bundle(
-    memory: &InMemoryBundle,
-    replay: &mut dyn FnMut(&dyn BundleSource) -> Report,
-) -> Result<Report, FlipError> {
-    let untouched = replay(memory);
-    if untouched.verdict() == Verdict::Invalid {
-        return Err(FlipError::Invalid);
-    }
-    if replay(memory).digest() != untouched.digest() {
-        return Err(FlipError::Undetermined);
-    }
-    Ok(untouched)
+    Ok(FlipReport { untouched: untouched.verdict.name(), result, files, flips, verdicts, unnoticed })
 }
 
 /// Chooses which bits to corrupt when testing that an audit notices damaged files: some in every file, then more
@@ -119,7 +118,16 @@ fn replay_and_check_unaltered_bundle(
 fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
     let mut random = SplitMix(plan.seed);
     let files = list_target_files(memory, plan);
-    let mut flips = choose_flips_in_each_file(&files, plan.per_file, &mut random);
+
+    let mut flips = BTreeSet::new();
+    for (path, len) in &files {
+        flips.insert(choose_random_bit_in_byte(path, 0, &mut random));
+        flips.insert(choose_random_bit_in_byte(path, len - 1, &mut random));
+        for _ in 0..plan.per_file {
+            let offset = random.next() % len;
+            flips.insert(choose_random_bit_in_byte(path, offset, &mut random));
+        }
+    }
 
     // Top up with random bits. Ask for at most half of all bits (four per byte): the set ignores repeats,
     // so with tiny files the loop might otherwise never end.
@@ -129,20 +137,6 @@ fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip
         flips.extend(choose_random_bit_in_bundle(&files, total_bytes, &mut random));
     }
 
-    flips
-}
-
-/// Chooses a bit in the first and last byte of every file, and `per_file` more at random offsets.
-fn choose_flips_in_each_file(files: &[(&str, u64)], per_file: u64, random: &mut SplitMix) -> BTreeSet<BitFlip> {
-    let mut flips = BTreeSet::new();
-    for (path, len) in files {
-        flips.insert(choose_random_bit_in_byte(path, 0, random));
-        flips.insert(choose_random_bit_in_byte(path, len - 1, random));
-        for _ in 0..per_file {
-            let offset = random.next() % len;
-            flips.insert(choose_random_bit_in_byte(path, offset, random));
-        }
-    }
     flips
 }
 
@@ -174,26 +168,18 @@ fn choose_random_bit_in_byte(path: &str, offset: u64, random: &mut SplitMix) -> 
     BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 }
 }
 
-fn build_bundle_with_flipped_bit<'m>(
-    memory: &'m InMemoryBundle,
-    flip: &BitFlip,
-    resealed: bool,
-) -> Option<AlteredBundle<'m>> {
+/// Returns the file with the flipped bit, and the manifest if it is resealed.
+fn alter_files(memory: &InMemoryBundle, flip: &BitFlip, resealed: bool) -> Option<BTreeMap<String, Vec<u8>>> {
     let mut content = memory.0.get(&flip.path)?.clone();
     *content.get_mut(usize::try_from(flip.offset).ok()?)? ^= 1 << flip.bit;
     let mut replaced = BTreeMap::new();
     if resealed {
-        replaced.insert(MANIFEST_PATH.to_owned(), encode_manifest_with_new_digest(memory, &flip.path, &content)?);
+        let mut manifest = BundleManifest::decode(memory.0.get(MANIFEST_PATH)?).ok()?;
+        *manifest.files.iter_mut().find(|file| file.path == flip.path)? = BundledFile::of(&flip.path, &content);
+        replaced.insert(MANIFEST_PATH.to_owned(), manifest.to_bytes());
     }
     replaced.insert(flip.path.clone(), content);
-    Some(AlteredBundle { base: memory, replaced })
-}
-
-fn encode_manifest_with_new_digest(memory: &InMemoryBundle, path: &str, content: &[u8]) -> Option<Vec<u8>> {
-    let mut manifest = BundleManifest::decode(memory.0.get(MANIFEST_PATH)?).ok()?;
-    let file = manifest.files.iter_mut().find(|file| file.path == path)?;
-    *file = BundledFile::of(path, content);
-    Some(manifest.to_bytes())
+    Some(replaced)
 }
 
 /// The `SplitMix64` generator of Steele, Lea and Flood. It is seeded to make failures reproducible, and is not cryptographic.
@@ -211,7 +197,6 @@ impl SplitMix {
 
 /// An error that prevents a bit-flip test.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum FlipError {
     /// The bundle cannot be read.
     #[error(transparent)]

@@ -10,12 +10,11 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::audience::RecipientsByView;
-use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts};
-use crate::labels::TlpSet;
+use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts, TlpSet};
+use crate::formatting::HubNameTable;
 use crate::log::ReplaysByLog;
-use crate::names::HubNameTable;
 use crate::transfers::TransferLedger;
+use crate::views::RecipientsByView;
 
 /// The history of objects and members, reconstructed from the bundles of one replay.
 pub struct AuditHistory {
@@ -169,6 +168,10 @@ impl AuditHistory {
         let mut hubs = self.names.hub_ids();
         hubs.retain(|hub| self.logs.values().any(|log| log.is_audited && log.hub == *hub));
         hubs
+    }
+
+    pub(crate) fn audited_hub_names(&self) -> BTreeSet<&str> {
+        self.audited_hubs().iter().map(|hub| self.names.short_name(hub)).collect()
     }
 
     /// Like [`Self::list_audited_releases`], but omits private-matching messages, which carry no threat intelligence.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::ids::{LogId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{LogId, ObjectUuid, ObjectVersion};
 use serde::Serialize;
 
 /// Maximum number of objects in a report. Further ones are only counted.
@@ -49,12 +49,12 @@ pub(crate) type ObjectKey = (LogId, ObjectUuid, ObjectVersion);
 
 impl JourneyIndex {
     /// Adds a leaf of the owner's log.
-    pub(crate) fn add_owner_step(&mut self, key: ObjectKey, by: &str, index: u64, time: UnixSeconds, what: String) {
+    pub(crate) fn add_owner_step(&mut self, key: ObjectKey, step: JourneyStep) {
         if !self.by_object.contains_key(&key) && self.by_object.len() >= JOURNEYS_MAX {
             self.omitted += 1;
             return;
         }
-        self.by_leaf.insert((key.0, index), key);
+        self.by_leaf.insert((key.0, step.index), key);
         let journey = self.by_object.entry(key).or_insert_with(|| ObjectJourney {
             object: key.1.hyphenated(),
             version: key.2.0,
@@ -62,7 +62,7 @@ impl JourneyIndex {
             steps: Vec::new(),
             steps_omitted: 0,
         });
-        journey.add_step(JourneyStep { by: by.to_owned(), index, time: time.0, what });
+        journey.add_step(step);
     }
 
     /// Removes the object's journey if its only step is the RELEASE. Returns whether the object now has no journey.
@@ -148,7 +148,10 @@ mod tests {
     fn a_journey_counts_the_statements_beyond_the_limit() {
         let log = LogId([1; 32]);
         let mut journeys = JourneyIndex::default();
-        journeys.add_owner_step((log, ObjectUuid([2; 16]), ObjectVersion(1)), "", 7, UnixSeconds(0), String::new());
+        journeys.add_owner_step(
+            (log, ObjectUuid([2; 16]), ObjectVersion(1)),
+            JourneyStep { by: String::new(), index: 7, time: 0, what: String::new() },
+        );
 
         let mut statements = DeferredStatements::default();
         for target in std::iter::repeat_n(3, STATEMENTS_MAX - 1).chain([7, 7, 7]) {

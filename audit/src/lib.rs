@@ -2,7 +2,7 @@
 //!
 //! [`replay::replay`] takes bundles, the consortium id and the required confirmations, and returns a [`report::Report`] with one
 //! [`verdict::Verdict`]. [`replay::examine`] also retains the records for [`questions`] and the HTML [`page`].
-//! [`replay::examine_across`] adds the rosters and bundles of other consortia. [`watch`] verifies bundles incrementally.
+//! [`watch`] verifies bundles incrementally.
 //!
 //! Invariants: no data is trusted before its digest, signature or commitment is verified; every read is bounded; the same input
 //! produces identical JSON on every machine; data that could not be replayed never passes.
@@ -30,7 +30,7 @@
 //!     until: None,
 //!     hubs: Vec::new(),
 //! });
-//! assert_eq!(report.verdict, Verdict::Incomplete.name());
+//! assert_eq!(report.verdict, Verdict::Incomplete);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
@@ -38,9 +38,7 @@
 
 mod alerts;
 pub mod anchor;
-pub mod archive;
 mod attachments;
-mod audience;
 pub mod bundle;
 mod context;
 mod coverage;
@@ -51,24 +49,19 @@ mod events;
 pub mod evidence;
 mod facts;
 mod fetches;
-pub mod finding;
 pub mod flip;
 mod formatting;
 pub mod history;
 pub mod journey;
 pub mod keys;
-mod labels;
 mod log;
-mod matching;
 mod membership;
 mod membership_periods;
-mod names;
 mod notices;
 mod operations;
 pub mod page;
 mod partners;
 pub mod policy;
-pub mod progress;
 pub mod questions;
 mod quorum;
 mod receipts;
@@ -78,7 +71,7 @@ pub mod replay;
 mod replay_inputs;
 mod replicas;
 pub mod report;
-mod request;
+pub mod request;
 mod scope;
 pub mod signature;
 mod silence;
@@ -91,6 +84,5 @@ mod titles;
 mod transfer_checks;
 mod transfers;
 pub mod verdict;
-mod verifier_key;
 mod views;
 pub mod watch;

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-use cresset_audit::archive::{ArchiveError, TarBundle};
 use cresset_audit::bundle::BundleReadError;
-use cresset_audit::source::{ArchiveDirectory, BundleSource, DirectoryBundle, SourceError};
+use cresset_audit::source::{ArchiveError, BundleSource, DirectoryBundle, SourceError, TarBundle};
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
@@ -79,7 +78,8 @@ pub(crate) fn open_replay_source(path: &Path) -> Result<Box<dyn BundleSource>, A
         Ok(source) => return Ok(source),
         Err(error) => error,
     };
-    let Some(directory) = ArchiveDirectory::open(path).ok().filter(|directory| !directory.archives().is_empty()) else {
+    let Some(directory) = DirectoryBundle::of_archives(path).ok().filter(|directory| !directory.archives().is_empty())
+    else {
         return Err(not_a_bundle);
     };
 
@@ -144,7 +144,13 @@ pub(crate) fn open_bundle_source(path: &Path) -> Result<Box<dyn BundleSource>, A
             return Err(AuditUsageError::new(path, "is an archive in another format than plain tar", UNPACK));
         }
         if is_tar || path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")) {
-            return open_archive(path);
+            return match TarBundle::open(path) {
+                Ok(archive) => Ok(Box::new(archive)),
+                Err(error @ ArchiveError::SeveralBundles) => Err(AuditUsageError::new(path, error, UNPACK)),
+                Err(error) => {
+                    Err(AuditUsageError::new(path, error, "copy the archive again, or ask the hub for a new export"))
+                }
+            };
         }
     }
 
@@ -210,14 +216,6 @@ fn find_bundles_below(directory: &Path, depth: usize, found: &mut Vec<String>) {
         } else if depth > 1 && path.is_dir() {
             find_bundles_below(&path, depth - 1, found);
         }
-    }
-}
-
-fn open_archive(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
-    match TarBundle::open(path) {
-        Ok(archive) => Ok(Box::new(archive)),
-        Err(error @ ArchiveError::SeveralBundles) => Err(AuditUsageError::new(path, error, UNPACK)),
-        Err(error) => Err(AuditUsageError::new(path, error, "copy the archive again, or ask the hub for a new export")),
     }
 }
 

@@ -5,7 +5,7 @@ use std::iter::Peekable;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{LogId, NodeHash, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::bundle::{BundleError, BundledLog, LogPaths, Sidecar, decode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::{NoteError, SignedCheckpoint};
@@ -13,7 +13,6 @@ use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::manifest::{LogManifest, PreviousGeneration, log_id_of};
 use cresset_protocol::log::public::GenesisShare;
 use cresset_protocol::log::tile::TILE_WIDTH;
-use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, LogEntry};
 use cresset_protocol::signing::LogKeys;
 use thiserror::Error;
@@ -96,7 +95,13 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     ) -> Result<Self, LogReplayError> {
         let paths = LogPaths(listed.log);
         let manifest = read_log_manifest(bundle, listed)?;
-        check_manifest_identity(cx, &manifest, listed)?;
+
+        if manifest.consortium != cx.consortium {
+            return Err(LogReplayError::Genesis("its manifest names another consortium"));
+        }
+        if manifest.origin != listed.origin || !manifest.is_coherent() {
+            return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
+        }
 
         let (owner, entry) = verify_roster_listing(cx, &manifest, &listed.log, accumulator)?.unzip();
 
@@ -139,7 +144,21 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         }
         self.tree.verify_partial_tiles()?;
         let checkpoint = self.take_and_check_final_checkpoint(records.accumulator)?;
-        self.into_replay(&checkpoint, records.finish_checks_and_collect_results()?)
+        let records = records.finish_checks_and_collect_results()?;
+
+        let keys = self.keys_at(checkpoint.timestamp).unwrap_or(&self.manifest.keys).clone();
+        Ok(LogReplay {
+            listed: self.listed,
+            owner: self.owner,
+            keys,
+            root: self.tree.compute_root()?,
+            checkpoints: self.checkpoints,
+            newest: checkpoint.timestamp,
+            newest_anywhere: checkpoint.timestamp,
+            named_anywhere: records.reported_sizes.clone(),
+            prologue: self.manifest.prologue,
+            records,
+        })
     }
 
     /// Verifies the next file of a log: file `number`, which holds `width` entries (at most 256). Each entry is
@@ -166,7 +185,9 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         // Take each entry both decoded, for checking, and as raw bytes, for hashing.
         for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
             self.tree.append_leaf_and_verify_tiles(raw)?;
-            self.verify_checkpoints_at_current_size(checkpoints)?;
+            while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size())) {
+                self.verify_and_record_checkpoint(&path)?;
+            }
 
             // `position` counts within this file, and `index` within the whole log.
             let index = number * TILE_WIDTH + u64::from(position);
@@ -174,44 +195,11 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             records.check_leaf(index, leaf, item, &self.tree)?;
 
             // A valid signature that ends at this entry vouches for everything so far.
-            if self.is_newest_checkpoint_at(index + 1) {
+            if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
                 records.mark_signed_up_to(index + 1);
             }
         }
         Ok(())
-    }
-
-    /// Verifies the next checkpoints, as far as they sign the tree at its current size.
-    fn verify_checkpoints_at_current_size(
-        &mut self,
-        checkpoints: &mut Peekable<impl Iterator<Item = String>>,
-    ) -> Result<(), LogReplayError> {
-        while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size())) {
-            self.verify_and_record_checkpoint(&path)?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether the newest verified checkpoint signs exactly `size` leaves.
-    fn is_newest_checkpoint_at(&self, size: u64) -> bool {
-        self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == size)
-    }
-
-    /// Builds the result of a replay that ended at `checkpoint`.
-    fn into_replay(self, checkpoint: &SignedCheckpoint, records: RecordsReplay) -> Result<LogReplay, LogReplayError> {
-        let keys = self.keys_at(checkpoint.timestamp).unwrap_or(&self.manifest.keys).clone();
-        Ok(LogReplay {
-            listed: self.listed,
-            owner: self.owner,
-            keys,
-            root: self.tree.compute_root()?,
-            checkpoints: self.checkpoints,
-            newest: checkpoint.timestamp,
-            newest_anywhere: checkpoint.timestamp,
-            named_anywhere: records.reported_sizes.clone(),
-            prologue: self.manifest.prologue,
-            records,
-        })
     }
 
     /// Reads the sidecar of a bundle of `width` leaves, if there is one.
@@ -308,21 +296,6 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     }
 }
 
-/// Checks that the log's manifest names this consortium, and the origin under which the bundle lists the log.
-fn check_manifest_identity(
-    cx: &ReplayContext<'_>,
-    manifest: &LogManifest,
-    listed: &BundledLog,
-) -> Result<(), LogReplayError> {
-    if manifest.consortium != cx.consortium {
-        return Err(LogReplayError::Genesis("its manifest names another consortium"));
-    }
-    if manifest.origin != listed.origin || !manifest.is_coherent() {
-        return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
-    }
-    Ok(())
-}
-
 /// Checks a log's manifest against the roster, and returns the log's owner and entry there. An unlisted log is
 /// reported, but can still be replayed.
 fn verify_roster_listing(
@@ -337,35 +310,17 @@ fn verify_roster_listing(
         return Ok(None);
     };
 
-    check_manifest_against_roster(manifest, hub, entry)?;
-    Ok(Some((build_log_owner(chain, hub, log), entry.clone())))
-}
-
-/// Checks that the log's manifest has the origin, hub and keys that the roster lists.
-fn check_manifest_against_roster(manifest: &LogManifest, hub: &HubEntry, log: &LogEntry) -> Result<(), LogReplayError> {
     // Keys may be rotated later, so the manifest must match the first ones.
-    let first_keys = log.keys.first().map(|period| &period.keys);
-    if log.origin != manifest.origin.as_str() || hub.id != manifest.hub || first_keys != Some(&manifest.keys) {
+    let first_keys = entry.keys.first().map(|period| &period.keys);
+    if entry.origin != manifest.origin.as_str() || hub.id != manifest.hub || first_keys != Some(&manifest.keys) {
         return Err(LogReplayError::Genesis("its manifest does not match the roster"));
     }
-    Ok(())
-}
 
-/// Describes `hub` as the owner of `log`.
-fn build_log_owner(chain: &RosterChain, hub: &HubEntry, log: &LogId) -> LogOwner {
-    LogOwner {
-        hub: hub.id,
-        domain: hub.domain.clone(),
-        country: hub.country.to_string(),
-        active: is_active_log(chain, &hub.id, log),
-    }
-}
-
-/// Whether the current roster lists `hub` as active, and `log` as its current log.
-fn is_active_log(chain: &RosterChain, hub: &HubId, log: &LogId) -> bool {
-    let roster = chain.current();
-    let Some(hub) = roster.hub(hub) else { return false };
-    hub.status == HubStatus::Active && hub.current_log().is_some_and(|current| current.id == *log)
+    let is_in_use =
+        |hub: &HubEntry| hub.status == HubStatus::Active && hub.current_log().is_some_and(|current| current.id == *log);
+    let active = chain.current().hub(&hub.id).is_some_and(is_in_use);
+    let owner = LogOwner { hub: hub.id, domain: hub.domain.clone(), country: hub.country.to_string(), active };
+    Ok(Some((owner, entry.clone())))
 }
 
 fn parse_checkpoint_size(path: &str) -> Option<u64> {
@@ -394,7 +349,6 @@ fn read_log_manifest(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogMani
 
 /// An error that stops the replay of a log.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub(crate) enum LogReplayError {
     #[error(transparent)]
     Bundle(#[from] BundleReadError),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, LogId, RosterDigest, RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_FRAME_BYTES_MAX;
 use cresset_protocol::log::bundle::roster_path;
 use cresset_protocol::log::evidence::{EvidenceShare, ProvenFork};
@@ -15,9 +15,8 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::sync::directory::{KnownLog, LogDirectory};
 
 use crate::bundle::Bundle;
-use crate::finding::Findings;
 use crate::formatting::format_error;
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 
 /// Verifies the rosters in a hub's export, and returns them as a chain. A roster is a signed version of the member
 /// list: the first must match the trusted `consortium` id, and each later one is verified against those before it.
@@ -51,13 +50,7 @@ pub(crate) fn verify_rosters(
         }
     }
 
-    report_unusable_chain(chain.as_ref(), findings);
-    chain
-}
-
-/// Reports a roster chain that is missing, or that ends in conflicting rosters.
-fn report_unusable_chain(chain: Option<&RosterChain>, findings: &mut Findings) {
-    match chain {
+    match &chain {
         None => {
             findings.of_bundle(Verdict::Unanchored, "the bundle has no roster chain that starts from the consortium id")
         }
@@ -68,6 +61,8 @@ fn report_unusable_chain(chain: Option<&RosterChain>, findings: &mut Findings) {
         }
         Some(_) => {}
     }
+
+    chain
 }
 
 /// Like [`verify_rosters`], with the first finding as the error.
@@ -141,6 +136,11 @@ pub(crate) fn find_log_entry<'c>(chain: &'c RosterChain, log: &LogId) -> Option<
     chain.in_force().into_iter().rev().find_map(|roster| roster.log(log))
 }
 
+/// Names a hub by its domain, or by its id if the current roster does not list it.
+pub(crate) fn format_hub_name(chain: &RosterChain, id: &HubId) -> String {
+    chain.current().hub(id).map_or_else(|| id.to_string(), |hub| hub.domain.clone())
+}
+
 /// Verifies fork evidence against each roster that was in force and lists the log, since the reporting hub may have used any of
 /// them. Keys listed only in a conflicting roster are not accepted.
 ///
@@ -157,7 +157,7 @@ pub(crate) fn verify_fork_evidence(chain: &RosterChain, share: &EvidenceShare) -
     for known in versions.iter().rev() {
         match known.verify_evidence(share, &Verifier) {
             Ok((fork, _)) => return Ok(fork),
-            Err(error) => first_error = first_error.or(Some(format_error(&error))),
+            Err(error) => first_error = first_error.or(Some(format_error(error))),
         }
     }
     Err(first_error.unwrap_or_else(|| format!("no roster lists the log {}", share.log)))

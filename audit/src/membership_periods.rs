@@ -16,12 +16,14 @@ pub(crate) struct MemberListing {
     pub(crate) roles: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum MemberKind {
-    Hub,
-    Associate,
-    Officer,
-    Root,
+cresset_protocol::states! {
+    #[derive(PartialOrd, Ord)]
+    pub(crate) enum MemberKind {
+        Hub = "hub",
+        Associate = "associate",
+        Officer = "officer",
+        Root = "root",
+    }
 }
 
 /// A period in which consecutive rosters list a member with the same status and roles.
@@ -47,7 +49,27 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
         if lists_root {
             listings.push(build_root_ca_listing(roster));
         }
-        update_membership_periods_from_roster(&mut periods, &mut ongoing, listings, roster);
+
+        let version = roster.version().0;
+        let issued = roster.body().issued.0;
+
+        // An unchanged listing continues its period. Any other, such as one with a new status, starts a new one.
+        let mut previous = std::mem::take(&mut ongoing);
+        for listing in listings {
+            if let Some(position) = previous.remove(&listing) {
+                ongoing.insert(listing, position);
+            } else {
+                ongoing.insert(listing.clone(), periods.len());
+                periods.push(MembershipPeriod { listing, roster: version, since: issued, until: None });
+            }
+        }
+
+        // What this roster no longer lists has ended.
+        for position in previous.into_values() {
+            if let Some(period) = periods.get_mut(position) {
+                period.until = Some(issued);
+            }
+        }
     }
 
     // The sort is stable, so each member's periods stay in order of time.
@@ -55,37 +77,6 @@ pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeri
         (period.listing.kind, period.listing.country.clone(), period.listing.name.clone())
     });
     periods
-}
-
-/// Advances the timeline of who was a member when, by one version of the member list (`roster`), whose entries are
-/// `listings`. `ongoing` maps each entry that is still current to its index in `periods`. An entry includes the
-/// status, so suspending a hub ends its "active" period and starts a "suspended" one.
-fn update_membership_periods_from_roster(
-    periods: &mut Vec<MembershipPeriod>,
-    ongoing: &mut BTreeMap<MemberListing, usize>,
-    listings: Vec<MemberListing>,
-    roster: &VerifiedRoster,
-) {
-    let version = roster.version().0;
-    let issued = roster.body().issued.0;
-
-    // An unchanged listing continues its period. Any other starts a new one.
-    let mut previous = std::mem::take(ongoing);
-    for listing in listings {
-        if let Some(position) = previous.remove(&listing) {
-            ongoing.insert(listing, position);
-        } else {
-            ongoing.insert(listing.clone(), periods.len());
-            periods.push(MembershipPeriod { listing, roster: version, since: issued, until: None });
-        }
-    }
-
-    // What this roster no longer lists has ended.
-    for position in previous.into_values() {
-        if let Some(period) = periods.get_mut(position) {
-            period.until = Some(issued);
-        }
-    }
 }
 
 fn build_root_ca_listing(roster: &VerifiedRoster) -> MemberListing {

@@ -86,28 +86,17 @@ impl fmt::Display for Notice {
                 )
             }
             Self::ExpiredRoster { version, from, until, releases } => {
-                write_expired_roster_notice(f, *version, *from, *until, *releases)
+                let start = format_rfc3339(*from);
+                let end = format_rfc3339(*until);
+                let length = format_duration(until - from);
+                write!(f, "roster version {version} expired at {start} and was in use until {end} ({length})")?;
+
+                write!(f, "; the bundles show {} under it in that time", format_count(*releases, "release"))?;
+                if *releases > 0 {
+                    write!(f, ": see `cresset-audit releases --since {start} --until {end}`")?;
+                }
+                Ok(())
             }
         }
     }
-}
-
-/// Writes how long a roster was used after its expiry, and how to list the releases of that time.
-fn write_expired_roster_notice(
-    f: &mut fmt::Formatter<'_>,
-    version: u64,
-    from: u64,
-    until: u64,
-    releases: u64,
-) -> fmt::Result {
-    let start = format_rfc3339(from);
-    let end = format_rfc3339(until);
-    let length = format_duration(until - from);
-    write!(f, "roster version {version} expired at {start} and was in use until {end} ({length})")?;
-
-    write!(f, "; the bundles show {} under it in that time", format_count(releases, "release"))?;
-    if releases > 0 {
-        write!(f, ": see `cresset-audit releases --since {start} --until {end}`")?;
-    }
-    Ok(())
 }

@@ -14,9 +14,8 @@ use serde::Serialize;
 
 use crate::context::ReplayContext;
 use crate::events::SlotEvents;
-use crate::formatting::{format_count, format_jump, format_list, format_rfc3339, format_thousands};
+use crate::formatting::{HubNameTable, format_count, format_jump, format_list, format_rfc3339, format_thousands};
 use crate::log::{LogReplay, ReplaysByLog};
-use crate::names::HubNameTable;
 
 /// Maximum number of events listed for a hub. Older ones are only counted.
 const EVENTS_MAX: usize = 10_000;

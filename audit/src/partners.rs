@@ -11,10 +11,9 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 
 use crate::bundle::Bundle;
 use crate::evidence::chain_of_file;
-use crate::finding::Findings;
 use crate::formatting::format_error;
 use crate::source::PARTNERS_DIRECTORY;
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 
 /// Tolerance for clock skew, and for the delay between permitting a transfer and logging it.
 pub(crate) const GRACE_SECONDS: u64 = 300;
@@ -158,7 +157,6 @@ fn read_partner_chain(
     path: &str,
     consortium: &ConsortiumId,
 ) -> Result<Option<RosterChain>, String> {
-    let bytes =
-        bundle.read_file_outside_manifest(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| format_error(&error))?;
+    let bytes = bundle.read_file_outside_manifest(path, ROSTER_CHAIN_BYTES_MAX).map_err(format_error)?;
     bytes.map(|bytes| chain_of_file(&bytes, consortium)).transpose()
 }

@@ -36,17 +36,12 @@ pub struct BundleInForce {
 /// The policy changes recorded by a log's POLICY leaves.
 #[derive(Default)]
 pub(crate) struct PolicyTracker {
-    in_force: Option<Vec<PolicyDigest>>,
+    pub(crate) in_force: Option<Vec<PolicyDigest>>,
     pub(crate) changes: Vec<PolicyInForce>,
     pub(crate) omitted: u64,
 }
 
 impl PolicyTracker {
-    /// Continues after a POLICY leaf that named these policy bundles.
-    pub(crate) fn resume(in_force: Option<Vec<PolicyDigest>>) -> Self {
-        Self { in_force, ..Self::default() }
-    }
-
     pub(crate) fn record_change(&mut self, from: u64, time: u64, share: PolicyShare, known: &BundleSet) {
         if self.changes.len() < POLICIES_MAX {
             let bundles = share.bundles.iter().map(|digest| BundleInForce::from_digest(digest, known)).collect();
@@ -56,32 +51,30 @@ impl PolicyTracker {
         }
         self.in_force = Some(share.bundles);
     }
+}
 
-    /// Checks the policy bundles that a RELEASE refers to, and returns the problem, if any.
-    pub(crate) fn find_release_fault(
-        &self,
-        share: &ReleaseShare,
-        rosters: Option<&RosterChain>,
-        known: &BundleSet,
-    ) -> Option<&'static str> {
-        match &self.in_force {
-            Some(in_force) if *in_force == share.bundles => {}
-            Some(_) => return Some("decided under policy bundles that were not in force"),
-            None => return Some("no POLICY leaf before it says which policy was in force"),
-        }
-
-        // A policy bundle counts as the consortium's only if the quorum-signed roster lists it.
-        let agreed = rosters?.version(share.roster_version)?.body().policy;
-        if agreed.is_some_and(|agreed| !share.bundles.contains(&agreed)) {
-            return Some("decided without the policy bundle of its roster");
-        }
-
-        let is_consortium_layer =
-            |digest: &&PolicyDigest| known.get(digest).is_some_and(|b| b.layer == Layer::Consortium);
-        let has_unlisted_bundle =
-            share.bundles.iter().filter(is_consortium_layer).any(|digest| Some(*digest) != agreed);
-        has_unlisted_bundle.then_some("decided under a consortium's policy bundle that its roster does not name")
+/// Checks the policy bundles that a RELEASE refers to, and returns the problem, if any.
+pub(crate) fn find_release_fault(
+    in_force: Option<&[PolicyDigest]>,
+    share: &ReleaseShare,
+    rosters: Option<&RosterChain>,
+    known: &BundleSet,
+) -> Option<&'static str> {
+    match in_force {
+        Some(in_force) if in_force == share.bundles => {}
+        Some(_) => return Some("decided under policy bundles that were not in force"),
+        None => return Some("no POLICY leaf before it says which policy was in force"),
     }
+
+    // A policy bundle counts as the consortium's only if the quorum-signed roster lists it.
+    let agreed = rosters?.version(share.roster_version)?.body().policy;
+    if agreed.is_some_and(|agreed| !share.bundles.contains(&agreed)) {
+        return Some("decided without the policy bundle of its roster");
+    }
+
+    let is_consortium_layer = |digest: &&PolicyDigest| known.get(digest).is_some_and(|b| b.layer == Layer::Consortium);
+    let has_unlisted_bundle = share.bundles.iter().filter(is_consortium_layer).any(|digest| Some(*digest) != agreed);
+    has_unlisted_bundle.then_some("decided under a consortium's policy bundle that its roster does not name")
 }
 
 impl BundleInForce {

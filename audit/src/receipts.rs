@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::{HubId, LogId};
 
 use crate::context::{LogOwner, ReplayContext};
-use crate::finding::Findings;
 use crate::log::{LogReplay, ReplaysByLog};
 use crate::records::Receipt;
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 
 /// Checks every receipt whose sender's bundle is available. [`crate::coverage`] handles receipts for leaves beyond that bundle.
 pub(crate) fn check_receipts(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, findings: &mut Findings) {

@@ -3,14 +3,19 @@
 use cresset_policy::release::ReleaseError;
 use cresset_policy::replay::{ReplayResult, replay};
 use cresset_policy::{BundleSet, HubPrincipal, Interventions, Lane, ReleaseAudit};
+use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
+use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::ReleaseShare;
+use cresset_protocol::log::record::{AuditPart, Opening};
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use sha2::{Digest, Sha256};
 
+use crate::bundle::AUDIT_FRAME_BYTES;
+use crate::formatting::format_error;
 use crate::verdict::Verdict;
 use crate::views::OpenRelease;
 
@@ -115,8 +120,15 @@ fn verify_and_decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<Release
 
     ReleaseAudit::from_bytes(bytes).map_err(|error| match error {
         ReleaseError::OtherEngine(_) => (Verdict::Incomplete, format!("NOT-REPLAYED: {error}")),
-        _ => (Verdict::Invalid, crate::formatting::format_error(&error)),
+        _ => (Verdict::Invalid, format_error(error)),
     })
+}
+
+/// Decodes a record's auditor-only part, and verifies it against the record's opening.
+pub(crate) fn decode_audit_part(bytes: &[u8], opening: &Opening) -> Result<AuditPart, String> {
+    let part: AuditPart = codec::decode(bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(format_error)?;
+    part.check(opening).map_err(format_error)?;
+    Ok(part)
 }
 
 /// Checks the decision inputs against the RELEASE record and its leaf.
@@ -196,10 +208,28 @@ fn find_table_and_roster_mismatches(
 
     let mut faults = Vec::new();
     if table.approval.as_ref().is_some_and(|approval| chain.by_digest(&approval.roster).is_none()) {
-        faults.push((Verdict::Invalid, "approved under a roster that is not the consortium's".to_owned()));
+        faults.push("approved under a roster that is not the consortium's".to_owned());
     }
-    faults.extend(find_sender_and_recipient_faults(table, origin, roster));
-    faults
+
+    // The sender wrote the table itself. A false country could get around a rule that limits data to certain countries.
+    let sender = origin.and_then(|id| roster.hub(id));
+    if origin.is_some() && sender.is_none() {
+        faults.push("decided by a hub that its roster does not list".to_owned());
+    }
+    if let Some(hub) = find_hub_without_sharing_decision(table, origin, roster) {
+        faults.push(format!("hub {} is in the roster but not in the decision table", hub.id));
+    }
+    if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
+        faults.push("the decision table states the wrong country for the deciding hub".to_owned());
+    }
+
+    // Every recipient must be a member, and be described as the roster describes it.
+    for recipient in &table.recipients {
+        if !roster.hub(&recipient.hub).is_some_and(|hub| matches_roster_entry(recipient, hub)) {
+            faults.push(format!("the decision table's entry for hub {} does not match the roster", recipient.hub));
+        }
+    }
+    faults.into_iter().map(|fault| (Verdict::Invalid, fault)).collect()
 }
 
 /// Finds a hub, other than the sender, without a decision. If the sender is unknown, one such hub is tolerated.
@@ -212,42 +242,6 @@ fn find_hub_without_sharing_decision<'r>(
     let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !has_decision(&hub.id));
     let tolerated = if origin.is_some() { 0 } else { 1 };
     missing.nth(tolerated)
-}
-
-/// Checks the facts about hubs that a sender logged when it decided who may get an object. The sender, `origin`,
-/// wrote `table` itself, so it is compared with `roster`, the signed list of members. For example, a false country
-/// for a recipient could get around a rule that limits data to certain countries. Returns one fault for each
-/// mismatch.
-fn find_sender_and_recipient_faults(
-    table: &ReleaseAudit,
-    origin: Option<&HubId>,
-    roster: &VerifiedRoster,
-) -> Vec<(Verdict, String)> {
-    let mut faults = find_sender_faults(table, origin, roster);
-
-    // Every recipient must be a member, and be described as the roster describes it.
-    for recipient in &table.recipients {
-        if !roster.hub(&recipient.hub).is_some_and(|hub| matches_roster_entry(recipient, hub)) {
-            faults.push(format!("the decision table's entry for hub {} does not match the roster", recipient.hub));
-        }
-    }
-    faults.into_iter().map(|fault| (Verdict::Invalid, fault)).collect()
-}
-
-/// Checks that the sender is a member, decided on every other member, and stated its own country correctly.
-fn find_sender_faults(table: &ReleaseAudit, origin: Option<&HubId>, roster: &VerifiedRoster) -> Vec<String> {
-    let mut faults = Vec::new();
-    let sender = origin.and_then(|id| roster.hub(id));
-    if origin.is_some() && sender.is_none() {
-        faults.push("decided by a hub that its roster does not list".to_owned());
-    }
-    if let Some(hub) = find_hub_without_sharing_decision(table, origin, roster) {
-        faults.push(format!("hub {} is in the roster but not in the decision table", hub.id));
-    }
-    if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
-        faults.push("the decision table states the wrong country for the deciding hub".to_owned());
-    }
-    faults
 }
 
 fn matches_roster_entry(recipient: &HubPrincipal, hub: &HubEntry) -> bool {

@@ -12,27 +12,27 @@ use crate::anchor::{find_confirmed_time, tally_log_confirmations};
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{ReplayAccumulator, ReplayContext};
 use crate::demand::{ConfirmationRequirement, QuorumFraction};
-pub use crate::facts::RetainedData;
-use crate::finding::Findings;
 use crate::formatting::format_error;
 use crate::history::AuditHistory;
 use crate::log::ReplaysByLog;
 use crate::partners::PartnerAgreements;
-use crate::progress::{ReplayStage, StageProgress};
 use crate::replay_inputs::{
     determine_consortium, load_policies, resolve_concerned_hubs, verify_and_select_longest_chain,
     verify_bundle_signatures,
 };
 use crate::replicas::Replicas;
-use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Report, ReportParts, RosterReport};
-pub use crate::request::{PartnerEvidence, ReplayOptions, ReplayRequest};
+use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Report, RosterReport};
+use crate::request::{ReplayStage, StageProgress};
 use crate::scope::AuditScope;
-pub use crate::silence::STALE_SECONDS;
 use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 use crate::{coverage, directory, fetches, notices, operations, receipts, transfer_checks};
+
+pub use crate::facts::RetainedData;
+pub use crate::request::{PartnerEvidence, ReplayOptions, ReplayRequest};
+pub use crate::silence::STALE_SECONDS;
 
 /// The error for a bundle that cannot be read at all. It does not imply any misbehaviour of the hub.
 #[derive(Debug, Error)]
@@ -54,40 +54,21 @@ pub struct ReplayOutput {
 
 /// Replays bundles. Every error becomes a finding in the report; an unreadable bundle is INCOMPLETE.
 pub fn replay(request: &ReplayRequest<'_>) -> Report {
-    try_replay(request).unwrap_or_else(|unreadable| {
+    let options = ReplayOptions::default();
+    examine(request, &options).map(|examined| examined.report).unwrap_or_else(|unreadable| {
         let mut accumulator = ReplayAccumulator::default();
-        accumulator.findings.of_bundle(Verdict::Incomplete, format_error(&unreadable));
-        build_report_without_replay(request, &ReplayOptions::default(), accumulator)
+        accumulator.findings.of_bundle(Verdict::Incomplete, format_error(unreadable));
+        Report::default().conclude(request, &options, accumulator)
     })
 }
 
-/// Replays bundles, but returns an error for a bundle that cannot be read.
+/// Replays bundles with options, and returns the report with the data retained for queries.
 ///
 /// # Errors
-/// Returns [`UnreadableBundle`] for an I/O error, a link in place of a file, or the bundle layout of a newer version.
-pub fn try_replay(request: &ReplayRequest<'_>) -> Result<Report, UnreadableBundle> {
-    examine(request, &ReplayOptions::default()).map(|examined| examined.report)
-}
-
-/// Like [`try_replay`], with options, and also returns the data retained for queries.
-///
-/// # Errors
-/// As [`try_replay`].
+/// Returns [`UnreadableBundle`] for an I/O error, a link in place of a file, or the bundle layout of a newer version. In its
+/// position, the partners' bundles are numbered after the request's.
 pub fn examine(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> Result<ReplayOutput, UnreadableBundle> {
-    examine_across(request, options, &PartnerEvidence::default())
-}
-
-/// Runs a whole audit: verifies (replays) the logs in the hubs' exports, called bundles, and returns the report.
-/// Unlike [`examine`], it also takes bundles and member lists (rosters) of partner consortia, so that data
-/// exchanged with them can be checked at both ends.
-///
-/// # Errors
-/// Fails like [`try_replay`]. In an error's position, the partners' bundles are numbered after the request's.
-pub fn examine_across(
-    request: &ReplayRequest<'_>,
-    options: &ReplayOptions<'_>,
-    partners: &PartnerEvidence<'_>,
-) -> Result<ReplayOutput, UnreadableBundle> {
+    let partners = &options.partners;
     let mut accumulator = ReplayAccumulator::default();
     if request.sources.is_empty() {
         accumulator.findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
@@ -101,7 +82,7 @@ pub fn examine_across(
     // Stop if any bundle is altered or belongs to another consortium.
     let has_faults = accumulator.findings.worst_of_bundles().is_some();
     let (Some(consortium), false) = (consortium, has_faults) else {
-        return Ok(ReplayOutput { report: build_report_without_replay(request, options, accumulator), history: None });
+        return Ok(ReplayOutput { report: Report::default().conclude(request, options, accumulator), history: None });
     };
 
     // Sort the bundles by consortium. Each side needs the other's member lists to verify what it imported.
@@ -118,7 +99,7 @@ pub fn examine_across(
 fn describe_verdict_cause(report: &Report) -> String {
     match report.findings.iter().find(|finding| finding.verdict == report.verdict) {
         Some(finding) => report.format_finding(finding),
-        None => report.verdict().words().to_owned(),
+        None => report.verdict.words().to_owned(),
     }
 }
 
@@ -183,7 +164,8 @@ impl<'s> ConsortiumBundles<'s> {
         let request = ReplayRequest { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
         // Only the `journey` query needs a partner's releases. Transfers are always retained.
         let keep = if matches!(options.keep, RetainedData::Object(_)) { options.keep } else { RetainedData::Rosters };
-        let options = ReplayOptions { since: options.since, concerning: Vec::new(), keep, observer: options.observer };
+        let options =
+            ReplayOptions { since: options.since, keep, observer: options.observer, ..ReplayOptions::default() };
         replay_consortium(&request, &options, self, Vec::new(), &PartnerResults::new())
     }
 
@@ -209,11 +191,11 @@ impl<'s> ConsortiumBundles<'s> {
         for side in partners {
             let id = side.consortium;
             let ReplayOutput { report, history } = side.replay_partner_bundles(request, options);
-            if report.verdict() > Verdict::Witnessed {
+            if report.verdict > Verdict::Witnessed {
                 let name = self.agreements.partner_name(&id);
                 let cause = describe_verdict_cause(&report);
                 let message = format!("the bundles of partner `{name}`, replayed by themselves: {cause}");
-                self.accumulator.findings.of_bundle(report.verdict(), message);
+                self.accumulator.findings.of_bundle(report.verdict, message);
             }
 
             results.insert(id, (report.verdict, report.digest()));
@@ -259,7 +241,10 @@ fn replay_consortium(
     };
 
     // Verify each log's Merkle tree, signatures and records.
-    let mut replays = replay_each_log(&cx, &replicas, &mut accumulator);
+    let mut replays = replicas.replay_all(&cx, &mut accumulator);
+
+    // Statements about other logs' objects had to wait until all objects were known.
+    std::mem::take(&mut accumulator.statements).move_into(&mut accumulator.journeys);
 
     // These checks need the results of all logs. First, the logs must be tied to something the auditor trusts.
     check_trust_anchors(request, &cx.scope, &replays, &mut accumulator.findings);
@@ -273,10 +258,21 @@ fn replay_consortium(
     // Nothing may be missing that signed data proves to exist.
     coverage::report_log_coverage_gaps(&cx, &replicas, &mut replays, &mut accumulator.findings);
 
-    let parts = ReportParts {
+    let report = Report {
+        consortium: Some(consortium.to_string()),
+        scope_chosen_by: Some(cx.scope.chosen_by),
+        bundles: bundles
+            .iter()
+            .map(|bundle| BundleReport::from_bundle(bundle, cx.signatures.get(&bundle.digest())))
+            .collect(),
+        rosters: cx.chain.as_ref().map(|chain| RosterReport::from_chain(chain, &cx.suspensions)),
         logs: build_log_reports(&cx, request, &replicas, &replays, &accumulator.findings),
+        alerts: build_alert_report(&cx, &replays),
         transfers: PartnerReport::from_ledger(&transfers, &cx.period, partner_results),
-        ..summarise_consortium(&cx, &bundles, &replays)
+        operations: operations::collect_operations(&cx, &replays),
+        notices: notices::collect_notices(&cx, &replays),
+        titles: ObjectTitles::from_bundles(&bundles),
+        ..Report::default()
     };
 
     // The detailed history is kept only if a query needs it.
@@ -286,42 +282,13 @@ fn replay_consortium(
         }
         _ => None,
     };
-    ReplayOutput { report: Report::from_parts(request, options, parts, accumulator), history }
+    ReplayOutput { report: report.conclude(request, options, accumulator), history }
 }
 
 /// Counts the leaves of all logs in all bundles.
 fn count_leaves(bundles: &[Bundle<'_>]) -> u64 {
     let log_sizes = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     log_sizes.fold(0, u64::saturating_add)
-}
-
-/// Replays each log by itself. Statements about other logs' objects wait until all objects are known.
-fn replay_each_log<'a>(
-    cx: &ReplayContext<'a>,
-    replicas: &Replicas<'a>,
-    accumulator: &mut ReplayAccumulator,
-) -> ReplaysByLog {
-    let replays = replicas.replay_all(cx, accumulator);
-    std::mem::take(&mut accumulator.statements).move_into(&mut accumulator.journeys);
-    replays
-}
-
-/// Builds the parts of the report other than those on single logs and on transfers.
-fn summarise_consortium(cx: &ReplayContext<'_>, bundles: &[Bundle<'_>], replays: &ReplaysByLog) -> ReportParts {
-    ReportParts {
-        consortium: Some(cx.consortium),
-        chosen_by: Some(cx.scope.chosen_by),
-        bundles: bundles
-            .iter()
-            .map(|bundle| BundleReport::from_bundle(bundle, cx.signatures.get(&bundle.digest())))
-            .collect(),
-        rosters: cx.chain.as_ref().map(|chain| RosterReport::from_chain(chain, &cx.suspensions)),
-        alerts: build_alert_report(cx, replays),
-        notices: notices::collect_notices(cx, replays),
-        operations: operations::collect_operations(cx, replays),
-        titles: ObjectTitles::from_bundles(bundles),
-        ..ReportParts::default()
-    }
 }
 
 /// Reports on each log, with how far other hubs have confirmed it.
@@ -338,7 +305,7 @@ fn build_log_reports(
         let in_scope = cx.scope.contains(log);
         let worst = findings.worst_of(log);
         let Some(replay) = replays.get(log) else {
-            reports.push(LogReport::for_failed_replay(primary.listed, in_scope, worst));
+            reports.push(LogReport::from_listing(primary.listed, in_scope, worst.unwrap_or(Verdict::Invalid)));
             continue;
         };
 
@@ -353,14 +320,6 @@ fn build_alert_report(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> AlertRe
     let Some(chain) = &cx.chain else { return AlertReport::default() };
     let records = replays.values().filter_map(|replay| Some((replay.owner.as_ref()?.hub, &replay.records.alerts)));
     AlertReport::from_logs(records, chain)
-}
-
-fn build_report_without_replay(
-    request: &ReplayRequest<'_>,
-    options: &ReplayOptions<'_>,
-    accumulator: ReplayAccumulator,
-) -> Report {
-    Report::from_parts(request, options, ReportParts::default(), accumulator)
 }
 
 /// Opens the hubs' exports (bundles), verifies their files, and returns the intact ones without duplicates. A
@@ -393,14 +352,11 @@ fn open_bundles<'s>(
         findings.of_bundle(verdict, format!("{message}; nothing was replayed: {remedy}"));
     }
 
-    remove_duplicate_bundles(&mut bundles);
-    Ok(bundles)
-}
-
-/// Sorts the bundles by digest, and keeps one copy of each: the signed one, which sorts first.
-fn remove_duplicate_bundles(bundles: &mut Vec<Bundle<'_>>) {
+    // Keep one copy of each bundle: the signed one, which sorts first.
     bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
     bundles.dedup_by_key(|bundle| bundle.digest());
+
+    Ok(bundles)
 }
 
 /// Reports logs without a trust anchor. Only a consortium id or policy file from the auditor counts, never the bundle itself.

@@ -8,13 +8,11 @@ use cresset_protocol::log::bundle::policy_path;
 use cresset_protocol::membership::chain::RosterChain;
 
 use crate::bundle::Bundle;
-use crate::finding::Findings;
-use crate::formatting::format_error;
+use crate::formatting::{HubNameTable, format_error};
 use crate::membership;
-use crate::names::HubNameTable;
 use crate::request::{ReplayOptions, ReplayRequest};
 use crate::signature::VerifiedBundleSignature;
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 
 /// Returns the consortium id to verify against. A mismatch is UNANCHORED, since it suggests a typo or mix-up, not tampering.
 pub(crate) fn determine_consortium(
@@ -101,8 +99,8 @@ pub(crate) fn load_policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> 
     let mut policies = BundleSet::with_baseline();
     for bundle in bundles {
         for path in bundle.below("policy/") {
-            let parsed = bundle.require(path).map_err(|e| format_error(&e));
-            let parsed = parsed.and_then(|bytes| PolicyBundle::from_bytes(&bytes).map_err(|e| format_error(&e)));
+            let parsed = bundle.require(path).map_err(format_error);
+            let parsed = parsed.and_then(|bytes| PolicyBundle::from_bytes(&bytes).map_err(format_error));
             match parsed {
                 Ok(policy) if policy_path(&policy.digest()) == path => {
                     policies.insert(policy);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::LogId;
-use cresset_protocol::log::bundle::BundledLog;
+use cresset_protocol::log::bundle::{BundledLog, LogPaths, decode_leaves, leaf_bundles};
+use cresset_protocol::log::leaf::Leaf;
+use cresset_protocol::log::tile::TILE_WIDTH;
 
 use crate::bundle::Bundle;
 use crate::context::{ReplayAccumulator, ReplayContext};
@@ -21,6 +23,21 @@ pub(crate) struct Replica<'b> {
 impl<'b> Replica<'b> {
     fn open_tree(&self) -> ReplayedTree<'b> {
         ReplayedTree::new(self.bundle, self.listed.log, self.listed.size)
+    }
+
+    /// Calls `visit` with each leaf from index `first` on. `None` on a read error, which the replica's replay reports.
+    pub(crate) fn visit_leaves_from(&self, first: u64, mut visit: impl FnMut(u64, Leaf)) -> Option<()> {
+        let paths = LogPaths(self.listed.log);
+        for (number, width) in
+            leaf_bundles(self.listed.size).filter(|(number, width)| number * TILE_WIDTH + width > first)
+        {
+            let leaves = decode_leaves(&self.bundle.require(&paths.leaves(number, width)).ok()?).ok()?;
+            for (index, leaf) in (number * TILE_WIDTH..).zip(leaves).filter(|(index, _)| *index >= first) {
+                visit(index, leaf);
+            }
+        }
+
+        Some(())
     }
 
     /// Ranks the copy in the log owner's bundle highest, because it has the private records. Other copies rank by size.
@@ -68,7 +85,10 @@ impl<'b> Replicas<'b> {
             for other in others {
                 let replay = replay_replica_keeping_only_findings(cx, other, accumulator);
                 if let (Some(merged), Some(replay)) = (&mut merged, replay) {
-                    merge_confirmations(merged, replay);
+                    // Add the confirmations in another hub's copy, which may be longer than the owner's export.
+                    merge_largest_sizes(&mut merged.records.confirmed, replay.records.confirmed);
+                    merge_largest_sizes(&mut merged.named_anywhere, replay.named_anywhere);
+                    merged.newest_anywhere = merged.newest_anywhere.max(replay.newest);
                 }
             }
 
@@ -91,13 +111,6 @@ fn replay_replica_keeping_only_findings<'b>(
     let replay = replay_replica(cx, replica, &mut scratch);
     accumulator.findings = scratch.findings;
     replay
-}
-
-/// Adds the confirmations in another hub's copy, which may be longer than the owner's export.
-fn merge_confirmations(primary: &mut LogReplay, other: LogReplay) {
-    merge_largest_sizes(&mut primary.records.confirmed, other.records.confirmed);
-    merge_largest_sizes(&mut primary.named_anywhere, other.named_anywhere);
-    primary.newest_anywhere = primary.newest_anywhere.max(other.newest);
 }
 
 fn replay_replica<'b>(

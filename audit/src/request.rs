@@ -1,14 +1,16 @@
-//! The inputs and options of a replay.
+//! The inputs and options of a replay, and the observer of its progress.
+
+use std::cell::Cell;
 
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::membership::chain::RosterChain;
 
 use crate::demand::ConfirmationRequirement;
 use crate::facts::RetainedData;
-use crate::progress::ProgressObserver;
 use crate::source::BundleSource;
 
 /// The bundles to replay, and the requirements that they must meet.
+#[derive(Clone)]
 pub struct ReplayRequest<'s> {
     pub sources: Vec<&'s dyn BundleSource>,
     /// The consortium id, which the auditor obtained from a trusted source.
@@ -34,11 +36,12 @@ pub struct ReplayOptions<'o> {
     pub keep: RetainedData,
     /// A callback for progress updates.
     pub observer: Option<ProgressObserver<'o>>,
+    /// Lets the replay check transfers at both ends.
+    pub partners: PartnerEvidence<'o>,
 }
 
 /// Rosters and bundles of partner consortia.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct PartnerEvidence<'s> {
     /// The partners' roster chains, used to verify the origins of imports.
     pub rosters: Vec<RosterChain>,
@@ -46,4 +49,36 @@ pub struct PartnerEvidence<'s> {
     pub sources: Vec<&'s dyn BundleSource>,
     /// The ids of consortia that the roster does not list as partners, such as an isolated network that only receives.
     pub consortia: Vec<ConsortiumId>,
+}
+
+/// The current stage of a replay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplayStage {
+    /// Comparing the files of one bundle with its manifest.
+    Files,
+    /// Replaying the leaves of all bundles.
+    Leaves,
+}
+
+/// A progress callback. It receives the stage, the work done and the stage's total work.
+pub type ProgressObserver<'o> = &'o dyn Fn(ReplayStage, u64, u64);
+
+pub(crate) struct StageProgress<'o> {
+    observer: Option<ProgressObserver<'o>>,
+    stage: ReplayStage,
+    done: Cell<u64>,
+    total: u64,
+}
+
+impl<'o> StageProgress<'o> {
+    pub(crate) fn new(observer: Option<ProgressObserver<'o>>, stage: ReplayStage, total: u64) -> Self {
+        Self { observer, stage, done: Cell::new(0), total }
+    }
+
+    pub(crate) fn advance(&self, by: u64) {
+        self.done.set(self.done.get().saturating_add(by));
+        if let Some(observer) = self.observer {
+            observer(self.stage, self.done.get(), self.total);
+        }
+    }
 }

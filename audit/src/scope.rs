@@ -11,16 +11,14 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 
 use crate::bundle::Bundle;
-use crate::finding::Findings;
 use crate::formatting::sanitise_for_terminal;
 use crate::membership::find_log_entry;
 use crate::request::ReplayRequest;
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 
 /// Who chose the logs in scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum ScopeSource {
     /// The auditor specified hubs, and all their logs are in scope.
     Auditor,

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::bundle::{Bundle, BundlePart, format_archive_name};
 use crate::formatting::{format_error, format_rfc3339};
-use crate::membership::find_log_entry;
+use crate::membership::{find_log_entry, format_hub_name};
 
 /// The verified content of a bundle's signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -38,7 +38,7 @@ impl VerifiedBundleSignature {
             return Self::verify_parts(bundle.parts(), chain);
         }
         let Some(bytes) = bundle.signature() else { return Ok(None) };
-        let (signature, statement) = BundleSignature::decode(bytes).map_err(|error| format_error(&error))?;
+        let (signature, statement) = BundleSignature::decode(bytes).map_err(format_error)?;
 
         // The manifest lists the hash of every file, so signing it covers the whole bundle.
         if statement.manifest != bundle.digest() {
@@ -76,8 +76,7 @@ impl VerifiedBundleSignature {
         let mut last = None;
         let mut are_all_signed = true;
         for part in parts {
-            let verified =
-                part.reopen(|_, bundle| Ok(Self::verify(bundle, chain))).map_err(|fault| format_error(&fault))?;
+            let verified = part.reopen(|_, bundle| Ok(Self::verify(bundle, chain))).map_err(format_error)?;
             last = verified.map_err(|why| format!("`{}`: {why}", format_archive_name(&part.path)))?;
             are_all_signed &= last.is_some();
         }
@@ -105,12 +104,4 @@ impl VerifiedBundleSignature {
 fn has_foreign_private_records(bundle: &Bundle<'_>, signer: &HubEntry) -> bool {
     let is_signers_log = |id: LogId| signer.logs.iter().any(|log| log.id == id);
     bundle.manifest().logs.iter().any(|listed| listed.own && !is_signers_log(listed.log))
-}
-
-/// Names a hub by its domain, or by its id if the current roster does not list it.
-fn format_hub_name(chain: &RosterChain, id: &HubId) -> String {
-    match chain.current().hub(id) {
-        Some(entry) => entry.domain.clone(),
-        None => id.to_string(),
-    }
 }

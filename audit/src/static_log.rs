@@ -18,7 +18,6 @@ const FILE_BYTES_MAX: usize = 64 << 10;
 
 /// A verified static log. Confirmations by other hubs are not checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct StaticLog {
     pub origin: String,
     /// The number of leaves that the checkpoint covers.
@@ -61,7 +60,7 @@ pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLo
 fn read_leaf_hashes(source: &dyn BundleSource, index: u64, width: u64) -> Result<Vec<NodeHash>, String> {
     let path = |width| format!("tile/entries/{}", number_path(index, width));
     let bytes = read_tile(source, path, width, 2 + LEAF_BYTES)?;
-    let leaves = decode_leaves(&bytes).map_err(|error| format_error(&error))?;
+    let leaves = decode_leaves(&bytes).map_err(format_error)?;
     Ok(leaves.iter().map(|leaf| leaf.hash()).collect())
 }
 
@@ -80,9 +79,9 @@ fn verify_upper_tiles(source: &dyn BundleSource, mut roots: Vec<NodeHash>) -> Re
 
 /// Reads the checkpoint, and verifies it with the keys that the newest roster lists for its log and time.
 fn verify_checkpoint(source: &dyn BundleSource, chain: &RosterChain) -> Result<(Checkpoint, UnixSeconds), String> {
-    let bytes = source.read("checkpoint", FILE_BYTES_MAX).map_err(|error| format_error(&error))?;
+    let bytes = source.read("checkpoint", FILE_BYTES_MAX).map_err(format_error)?;
     let note = String::from_utf8_lossy(&bytes);
-    let invalid = |error| format!("invalid checkpoint: {}", format_error(&error));
+    let invalid = |error| format!("invalid checkpoint: {}", format_error(error));
     let (claimed, time) = SignedCheckpoint::claims(&note).map_err(invalid)?;
 
     let rosters = chain.in_force();
@@ -112,7 +111,7 @@ fn read_tile(
     item_bytes: usize,
 ) -> Result<Vec<u8>, String> {
     source.read(&path(width), FILE_BYTES_MAX).or_else(|error| {
-        let mut full = source.read(&path(TILE_WIDTH), FILE_BYTES_MAX).map_err(|_| format_error(&error))?;
+        let mut full = source.read(&path(TILE_WIDTH), FILE_BYTES_MAX).map_err(|_| format_error(error))?;
         full.truncate(width as usize * item_bytes);
         Ok(full)
     })

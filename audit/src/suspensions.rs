@@ -9,9 +9,9 @@ use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody,
 use serde::Serialize;
 
 use crate::bundle::Bundle;
-use crate::finding::Findings;
 use crate::formatting::{format_error, sanitise_for_terminal};
-use crate::verdict::Verdict;
+use crate::membership::format_hub_name;
+use crate::verdict::{Findings, Verdict};
 
 /// An officer's suspension of a hub. If several statements give it different end times, the earliest applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -73,14 +73,13 @@ impl Suspensions {
     }
 
     pub(crate) fn to_reports(&self, chain: &RosterChain) -> Vec<SuspensionReport> {
-        let domain = |hub: &HubId| chain.current().hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
         let suspensions = self.0.chunk_by(is_same_suspension);
         let to_report = |statements: &[SuspensionBody]| {
             let shortest = statements.first()?;
             let original = statements.last()?;
             let note = if shortest.until < original.until { " (lifted early)" } else { "" };
             Some(SuspensionReport {
-                hub: domain(&original.hub),
+                hub: format_hub_name(chain, &original.hub),
                 officer: sanitise_for_terminal(&original.role),
                 from: original.issued.0,
                 until: shortest.until.0,
@@ -102,27 +101,24 @@ fn read_verified_suspensions(
     chain: Option<&RosterChain>,
     findings: &mut Findings,
 ) -> Result<Vec<SuspensionBody>, String> {
-    let file = bundle.read(SUSPENSIONS_PATH).map_err(|fault| format_error(&fault))?;
+    let file = bundle.read(SUSPENSIONS_PATH).map_err(format_error)?;
 
     // The officers' keys are in the rosters.
     let (Some(file), Some(chain)) = (file, chain) else { return Ok(Vec::new()) };
     let statements: Vec<SignedSuspension> = codec::decode(&file, SUSPENSIONS_BYTES_MAX)
-        .map_err(|error| format!("`{SUSPENSIONS_PATH}`: {}", format_error(&error)))?;
+        .map_err(|error| format!("`{SUSPENSIONS_PATH}`: {}", format_error(error)))?;
 
     let mut suspensions = Vec::new();
     for statement in statements {
         match statement.verify_as_stated(chain, bundle.manifest().created, &Verifier) {
             Ok(verified) => suspensions.push(verified.body().clone()),
-            Err(error) => report_unverified_suspension(&error, findings),
+            Err(error) => {
+                // An unknown roster does not prove forgery: bundles omit conflicting rosters unless they were resolved.
+                let is_gap = matches!(error, SuspensionError::UnknownRoster(_));
+                let verdict = if is_gap { Verdict::Incomplete } else { Verdict::Invalid };
+                findings.of_bundle(verdict, format!("an officer's suspension: {}", format_error(error)));
+            }
         }
     }
     Ok(suspensions)
-}
-
-/// Reports a suspension that failed verification.
-fn report_unverified_suspension(error: &SuspensionError, findings: &mut Findings) {
-    // An unknown roster does not prove forgery: bundles omit conflicting rosters unless they were resolved.
-    let is_gap = matches!(error, SuspensionError::UnknownRoster(_));
-    let verdict = if is_gap { Verdict::Incomplete } else { Verdict::Invalid };
-    findings.of_bundle(verdict, format!("an officer's suspension: {}", format_error(error)));
 }

@@ -211,7 +211,6 @@ fn read_tile(bundle: &Bundle<'_>, paths: LogPaths, tile: TileId, width: u64) -> 
 
 /// An error in rebuilding the Merkle tree or comparing its tiles.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub(crate) enum TreeReplayError {
     #[error(transparent)]
     Bundle(#[from] BundleReadError),

@@ -159,7 +159,13 @@ fn verify_log_timestamps(
     }
 
     // The log never reached the sizes that remain.
-    log.reject_tokens_beyond_log_end(&listed.log, stamped_sizes);
+    for size in stamped_sizes {
+        log.rejected.push(RejectedTimestamp {
+            path: cresset_timestamp::response_path(&listed.log, size),
+            reason: "it covers leaves that the bundle lacks".to_owned(),
+            invalid: false,
+        });
+    }
 
     // Compare the time that each entry claims with the earliest stamp that covers it.
     log.gaps = find_timestamp_coverage_gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
@@ -167,17 +173,6 @@ fn verify_log_timestamps(
 }
 
 impl StampedLog {
-    /// Rejects the tokens for `sizes` that are beyond the end of the log.
-    fn reject_tokens_beyond_log_end(&mut self, log: &LogId, sizes: BTreeSet<TreeSize>) {
-        for size in sizes {
-            self.rejected.push(RejectedTimestamp {
-                path: cresset_timestamp::response_path(log, size),
-                reason: "it covers leaves that the bundle lacks".to_owned(),
-                invalid: false,
-            });
-        }
-    }
-
     /// Reads and verifies the token for `checkpoint`, and adds it to the valid or to the rejected ones.
     fn verify_and_record_token(
         &mut self,
@@ -236,7 +231,15 @@ fn find_timestamp_coverage_gaps(
             Some(time) if dated.saturating_sub(time) > CLOCK_SKEW_SECONDS_MAX => GapKind::Postdated,
             _ => continue,
         };
-        add_or_merge_gap(&mut gaps, TimestampGap { kind, first: index, last: index, dated, stamped });
+
+        // The list runs backwards. Adjacent gaps with the same cause are joined.
+        match gaps.last_mut() {
+            Some(next) if next.first == index + 1 && next.kind == kind && next.stamped == stamped => {
+                next.first = index;
+                next.dated = dated;
+            }
+            _ => gaps.push(TimestampGap { kind, first: index, last: index, dated, stamped }),
+        }
     }
 
     gaps.reverse();
@@ -254,17 +257,6 @@ fn list_earliest_stamp_times(log_size: u64, stamps: &[VerifiedTimestamp]) -> imp
         }
         (index, earliest)
     })
-}
-
-/// Adds a gap to a list that runs backwards, joining it with the adjacent one if both have the same cause.
-fn add_or_merge_gap(gaps: &mut Vec<TimestampGap>, gap: TimestampGap) {
-    match gaps.last_mut() {
-        Some(next) if next.first == gap.last + 1 && next.kind == gap.kind && next.stamped == gap.stamped => {
-            next.first = gap.first;
-            next.dated = gap.dated;
-        }
-        _ => gaps.push(gap),
-    }
 }
 
 impl TimestampAudit {
@@ -312,7 +304,18 @@ fn write_stamped_log(out: &mut fmt::Formatter<'_>, log: &StampedLog) -> fmt::Res
     }
 
     for gap in log.gaps.iter().take(LINES_MAX) {
-        write_gap(out, gap)?;
+        let stamped = match (gap.kind, gap.stamped) {
+            (GapKind::Late, Some(time)) => format!("first stamped at {}", format_rfc3339(time)),
+            (_, Some(time)) => format!("but already stamped at {}", format_rfc3339(time)),
+            (_, None) => "never stamped".to_owned(),
+        };
+        writeln!(
+            out,
+            "  GAP leaves {} to {}: dated from {}, {stamped}",
+            gap.first,
+            gap.last,
+            format_rfc3339(gap.dated)
+        )?;
     }
     for token in log.rejected.iter().take(LINES_MAX) {
         writeln!(out, "  REJECTED {}: {}", token.path, token.reason)?;
@@ -323,19 +326,8 @@ fn write_stamped_log(out: &mut fmt::Formatter<'_>, log: &StampedLog) -> fmt::Res
     Ok(())
 }
 
-/// Writes the line about one gap.
-fn write_gap(out: &mut fmt::Formatter<'_>, gap: &TimestampGap) -> fmt::Result {
-    let stamped = match (gap.kind, gap.stamped) {
-        (GapKind::Late, Some(time)) => format!("first stamped at {}", format_rfc3339(time)),
-        (_, Some(time)) => format!("but already stamped at {}", format_rfc3339(time)),
-        (_, None) => "never stamped".to_owned(),
-    };
-    writeln!(out, "  GAP leaves {} to {}: dated from {}, {stamped}", gap.first, gap.last, format_rfc3339(gap.dated))
-}
-
 /// An error that prevents checking a bundle's time stamps.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum TimestampsError {
     /// The bundle is unreadable or altered.
     #[error(transparent)]

@@ -31,8 +31,7 @@ impl ObjectTitles {
         for bundle in bundles {
             let own_logs = bundle.list_proven_own_logs();
             let Some(own) = own_logs.into_iter().max_by_key(|own| own.origin.generation()) else { continue };
-            let file =
-                bundle.read_file_outside_manifest(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
+            let file = bundle.read_file_outside_manifest(TITLES_PATH, FILE_BYTES_MAX).map_err(format_error);
             match file.and_then(|file| parse_titles(&file.unwrap_or_default())) {
                 Ok(found) => titles.by_log.entry(own.log).or_default().extend(found),
                 Err(reason) => {

@@ -7,16 +7,14 @@ use cresset_protocol::ids::{ConsortiumId, HubId, LogId};
 use cresset_protocol::object::marking::Tlp;
 
 use crate::context::ReplayContext;
-use crate::finding::Findings;
-use crate::formatting::format_count;
+use crate::formatting::{HubNameTable, format_count};
 use crate::history::{AuditHistory, find_hubs_with_complete_records};
 use crate::log::ReplaysByLog;
-use crate::names::HubNameTable;
 use crate::partners::GRACE_SECONDS;
 use crate::transfers::{
     ExportedItem, LogTransfers, LoggedExport, LoggedImport, PartnerConsortium, TransferLedger, TransferredObjectId,
 };
-use crate::verdict::Verdict;
+use crate::verdict::{Findings, Verdict};
 
 /// Checks the data exchanged with other consortia, like reconciling two sets of books: whatever one side logged as
 /// imported, the other must have logged as exported. Moves our transfer records out of the verified logs
@@ -41,7 +39,12 @@ pub(crate) fn collect_and_check_transfers(
     for partner in partners {
         let name = cx.agreements.partner_name(&partner.transfers.consortium);
 
-        check_imports_from_partner(cx, &mut ledger, partner, &name, findings);
+        // Each of our imports must match one of the partner's exports.
+        let exports =
+            ExportIndex::from_ledger(&partner.transfers, partner.names.hub_ids(), &partner.complete, cx.consortium);
+        for fault in exports.reconcile_imports_with_exports(&format!("`{name}`"), &mut ledger, cx.public_only) {
+            findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.message);
+        }
 
         // Each of the partner's imports must match one of our exports.
         let own_exports = ExportIndex::from_ledger(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
@@ -55,21 +58,6 @@ pub(crate) fn collect_and_check_transfers(
     }
 
     ledger
-}
-
-/// Checks that each of our imports from `partner`, which findings call `name`, matches one of its exports.
-fn check_imports_from_partner(
-    cx: &ReplayContext<'_>,
-    ledger: &mut TransferLedger,
-    partner: &AuditHistory,
-    name: &str,
-    findings: &mut Findings,
-) {
-    let exports =
-        ExportIndex::from_ledger(&partner.transfers, partner.names.hub_ids(), &partner.complete, cx.consortium);
-    for fault in exports.reconcile_imports_with_exports(&format!("`{name}`"), ledger, cx.public_only) {
-        findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.message);
-    }
 }
 
 /// Moves the transfer records of all logs into one ledger, together with what is known about each partner.
@@ -161,15 +149,6 @@ struct ImportFinding {
     message: String,
 }
 
-/// The imports of one log that no export justifies, by leaf index.
-#[derive(Default)]
-struct UnjustifiedImports {
-    /// Those that provably should not have arrived, each with the reason.
-    invalid: Vec<(u64, String)>,
-    /// Those whose export may be in records that are not shown.
-    unmatched: Vec<u64>,
-}
-
 impl ExportIndex {
     fn from_ledger(
         ledger: &TransferLedger,
@@ -201,10 +180,23 @@ impl ExportIndex {
     ) -> Vec<ImportFinding> {
         let mut faults = Vec::new();
         for (log, importer) in &mut receiving.logs {
-            let UnjustifiedImports { invalid, unmatched } = self.link_imports_and_collect_unjustified(importer);
-            for (leaf, reason) in invalid {
-                let message = format!("it was imported from {name}, but {reason}");
-                faults.push(ImportFinding { verdict: Verdict::Invalid, log: *log, leaf, message });
+            // The imports whose export may be in records that are not shown.
+            let mut unmatched = Vec::new();
+            for (identity, import) in &mut importer.records.imports {
+                if import.partner != self.consortium {
+                    continue;
+                }
+
+                let views = self.find_exports(importer.hub, *identity, import.sender);
+                import.file = views.first().map(|view| (view.sender, view.file));
+
+                let is_in_period = import.latest >= importer.period.start && import.leaf < importer.period.end;
+                if let Some(reason) = self.find_import_fault(import, &views) {
+                    let message = format!("it was imported from {name}, but {reason}");
+                    faults.push(ImportFinding { verdict: Verdict::Invalid, log: *log, leaf: import.leaf, message });
+                } else if views.is_empty() && is_in_period {
+                    unmatched.push(import.leaf);
+                }
             }
 
             // One finding covers all imports of this log that could not be checked.
@@ -217,27 +209,6 @@ impl ExportIndex {
             }
         }
         faults
-    }
-
-    /// Links each of a log's imports from this consortium to the file that carried it, and returns the unjustified ones.
-    fn link_imports_and_collect_unjustified(&self, importer: &mut LogTransfers) -> UnjustifiedImports {
-        let mut unjustified = UnjustifiedImports::default();
-        for (identity, import) in &mut importer.records.imports {
-            if import.partner != self.consortium {
-                continue;
-            }
-
-            let views = self.find_exports(importer.hub, *identity, import.sender);
-            import.file = views.first().map(|view| (view.sender, view.file));
-
-            let is_in_period = import.latest >= importer.period.start && import.leaf < importer.period.end;
-            if let Some(reason) = self.find_import_fault(import, &views) {
-                unjustified.invalid.push((import.leaf, reason));
-            } else if views.is_empty() && is_in_period {
-                unjustified.unmatched.push(import.leaf);
-            }
-        }
-        unjustified
     }
 
     /// Returns why an import provably contradicts the exported `views` of its object, if it does.

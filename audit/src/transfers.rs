@@ -7,7 +7,7 @@ use cresset_protocol::ids::{ConsortiumId, HubId, LogId, ObjectRoot, ObjectUuid, 
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::names::HubNameTable;
+use crate::formatting::HubNameTable;
 
 /// Identifies a version of an object and its exact content.
 pub(crate) type TransferredObjectId = (ObjectUuid, ObjectVersion, ObjectRoot);

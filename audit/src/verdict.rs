@@ -1,26 +1,32 @@
-//! Verdicts, their order and their exit codes.
+//! Verdicts, their order and exit codes, and the findings that determine them.
 
-use std::fmt;
+use std::collections::BTreeMap;
 
-/// The outcome of a replay, in order of increasing severity. The worst verdict wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
-    /// Every leaf in scope is signed and has the required confirmations.
-    Witnessed,
-    /// Like `Witnessed`, but the log continues an earlier one after a recovery.
-    Recovered,
-    /// Signed with both keys, but without the required confirmations.
-    SignedOnly,
-    /// The log stopped growing well before the bundle was exported.
-    Stale,
-    /// Required data is missing or could not be replayed.
-    Incomplete,
-    /// Internally consistent, but not linked to a trust anchor that the auditor supplied.
-    Unanchored,
-    /// Two histories of one log.
-    Diverged,
-    /// Something does not verify.
-    Invalid,
+use cresset_protocol::ids::LogId;
+use serde::Serialize;
+
+cresset_protocol::states! {
+    /// The outcome of a replay, in order of increasing severity. The worst verdict wins.
+    #[derive(Default, PartialOrd, Ord)]
+    pub enum Verdict {
+        /// Every leaf in scope is signed and has the required confirmations.
+        Witnessed = "WITNESSED",
+        /// Like `Witnessed`, but the log continues an earlier one after a recovery.
+        Recovered = "RECOVERED",
+        /// Signed with both keys, but without the required confirmations.
+        SignedOnly = "SIGNED-ONLY",
+        /// The log stopped growing well before the bundle was exported.
+        Stale = "STALE",
+        /// Required data is missing or could not be replayed.
+        Incomplete = "INCOMPLETE",
+        /// Internally consistent, but not linked to a trust anchor that the auditor supplied.
+        Unanchored = "UNANCHORED",
+        /// Two histories of one log.
+        Diverged = "DIVERGED",
+        /// Something does not verify. It is the default, so that nothing passes unchecked.
+        #[default]
+        Invalid = "INVALID",
+    }
 }
 
 impl Verdict {
@@ -35,20 +41,6 @@ impl Verdict {
         Self::Diverged,
         Self::Invalid,
     ];
-
-    /// The name used in reports.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Witnessed => "WITNESSED",
-            Self::Recovered => "RECOVERED",
-            Self::SignedOnly => "SIGNED-ONLY",
-            Self::Stale => "STALE",
-            Self::Incomplete => "INCOMPLETE",
-            Self::Unanchored => "UNANCHORED",
-            Self::Diverged => "DIVERGED",
-            Self::Invalid => "INVALID",
-        }
-    }
 
     /// The exit code of `cresset-audit replay`.
     pub const fn exit_code(self) -> u8 {
@@ -86,12 +78,6 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
 /// The values of `--require`, best first. No verdict worse than STALE can be accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum RequiredVerdict {
@@ -113,6 +99,98 @@ impl RequiredVerdict {
             Self::SignedOnly => Verdict::SignedOnly,
             Self::Stale => Verdict::Stale,
         }
+    }
+}
+
+/// Maximum number of findings listed in a report. Further findings are only counted, but still affect the verdict.
+pub const FINDINGS_MAX: usize = 1_000;
+
+/// A problem found during a replay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// The verdict that it leads to.
+    pub verdict: Verdict,
+    /// The id of the affected log, if any.
+    pub log: Option<String>,
+    /// The index of the affected leaf, if any.
+    pub index: Option<u64>,
+    /// A description of the problem.
+    pub what: String,
+}
+
+/// All findings of a replay.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    list: Vec<Finding>,
+    omitted: u64,
+    bundles: Option<Verdict>,
+    logs: BTreeMap<LogId, Verdict>,
+}
+
+impl Findings {
+    /// Adds a finding about a bundle or the consortium as a whole.
+    pub fn of_bundle(&mut self, verdict: Verdict, message: impl Into<String>) {
+        self.worsen_overall_verdict(verdict);
+        self.push_or_count_omitted(verdict, None, None, message.into());
+    }
+
+    /// Adds a finding about a log.
+    pub fn of_log(&mut self, verdict: Verdict, log: &LogId, message: impl Into<String>) {
+        self.worsen_log_verdict(verdict, log);
+        self.push_or_count_omitted(verdict, Some(log), None, message.into());
+    }
+
+    /// Adds a finding about a leaf.
+    pub fn of_leaf(&mut self, verdict: Verdict, log: &LogId, index: u64, message: impl Into<String>) {
+        self.worsen_log_verdict(verdict, log);
+        self.push_or_count_omitted(verdict, Some(log), Some(index), message.into());
+    }
+
+    /// Applies `verdict` to the overall result, even if the affected log is not in scope.
+    pub(crate) fn worsen_overall_verdict(&mut self, verdict: Verdict) {
+        self.bundles = self.bundles.max(Some(verdict));
+    }
+
+    /// Returns the worst verdict among the findings about whole bundles.
+    pub fn worst_of_bundles(&self) -> Option<Verdict> {
+        self.bundles
+    }
+
+    /// Returns the worst verdict among the findings about `log`.
+    pub fn worst_of(&self, log: &LogId) -> Option<Verdict> {
+        self.logs.get(log).copied()
+    }
+
+    /// Returns the worst verdict among the findings about any log.
+    pub fn worst_of_logs(&self) -> Option<Verdict> {
+        self.logs.values().max().copied()
+    }
+
+    /// Returns the findings in the order in which they were added, and the number omitted.
+    pub fn into_parts(self) -> (Vec<Finding>, u64) {
+        (self.list, self.omitted)
+    }
+
+    fn worsen_log_verdict(&mut self, verdict: Verdict, log: &LogId) {
+        let worst = self.logs.entry(*log).or_insert(verdict);
+        *worst = verdict.max(*worst);
+    }
+
+    fn push_or_count_omitted(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, message: String) {
+        if self.list.len() >= FINDINGS_MAX {
+            self.omitted += 1;
+            if index.is_some() {
+                return;
+            }
+
+            // A finding about a whole log often explains those about its leaves, so it takes the place of one.
+            let is_replaceable = |known: &Finding| known.index.is_some() && known.verdict == verdict;
+            let Some(position) = self.list.iter().rposition(is_replaceable) else { return };
+            self.list.remove(position);
+        }
+
+        let log = log.map(ToString::to_string);
+        self.list.push(Finding { verdict, log, index, what: message });
     }
 }
 
@@ -140,5 +218,18 @@ mod tests {
         check(Verdict::Diverged, RequiredVerdict::Stale, 30);
         check(Verdict::Invalid, RequiredVerdict::Stale, 40);
         assert_eq!(Verdict::SignedOnly.exit_code_for(None), 10);
+    }
+
+    #[test]
+    fn many_findings_about_leaves_do_not_hide_their_cause() {
+        let log = LogId([1; 32]);
+        let mut findings = Findings::default();
+        for index in 0..=FINDINGS_MAX as u64 {
+            findings.of_leaf(Verdict::Incomplete, &log, index, "not shown");
+        }
+        findings.of_log(Verdict::Incomplete, &log, "restored");
+
+        let (list, omitted) = findings.into_parts();
+        assert_eq!((list.len(), omitted, list[FINDINGS_MAX - 1].what.as_str()), (FINDINGS_MAX, 2, "restored"));
     }
 }

@@ -1,18 +1,16 @@
-//! The options of every command that replays bundles, and the replay itself.
+//! The options with which commands name their bundles and rosters, and the replay that these options describe.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use cresset_audit::demand::{ConfirmationRequirement, POLICY_FILE_BYTES_MAX, QuorumFraction, WitnessPolicy};
-use cresset_audit::evidence::chain_of_any_file;
-use cresset_audit::progress::ReplayStage;
-use cresset_audit::replay::{
-    PartnerEvidence, ReplayOptions, ReplayOutput, ReplayRequest, RetainedData, examine_across,
-};
+use cresset_audit::evidence::{self, chain_of_any_file};
+use cresset_audit::replay::{PartnerEvidence, ReplayOptions, ReplayOutput, ReplayRequest, RetainedData, examine};
+use cresset_audit::request::ReplayStage;
 use cresset_audit::source::BundleSource;
 use cresset_audit::verdict::RequiredVerdict;
-use cresset_cli::period;
+use cresset_cli::{FileKind, period};
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::ROSTER_FILE_BYTES_MAX;
 use cresset_protocol::log::bundle_signature::Period;
@@ -21,7 +19,7 @@ use cresset_protocol::membership::spoken::read_consortium_id;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::streams::read_file_with_size_limit;
-use crate::locate::{AuditUsageError, open_replay_source, parse_scheduled_name};
+use crate::locate::{AuditUsageError, open_bundle_source, open_replay_source, parse_scheduled_name};
 
 /// Maximum size of a file that contains a consortium id.
 const ID_FILE_BYTES_MAX: usize = 256;
@@ -83,16 +81,42 @@ impl AuditArgs {
 
     /// Replays the bundles, with a progress bar if stderr is a terminal.
     pub(super) fn replay_bundles(&self, keep: RetainedData) -> Result<ReplayOutput> {
-        self.check_period()?;
+        if let (Some(since), Some(until)) = (self.since, self.terms.until)
+            && since > until
+        {
+            return Err(AuditUsageError::usage("the period ends before it begins", "swap --since and --until").into());
+        }
 
         let sources = open_bundle_sources(&self.bundles)?;
         let request = self.terms.build_request(sources.iter().map(|source| &**source).collect())?;
 
         // Transfers to and from other consortia are compared with the partners' own records.
         let partner_sources = open_bundle_sources(&self.partner_bundle)?;
-        let partners = self.load_partner_evidence(&partner_sources)?;
+        let partners = PartnerEvidence {
+            sources: partner_sources.iter().map(|source| &**source).collect(),
+            consortia: self.partner_consortium.clone(),
+            rosters: self
+                .partner_roster
+                .iter()
+                .map(|path| read_and_verify_roster_chain(path))
+                .collect::<Result<_>>()?,
+        };
 
-        let output = self.replay_with_progress_bar(&request, &partners, keep)?;
+        let style = ProgressStyle::with_template("{prefix:17} {wide_bar} {human_pos}/{human_len}, {eta} left")?;
+        let bar = ProgressBar::no_length().with_style(style);
+        let observer = |stage, done, total| update_progress_bar(&bar, stage, done, total);
+        let concerning = self.concerning.clone();
+        let result = examine(
+            &request,
+            &ReplayOptions { since: self.since, concerning, keep, observer: Some(&observer), partners },
+        );
+        bar.finish_and_clear();
+
+        let output = result.map_err(|error| {
+            let path = self.bundles.iter().chain(&self.partner_bundle).nth(error.position);
+            AuditUsageError::unreadable(path.map_or(Path::new(""), PathBuf::as_path), &error.fault)
+        })?;
+
         let distinct_bundles = output.report.bundles.len();
         if distinct_bundles > 0 && distinct_bundles < self.bundles.len() {
             eprintln!("note: the same bundle was named more than once, and counts once");
@@ -101,54 +125,6 @@ impl AuditArgs {
             eprintln!("note: a scheduled bundle is not complete by itself: name the directory that has all of them");
         }
         Ok(output)
-    }
-
-    /// Rejects a `--since` that is later than `--until`.
-    fn check_period(&self) -> Result<()> {
-        if let (Some(since), Some(until)) = (self.since, self.terms.until)
-            && since > until
-        {
-            return Err(AuditUsageError::usage("the period ends before it begins", "swap --since and --until").into());
-        }
-        Ok(())
-    }
-
-    /// Gathers the bundles, ids and rosters of partner consortia.
-    fn load_partner_evidence<'s>(&self, sources: &'s [Box<dyn BundleSource>]) -> Result<PartnerEvidence<'s>> {
-        let mut partners = PartnerEvidence::default();
-        for source in sources {
-            partners.sources.push(source.as_ref());
-        }
-        partners.consortia.clone_from(&self.partner_consortium);
-        for path in &self.partner_roster {
-            partners.rosters.push(read_and_verify_roster_chain(path)?);
-        }
-        Ok(partners)
-    }
-
-    /// Runs the replay, and shows its progress on stderr.
-    fn replay_with_progress_bar<'s>(
-        &self,
-        request: &ReplayRequest<'s>,
-        partners: &PartnerEvidence<'s>,
-        keep: RetainedData,
-    ) -> Result<ReplayOutput> {
-        let style = ProgressStyle::with_template("{prefix:17} {wide_bar} {human_pos}/{human_len}, {eta} left")?;
-        let bar = ProgressBar::no_length().with_style(style);
-        let observer = |stage, done, total| update_progress_bar(&bar, stage, done, total);
-
-        let options =
-            ReplayOptions { since: self.since, concerning: self.concerning.clone(), keep, observer: Some(&observer) };
-        let result = examine_across(request, &options, partners);
-        bar.finish_and_clear();
-
-        result.map_err(|error| AuditUsageError::unreadable(self.bundle_path(error.position), &error.fault).into())
-    }
-
-    /// Returns the path of the bundle at `position`. The partners' bundles come after the audited ones.
-    fn bundle_path(&self, position: usize) -> &Path {
-        let path = self.bundles.iter().chain(&self.partner_bundle).nth(position);
-        path.map_or(Path::new(""), PathBuf::as_path)
     }
 }
 
@@ -200,4 +176,42 @@ pub(super) fn parse_or_read_consortium_id(text: &str) -> Result<ConsortiumId, St
         id => id,
     };
     id.map_err(|error| error.to_string())
+}
+
+/// The exit code that all Cresset programs use for a failed verification.
+pub(super) const DOES_NOT_VERIFY: u8 = 9;
+
+#[derive(Args)]
+pub(super) struct RosterSourceArgs {
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file.
+    #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
+    consortium: ConsortiumId,
+    /// Read the roster from this bundle.
+    #[arg(long, value_name = "BUNDLE", required_unless_present = "roster", conflicts_with = "roster")]
+    bundle: Option<PathBuf>,
+    /// Read the roster from this file.
+    #[arg(long, value_name = "FILE")]
+    roster: Option<PathBuf>,
+}
+
+impl RosterSourceArgs {
+    pub(super) fn load_verified_roster_chain(&self) -> Result<RosterChain> {
+        let chain = match (&self.bundle, &self.roster) {
+            (Some(bundle), _) => evidence::chain_of_bundle(&*open_bundle_source(bundle)?, &self.consortium),
+            (None, Some(file)) => {
+                let bytes = read_file_with_size_limit(file, ROSTER_FILE_BYTES_MAX)?;
+                if let Some(kind) = FileKind::detect(&bytes).filter(|kind| *kind != FileKind::Roster) {
+                    bail!(
+                        "`{}` is {}; --roster needs {}",
+                        file.display(),
+                        kind.name_with_article(),
+                        FileKind::Roster.name_with_article()
+                    );
+                }
+                evidence::chain_of_file(&bytes, &self.consortium)
+            }
+            (None, None) => bail!("name the rosters with --bundle or --roster"),
+        };
+        chain.map_err(anyhow::Error::msg).context("the roster does not verify")
+    }
 }

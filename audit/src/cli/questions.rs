@@ -6,7 +6,6 @@ use cresset_audit::questions::{AuditQuery, AuditQueryError, MatchFilter, QueryOu
 use cresset_audit::replay::RetainedData;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::bundle_signature::Period;
-use cresset_protocol::object::marking::Tlp;
 
 use super::audit_args::AuditArgs;
 use super::streams::write_to_buffered_stdout;
@@ -14,18 +13,8 @@ use crate::locate::AuditUsageError;
 
 #[derive(Args)]
 pub(super) struct ReleasesArgs {
-    /// The sender: country, domain or id. Repeatable.
-    #[arg(long, value_name = "HUB", value_delimiter = ',')]
-    from: Vec<String>,
-    /// The recipient. Repeatable.
-    #[arg(long, value_name = "HUB", value_delimiter = ',')]
-    to: Vec<String>,
-    /// A label of anything that the recipient received: clear, green, amber (includes amber+strict), amber+strict or red. Repeatable.
-    #[arg(long, value_name = "LABEL", value_delimiter = ',', value_parser = parse_tlp)]
-    tlp: Vec<Tlp>,
-    /// Only recipients that the publisher did not name.
-    #[arg(long)]
-    unnamed: bool,
+    #[command(flatten)]
+    filter: ReleaseFilter,
     /// Only history for new members, with its grant and approval.
     #[arg(long)]
     history: bool,
@@ -37,22 +26,15 @@ pub(super) struct ReleasesArgs {
 pub(super) struct JourneyArgs {
     /// The object, such as the UUID of a MISP event.
     #[arg(value_name = "UUID", value_parser = ObjectUuid::parse_hyphenated)]
-    object: ObjectUuid,
+    pub(super) object: ObjectUuid,
     #[command(flatten)]
-    asked: CommonQueryArgs,
+    pub(super) asked: CommonQueryArgs,
 }
 
 #[derive(Args)]
 pub(super) struct MatchesArgs {
-    /// The querying hub: country, domain or id. Repeatable.
-    #[arg(long, value_name = "HUB", value_delimiter = ',')]
-    asker: Vec<String>,
-    /// The queried hub. Repeatable.
-    #[arg(long, value_name = "HUB", value_delimiter = ',')]
-    holder: Vec<String>,
-    /// List totals per day (UTC), querying hub and queried hub.
-    #[arg(long)]
-    daily: bool,
+    #[command(flatten)]
+    filter: MatchFilter,
     #[command(flatten)]
     asked: CommonQueryArgs,
 }
@@ -81,7 +63,9 @@ pub(super) struct CommonQueryArgs {
 
 impl ReleasesArgs {
     pub(super) fn run_releases_query(self, json: bool) -> Result<u8> {
-        let Self { from, to, tlp, unnamed, history, mut asked } = self;
+        let Self { mut filter, history, mut asked } = self;
+        filter.period = asked.audit.period();
+        let ReleaseFilter { from, to, .. } = &filter;
 
         // Require each sender's own bundle, so that a missing bundle is not mistaken for "nothing was released".
         asked.audit.terms.hub.extend(from.iter().cloned());
@@ -92,26 +76,14 @@ impl ReleasesArgs {
             concerning.extend(to.iter().filter(|hub| !concerning.contains(hub)).cloned().collect::<Vec<_>>());
         }
 
-        let period = asked.audit.period();
-        let filter = ReleaseFilter { from, to, period, tlp, unnamed };
         let query = if history { AuditQuery::History(filter) } else { AuditQuery::Releases(filter) };
         asked.replay_and_print_answer(&query, json)
     }
 }
 
-impl JourneyArgs {
-    pub(super) fn run_journey_query(self, json: bool) -> Result<u8> {
-        self.asked.replay_and_print_answer(&AuditQuery::Journey(self.object), json)
-    }
-}
-
 impl MatchesArgs {
     pub(super) fn run_matches_query(self, json: bool) -> Result<u8> {
-        let mut filter = MatchFilter::default();
-        filter.askers = self.asker;
-        filter.holders = self.holder;
-        filter.period = self.asked.audit.period();
-        filter.daily = self.daily;
+        let filter = MatchFilter { period: self.asked.audit.period(), ..self.filter };
         self.asked.replay_and_print_answer(&AuditQuery::Matches(filter), json)
     }
 }
@@ -131,8 +103,15 @@ impl CommonQueryArgs {
     }
 
     /// Replays the bundles, prints the answer to `question`, and returns the exit code of the verdict.
-    fn replay_and_print_answer(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
-        let format = self.choose_format(json)?;
+    pub(super) fn replay_and_print_answer(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
+        let format = match (json, self.csv) {
+            (true, true) => {
+                return Err(AuditUsageError::usage("--json and --csv cannot be used together", "choose one").into());
+            }
+            (true, false) => QueryOutputFormat::Json,
+            (false, true) => QueryOutputFormat::Csv,
+            (false, false) => QueryOutputFormat::Table,
+        };
 
         // A question about the rosters alone can be answered without the hubs' private records.
         let is_public = question.needs() == RetainedData::Rosters;
@@ -150,17 +129,7 @@ impl CommonQueryArgs {
         if format == QueryOutputFormat::Csv {
             eprint!("{}", answer.remarks());
         }
-        Ok(replay.report.verdict().exit_code_for(self.audit.require))
-    }
-
-    /// Chooses the output format from `--json` and `--csv`, which exclude each other.
-    fn choose_format(&self, json: bool) -> Result<QueryOutputFormat, AuditUsageError> {
-        match (json, self.csv) {
-            (true, true) => Err(AuditUsageError::usage("--json and --csv cannot be used together", "choose one")),
-            (true, false) => Ok(QueryOutputFormat::Json),
-            (false, true) => Ok(QueryOutputFormat::Csv),
-            (false, false) => Ok(QueryOutputFormat::Table),
-        }
+        Ok(replay.report.verdict.exit_code_for(self.audit.require))
     }
 }
 
@@ -172,8 +141,4 @@ fn convert_query_to_usage_error(error: &AuditQueryError) -> AuditUsageError {
         }
         _ => AuditUsageError::usage(&error.to_string(), "name a hub by its country code or its domain"),
     }
-}
-
-fn parse_tlp(text: &str) -> Result<Tlp, &'static str> {
-    Tlp::from_user_input(text).ok_or("expected clear, green, amber, amber+strict or red")
 }

@@ -1,9 +1,12 @@
-//! The page's findings section: findings grouped by verdict with advice, and warnings that do not affect the verdict.
+//! The page's verdict with its key figures, and the findings and warnings that explain it.
+
+use std::collections::BTreeSet;
 
 use askama::Template;
+use cresset_protocol::object::marking::Tlp;
 
 use super::activity::SharingActivity;
-use super::verdict::severity_css_class;
+use super::text;
 use crate::formatting::{format_count, format_list};
 use crate::history::CopyState;
 use crate::notices::Notice;
@@ -26,7 +29,7 @@ struct FindingCard<'a> {
     details: Vec<String>,
 }
 
-pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) -> String {
+pub(super) fn render_findings(report: &Report, activity: Option<&SharingActivity<'_>>) -> String {
     let mut cards: Vec<_> =
         Verdict::ALL.into_iter().rev().filter_map(|verdict| build_verdict_card(report, verdict)).collect();
     let has_faults = !cards.is_empty();
@@ -36,7 +39,7 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
     cards.extend(build_notice_cards(report));
 
     let unsigned = report.bundles.iter().filter(|bundle| bundle.signed.is_none()).count() as u64;
-    if unsigned > 0 && report.verdict() < Verdict::Diverged {
+    if unsigned > 0 && report.verdict < Verdict::Diverged {
         let title = format!("{} without the exporting hub's signature", format_count(unsigned, "bundle"));
         let action = "Ask for a signed archive if you need proof of who handed it over. The logs in it are signed.";
         cards.push(new_card("note", &title, action));
@@ -89,7 +92,7 @@ fn build_verdict_card(report: &Report, verdict: Verdict) -> Option<FindingCard<'
     };
 
     let details = quote_findings(report, verdict);
-    if details.is_empty() && report.verdict() != verdict {
+    if details.is_empty() && report.verdict != verdict {
         return None;
     }
     Some(FindingCard { tone: severity_css_class(verdict), title: title.to_owned(), action, details })
@@ -98,13 +101,13 @@ fn build_verdict_card(report: &Report, verdict: Verdict) -> Option<FindingCard<'
 /// Quotes the first findings with this verdict, and says how many more there are.
 fn quote_findings(report: &Report, verdict: Verdict) -> Vec<String> {
     // A finding about a whole log often explains those about its leaves, as after a restore.
-    let mut findings: Vec<_> = report.findings.iter().filter(|finding| finding.verdict == verdict.name()).collect();
+    let mut findings: Vec<_> = report.findings.iter().filter(|finding| finding.verdict == verdict).collect();
     findings.sort_by_key(|finding| finding.index.is_some());
 
     let mut details: Vec<String> = findings.into_iter().map(|finding| report.format_finding(finding)).collect();
     if details.is_empty() {
         // A log can have a verdict without any finding. Then name the logs instead.
-        let logs = report.logs.iter().filter(|log| log.in_scope && log.verdict == verdict.name());
+        let logs = report.logs_in_scope().filter(|log| log.verdict == verdict);
         details.extend(logs.map(|log| format!("{verdict} {}: {}", log.origin, verdict.words())));
     }
 
@@ -174,4 +177,60 @@ fn build_sharing_concern_cards(activity: &SharingActivity<'_>) -> Vec<FindingCar
 
 fn new_card(tone: &'static str, title: &str, action: &'static str) -> FindingCard<'static> {
     FindingCard { tone, title: title.to_owned(), action, details: Vec::new() }
+}
+
+/// Maximum number of hubs listed by name. More are shown as a count.
+const NAMED_MAX: usize = 6;
+
+#[derive(Template)]
+#[template(path = "verdict.html")]
+struct VerdictSection {
+    verdict: Verdict,
+    tone: &'static str,
+    hubs: String,
+    figures: Option<KeyFigures>,
+}
+
+struct KeyFigures {
+    objects: u64,
+    releases: u64,
+    decisions: u64,
+    red: u64,
+    red_to_unnamed: u64,
+    withdrawals: u64,
+}
+
+const fn severity_css_class(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Witnessed | Verdict::Recovered => "good",
+        Verdict::SignedOnly | Verdict::Stale | Verdict::Incomplete | Verdict::Unanchored => "open",
+        Verdict::Diverged | Verdict::Invalid => "bad",
+    }
+}
+
+/// The hubs in scope, by the names of their countries.
+pub(super) fn format_audited_hubs(report: &Report) -> String {
+    let logs = report.logs_in_scope();
+    let names: BTreeSet<&str> = logs
+        .map(|log| log.country.as_deref().and_then(cresset_cli::country::look_up_name).unwrap_or(&log.origin))
+        .collect();
+    match names.len() {
+        0 => "the audited hubs".to_owned(),
+        1..=NAMED_MAX => format_list(names),
+        many => format!("{many} national hubs"),
+    }
+}
+
+pub(super) fn render_verdict(report: &Report, activity: Option<&SharingActivity<'_>>) -> String {
+    let verdict = report.verdict;
+    let figures = activity.map(|activity| KeyFigures {
+        objects: activity.objects,
+        releases: activity.releases.len() as u64,
+        decisions: report.logs.iter().map(|log| log.records.decisions).sum(),
+        red: activity.count_deliveries(Tlp::Red),
+        red_to_unnamed: activity.red_to_unnamed,
+        withdrawals: activity.withdrawals.len() as u64,
+    });
+    VerdictSection { verdict, tone: severity_css_class(verdict), hubs: format_audited_hubs(report), figures }
+        .to_string()
 }

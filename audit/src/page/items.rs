@@ -8,8 +8,8 @@ use cresset_protocol::ids::UnixSeconds;
 use super::activity::SharingActivity;
 use super::text;
 use crate::facts::ReleaseFacts;
+use crate::formatting::HubNameTable;
 use crate::history::LogHistory;
-use crate::names::HubNameTable;
 use crate::titles::ObjectTitles;
 
 /// Maximum number of objects listed. Older ones are only counted.

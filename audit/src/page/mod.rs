@@ -8,7 +8,6 @@ mod matrix;
 mod operations;
 mod text;
 mod timeline;
-mod verdict;
 mod withdrawals;
 
 use askama::Template;
@@ -43,7 +42,7 @@ struct AuditPage<'a> {
 /// Renders the page for a replay with [`RetainedData::Releases`](crate::replay::RetainedData::Releases). Omits statistics if verification failed.
 pub fn render(examined: &ReplayOutput) -> String {
     let report = &examined.report;
-    let history = if report.verdict() < Verdict::Diverged { examined.history.as_ref() } else { None };
+    let history = if report.verdict < Verdict::Diverged { examined.history.as_ref() } else { None };
     let activity = history.and_then(|history| summarise_activity(report, history));
     let activity = activity.as_ref();
 
@@ -54,8 +53,8 @@ pub fn render(examined: &ReplayOutput) -> String {
         consortium: history
             .map_or("Cresset".to_owned(), |history| sanitise_for_terminal(&history.chain.current().body().name)),
         scope: describe_audit_scope(report),
-        verdict_html: verdict::render(report, activity),
-        findings_html: findings::render(report, activity),
+        verdict_html: findings::render_verdict(report, activity),
+        findings_html: findings::render_findings(report, activity),
         operations_html: if history.is_some() { operations::render(&report.operations) } else { String::new() },
         hubs_without_records: format_list(
             activity.map(|activity| activity.history.list_hubs_without_records()).unwrap_or_default(),
@@ -76,10 +75,10 @@ fn summarise_activity<'h>(report: &Report, history: &'h AuditHistory) -> Option<
 }
 
 fn describe_audit_scope(report: &Report) -> String {
-    let newest = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
+    let newest = report.end_of_records();
     let end = [report.until, newest].into_iter().flatten().min();
 
-    let mut scope = format!("Records of {}", verdict::format_audited_hubs(report));
+    let mut scope = format!("Records of {}", findings::format_audited_hubs(report));
     if let Some(since) = report.since {
         scope += &format!(" from {}", format_date(since));
     }

@@ -69,7 +69,8 @@ fn build_chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
 
     let highest =
         (0..bars).map(|bar| list_tlp_counts_in_bar(&counts, bar).map(|(_, count)| count).sum::<u64>()).max()?;
-    let segments = (0..bars).map(|bar| build_bar_segments(&counts, bar, highest)).collect();
+    let to_segment = |(tlp, count): (Tlp, u64)| (tlp, format!("{:.1}", 100.0 * count as f64 / highest as f64));
+    let segments = (0..bars).map(|bar| list_tlp_counts_in_bar(&counts, bar).map(to_segment).collect()).collect();
 
     let tick = |bar: u64| text::format_time(start.saturating_add(bar).saturating_mul(step), format);
     let ticks = [0, bars / 2, bars - 1].map(tick);
@@ -82,17 +83,21 @@ fn list_tlp_counts_in_bar(counts: &BTreeMap<(u64, Tlp), u64>, bar: u64) -> impl 
     counts.range((bar, Tlp::Clear)..=(bar, Tlp::Red)).map(|((_, tlp), count)| (*tlp, *count))
 }
 
-/// Returns the height of each label's segment of a bar, in percent of the `highest` bar.
-fn build_bar_segments(counts: &BTreeMap<(u64, Tlp), u64>, bar: u64, highest: u64) -> Vec<(Tlp, String)> {
-    let percent = |count: u64| format!("{:.1}", 100.0 * count as f64 / highest as f64);
-    list_tlp_counts_in_bar(counts, bar).map(|(tlp, count)| (tlp, percent(count))).collect()
-}
-
 /// Returns the time and description of each notable event in the audited period, in no particular order.
 fn collect_events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
     let history = activity.history;
     let mut events = vec![(history.chain.founding().body().issued.0, "The consortium is founded.".to_owned())];
-    events.extend(collect_roster_and_policy_changes(report, activity));
+
+    let periods = list_membership_periods(&history.chain);
+
+    // The first root key is the founding one, so it replaces nothing.
+    for term in periods.iter().filter(|term| term.listing.kind == MemberKind::Root).skip(1) {
+        events.push((term.since, "The consortium's root key is replaced.".to_owned()));
+    }
+
+    for ((time, change), hubs) in group_hubs_by_change(report, &periods) {
+        events.push((time, format!("{change}: {}.", format_list(hubs))));
+    }
 
     for suspension in report.rosters.iter().flat_map(|rosters| &rosters.suspensions) {
         let length = format_duration(suspension.until.saturating_sub(suspension.from));
@@ -100,21 +105,6 @@ fn collect_events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, 
         events.push((suspension.from, sentence));
     }
 
-    events.extend(collect_sharing_events(activity));
-
-    events.retain(|(time, _)| activity.period.contains(UnixSeconds(*time)));
-
-    // The end of the records is shown even if it lies outside the period.
-    let end = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
-    if let Some(end) = end {
-        events.push((end, "The available records end.".to_owned()));
-    }
-    events
-}
-
-/// Returns the time and description of the first release, and of each withdrawal.
-fn collect_sharing_events(activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
-    let mut events = Vec::new();
     if let Some((time, _)) = activity.releases.first() {
         events.push((*time, "The first release covered by this audit.".to_owned()));
     }
@@ -123,21 +113,12 @@ fn collect_sharing_events(activity: &SharingActivity<'_>) -> Vec<(u64, String)> 
         let reason = reason_label(withdrawal.class).to_lowercase();
         events.push((withdrawal.time, format!("{owner} withdraws an item ({reason}).")));
     }
-    events
-}
 
-/// Returns the time and description of each change to the root key, to a hub's status and to a hub's policy.
-fn collect_roster_and_policy_changes(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
-    let periods = list_membership_periods(&activity.history.chain);
+    events.retain(|(time, _)| activity.period.contains(UnixSeconds(*time)));
 
-    // The first root key is the founding one, so it replaces nothing.
-    let mut events = Vec::new();
-    for term in periods.iter().filter(|term| term.listing.kind == MemberKind::Root).skip(1) {
-        events.push((term.since, "The consortium's root key is replaced.".to_owned()));
-    }
-
-    for ((time, change), hubs) in group_hubs_by_change(report, &periods) {
-        events.push((time, format!("{change}: {}.", format_list(hubs))));
+    // The end of the records is shown even if it lies outside the period.
+    if let Some(end) = report.end_of_records() {
+        events.push((end, "The available records end.".to_owned()));
     }
     events
 }
@@ -155,7 +136,7 @@ fn group_hubs_by_change(report: &Report, periods: &[MembershipPeriod]) -> BTreeM
     }
 
     // A hub's first policy is not a change.
-    for log in report.logs.iter().filter(|log| log.in_scope) {
+    for log in report.logs_in_scope() {
         for policy in log.policies.iter().skip(1) {
             let change = "New sharing rules in force".to_owned();
             let hub = country_name_or_fallback(log.country.as_deref(), &log.origin);

@@ -7,9 +7,8 @@ use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::activity::{SharingActivity, Withdrawal, WithdrawalCompliance};
 use super::text::{self, format_duration_bound};
-use crate::formatting::{format_count, format_list, format_thousands};
+use crate::formatting::{HubNameTable, format_count, format_list, format_thousands};
 use crate::history::CopyState;
-use crate::names::HubNameTable;
 
 /// Maximum number of table rows. Unanswered withdrawals come first, then the latest.
 const ROWS_MAX: usize = 20;

@@ -6,35 +6,36 @@ use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid};
 use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::ReceiptOutcome;
 
-use super::table::{AuditQueryError, QueryTable, Row, into_row_generator, to_time_cell};
+use super::output::{AuditQueryError, QueryTable, Row, into_row_generator, to_time_cell};
 use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts, ReleaseReasons};
-use crate::formatting::{format_count, format_list, format_rfc3339, withdrawal_class_name};
+use crate::formatting::{HubNameTable, format_count, format_list, format_rfc3339, withdrawal_class_name};
 use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
-use crate::names::HubNameTable;
 use crate::report::Report;
 use crate::transfers::{ExportedItem, LogTransfers, LoggedExport, LoggedImport, TransferLedger};
 
 const COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail", "domain", "leaf", "format", "unverified_title"];
 const MAIN_COLUMNS: &[&str] = &["time", "hub", "version", "step", "detail"];
 
-/// The kind of a step. Steps within the same second are listed in this order.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum RowKind {
-    Imported,
-    Approved,
-    Decided,
-    Gave,
-    Withheld,
-    Held,
-    Refused,
-    Received,
-    Served,
-    Transferred,
-    Withdrew,
-    Stopped,
-    WithdrawalTransferred,
-    Kept,
-    Destroyed,
+cresset_protocol::states! {
+    /// The kind of a step. Steps within the same second are listed in this order.
+    #[derive(PartialOrd, Ord)]
+    enum RowKind {
+        Imported = "imported",
+        Approved = "approved",
+        Decided = "decided",
+        Gave = "gave",
+        Withheld = "withheld",
+        Held = "held for review",
+        Refused = "refused",
+        Received = "received",
+        Served = "served",
+        Transferred = "transferred",
+        Withdrew = "withdrew",
+        Stopped = "stopped serving",
+        WithdrawalTransferred = "transferred withdrawal",
+        Kept = "kept on a legal ground",
+        Destroyed = "destroyed",
+    }
 }
 
 struct JourneyRow {
@@ -74,7 +75,13 @@ pub(super) fn build_table<'h>(
     let format = releases.iter().rev().find_map(|(_, release)| release.format.as_deref());
     let title = releases.iter().find_map(|(log, _)| report.titles.get(&log.id, object));
 
-    let rows = into_row_generator(merge_journeys_into_rows(&journeys, format, title));
+    let mut steps = Vec::new();
+    for journey in &journeys {
+        steps.extend(journey.steps.iter().map(|step| (journey, step)));
+    }
+    steps.sort_by_key(|(_, step)| (step.time, step.version));
+    let rows =
+        into_row_generator(steps.into_iter().map(|(journey, step)| journey.build_row(step, format, title)).collect());
 
     let mut paragraphs = vec![describe_object(object, &releases, format, title)];
     paragraphs.extend(journeys.iter().map(ConsortiumJourney::format_summary));
@@ -95,30 +102,11 @@ fn collect_journeys<'h>(history: &'h AuditHistory, object: &ObjectUuid) -> Vec<C
     journeys
 }
 
-/// Merges the steps of all journeys into rows, in order of time.
-fn merge_journeys_into_rows(journeys: &[ConsortiumJourney<'_>], format: Option<&str>, title: Option<&str>) -> Vec<Row> {
-    let mut steps = Vec::new();
-    for journey in journeys {
-        steps.extend(journey.steps.iter().map(|step| (journey, step)));
-    }
-    steps.sort_by_key(|(_, step)| (step.time, step.version));
-    steps.into_iter().map(|(journey, step)| journey.build_row(step, format, title)).collect()
-}
-
-/// Removes duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
-fn remove_repeated_steps(steps: &mut Vec<JourneyRow>) {
-    let mut seen = BTreeSet::new();
-    steps.retain(|step| {
-        let is_part_of_decision = step.kind <= RowKind::Withheld;
-        is_part_of_decision || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
-    });
-}
-
 fn unknown_object_error(history: &AuditHistory, object: &ObjectUuid, report: &Report) -> AuditQueryError {
-    let hubs: BTreeSet<&str> = history.audited_hubs().iter().map(|hub| history.names.short_name(hub)).collect();
+    let hubs = history.audited_hub_names();
     let records = if hubs.is_empty() { "any hub".to_owned() } else { format_list(hubs) };
     let uuid = object.hyphenated();
-    let verdict = report.verdict();
+    let verdict = report.verdict;
     AuditQueryError::UnknownObject(format!("no release of {uuid} is shown in the records of {records} ({verdict})"))
 }
 
@@ -144,7 +132,14 @@ impl<'h> ConsortiumJourney<'h> {
         }
 
         steps.sort_by_key(|step| (step.time, step.version, step.kind, names.short_name(&step.hub), step.leaf));
-        remove_repeated_steps(&mut steps);
+
+        // Remove duplicates: each view has its own withdrawal and erasure leaf, and a hub may repeat statements after a restore.
+        let mut seen = BTreeSet::new();
+        steps.retain(|step| {
+            let is_part_of_decision = step.kind <= RowKind::Withheld;
+            is_part_of_decision || seen.insert((step.hub, step.version, step.kind, step.detail.clone()))
+        });
+
         Self { history, partner, releases, steps, states }
     }
 
@@ -265,7 +260,15 @@ fn summarise_releases(
     let recipients = if states.is_empty() { "nobody".to_owned() } else { format_list(states.keys()) };
     let mut sentences = vec![format!("{owners} gave it to {recipients}.")];
 
-    let served = list_served_hubs(names, releases);
+    let mut served = BTreeSet::new();
+    for (log, release) in releases {
+        for event in log.events_for_release(release) {
+            if let LeafEventKind::Served(hub) = &event.kind {
+                served.insert(names.short_name(hub));
+            }
+        }
+    }
+
     if !served.is_empty() {
         sentences.push(format!("It served the content to {}.", format_list(&served)));
     }
@@ -278,19 +281,6 @@ fn summarise_releases(
     }
 
     format!("{} {}", sentences.join(" "), describe_copies(states))
-}
-
-/// Names the hubs that downloaded the content of any of `releases`.
-fn list_served_hubs<'n>(names: &'n HubNameTable, releases: &[(&LogHistory, &ReleaseFacts)]) -> BTreeSet<&'n str> {
-    let mut served = BTreeSet::new();
-    for (log, release) in releases {
-        for event in log.events_for_release(release) {
-            if let LeafEventKind::Served(hub) = &event.kind {
-                served.insert(names.short_name(hub));
-            }
-        }
-    }
-    served
 }
 
 /// Lists the recipients by the state of their copies, one line for each state.
@@ -450,28 +440,6 @@ impl JourneyRow {
         };
         let LeafEvent { time, by: hub, leaf, .. } = *event;
         Self { time, kind, hub, leaf, version: release.version.0, detail, partner: None }
-    }
-}
-
-impl RowKind {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Imported => "imported",
-            Self::Transferred => "transferred",
-            Self::WithdrawalTransferred => "transferred withdrawal",
-            Self::Approved => "approved",
-            Self::Decided => "decided",
-            Self::Gave => "gave",
-            Self::Withheld => "withheld",
-            Self::Held => CopyState::Held.name(),
-            Self::Refused => CopyState::Refused.name(),
-            Self::Received => CopyState::Received.name(),
-            Self::Served => "served",
-            Self::Withdrew => "withdrew",
-            Self::Stopped => CopyState::StoppedServing.name(),
-            Self::Kept => CopyState::Kept.name(),
-            Self::Destroyed => CopyState::Destroyed.name(),
-        }
     }
 }
 

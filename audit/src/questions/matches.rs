@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, into_row_generator, passes_filter, to_time_cell};
-use crate::facts::ReleaseFacts;
-use crate::formatting::{format_count, format_list, format_rfc3339, format_thousands};
+use super::output::{AuditQueryError, QueryTable, Row, RowGenerator, into_row_generator, passes_filter, to_time_cell};
+use crate::facts::{MatchKind, MatchSummary, ReleaseFacts};
+use crate::formatting::{HubNameTable, format_count, format_list, format_rfc3339, format_thousands};
 use crate::history::{AuditHistory, LogHistory};
-use crate::matching::{MatchKind, MatchSummary};
-use crate::names::HubNameTable;
 use crate::report::Report;
 
 const COLUMNS: &[&str] =
@@ -19,16 +17,19 @@ const MAIN_COLUMNS: &[&str] = &["time", "message", "asker", "holder", "size"];
 const DAILY_COLUMNS: &[&str] = &["day", "asker", "holder", "queries", "asked", "answers", "answered", "refusals"];
 
 /// Selects private-matching messages. An empty list matches every hub.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
+#[derive(Clone, Debug, clap::Args)]
 pub struct MatchFilter {
-    /// The querying hubs, by country, domain or id.
-    pub askers: Vec<String>,
-    /// The queried hubs.
-    pub holders: Vec<String>,
+    /// The querying hub: country, domain or id. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
+    pub asker: Vec<String>,
+    /// The queried hub. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
+    pub holder: Vec<String>,
     /// When the message was released.
+    #[arg(skip)]
     pub period: Period,
-    /// Whether to list totals per day, querying hub and queried hub instead of individual messages.
+    /// List totals per day (UTC), querying hub and queried hub.
+    #[arg(long)]
     pub daily: bool,
 }
 
@@ -75,30 +76,20 @@ pub(super) fn build_table<'h>(
 
 /// Returns the messages of the filter's period, askers and holders.
 fn select_messages<'h>(history: &'h AuditHistory, filter: &MatchFilter) -> Result<Vec<MatchRow<'h>>, AuditQueryError> {
-    let askers = history.names.resolve_names(&filter.askers).map_err(AuditQueryError::UnknownHub)?;
-    let holders = history.names.resolve_names(&filter.holders).map_err(AuditQueryError::UnknownHub)?;
+    let askers = history.names.resolve_names(&filter.asker).map_err(AuditQueryError::UnknownHub)?;
+    let holders = history.names.resolve_names(&filter.holder).map_err(AuditQueryError::UnknownHub)?;
 
     let mut messages = Vec::new();
     for (log, release) in history.list_audited_releases() {
         if filter.period.contains(UnixSeconds(release.time)) {
-            messages.extend(
-                list_messages(log, release)
-                    .into_iter()
-                    .filter(|message| matches_askers_and_holders(message, &askers, &holders)),
-            );
+            messages.extend(list_messages(log, release));
         }
     }
-    Ok(messages)
-}
 
-/// Returns whether a message passes the filters on askers and holders.
-fn matches_askers_and_holders(message: &MatchRow<'_>, askers: &[HubId], holders: &[HubId]) -> bool {
-    let has_wanted_asker = match &message.asker {
-        Some(asker) => passes_filter(askers, asker),
-        // An offer has no asker, so any filter on askers excludes it.
-        None => askers.is_empty(),
-    };
-    has_wanted_asker && passes_filter(holders, &message.holder)
+    // An offer has no asker, so any filter on askers excludes it.
+    messages.retain(|message| message.asker.map_or(askers.is_empty(), |asker| passes_filter(&askers, &asker)));
+    messages.retain(|message| passes_filter(&holders, &message.holder));
+    Ok(messages)
 }
 
 fn list_messages<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchRow<'h>> {
@@ -142,12 +133,12 @@ fn format_summary(
     rows: &[MatchRow<'_>],
     totals: &DailyMatchCounts<'_>,
 ) -> String {
-    let senders: BTreeSet<&str> = history.audited_hubs().iter().map(|hub| history.names.short_name(hub)).collect();
+    let senders = history.audited_hub_names();
     if senders.is_empty() {
         return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
 
-    let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
+    let scope = report.format_scope_suffix();
     let mut text = format!("{} sent {}{scope}.", format_list(senders), format_message_counts(rows));
 
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);

@@ -4,10 +4,10 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde_json::Value;
 
-use super::table::{QueryTable, Row, into_row_generator, overlaps_period, to_time_cell};
+use super::output::{QueryTable, Row, into_row_generator, overlaps_period, to_time_cell};
 use crate::formatting::{format_count, format_rfc3339, sanitise_for_terminal};
 use crate::history::AuditHistory;
-use crate::membership_periods::{MemberKind, MembershipPeriod, list_membership_periods};
+use crate::membership_periods::{MembershipPeriod, list_membership_periods};
 use crate::report::Report;
 use crate::suspensions::SuspensionReport;
 
@@ -61,17 +61,11 @@ fn summarise_roster(roster: &VerifiedRoster) -> String {
 }
 
 fn build_row(MembershipPeriod { listing: standing, roster, since, until }: MembershipPeriod) -> Row {
-    let kind = match standing.kind {
-        MemberKind::Hub => "hub",
-        MemberKind::Associate => "associate",
-        MemberKind::Officer => "officer",
-        MemberKind::Root => "root",
-    };
     let country = standing.country.into();
     let name = standing.name.into();
     let status = standing.status.into();
     vec![
-        kind.into(),
+        standing.kind.name().into(),
         country,
         name,
         status,

@@ -3,33 +3,29 @@
 //! Every answer includes the verdict and the logs on which it is based. INVALID or DIVERGED bundles yield no answer unless the
 //! auditor passes `--unverified`; the output is then marked as unverified.
 
-mod evidence;
 mod journey;
 mod matches;
 mod members;
 mod output;
 mod policies;
 mod releases;
-mod table;
 mod transfers;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::bundle_signature::Period;
 
-use self::evidence::QueryEvidence;
-pub use self::matches::MatchFilter;
-pub use self::output::{AuditQueryResult, QueryOutputFormat};
-pub use self::releases::ReleaseFilter;
-pub use self::table::AuditQueryError;
-use self::table::QueryTable;
+use self::output::{QueryEvidence, QueryTable};
 use crate::history::AuditHistory;
 use crate::replay::{ReplayOutput, RetainedData};
 use crate::report::Report;
 use crate::verdict::Verdict;
 
+pub use self::matches::MatchFilter;
+pub use self::output::{AuditQueryError, AuditQueryResult, QueryOutputFormat};
+pub use self::releases::ReleaseFilter;
+
 /// A query over the replayed records.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum AuditQuery {
     /// Which hub released which object to whom.
     Releases(ReleaseFilter),
@@ -72,7 +68,7 @@ impl AuditQuery {
         unverified: bool,
     ) -> Result<AuditQueryResult<'e>, AuditQueryError> {
         let ReplayOutput { report, history } = examined;
-        let verdict = report.verdict();
+        let verdict = report.verdict;
 
         // Questions about objects rest on private records, so their evidence must say whose are missing.
         let object_history = if self.needs() == RetainedData::Rosters { None } else { history.as_ref() };

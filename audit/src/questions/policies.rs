@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::table::{AuditQueryError, QueryTable, Row, into_row_generator, overlaps_period, to_time_cell};
+use super::output::{AuditQueryError, QueryTable, Row, into_row_generator, overlaps_period, to_time_cell};
 use crate::formatting::{format_count, sanitise_for_terminal};
 use crate::history::AuditHistory;
 use crate::policy::{BundleInForce, PolicyInForce};
@@ -100,51 +100,36 @@ pub(super) fn build_rules_table<'h>(
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let policy_periods = list_policy_periods(history, report, period, hubs)?;
 
-    let mut collected = CollectedRules::default();
+    // The rows of each bundle, by its position in the policy, its name and its digest.
+    let mut rules = BTreeMap::new();
+    let mut seen = BTreeSet::new();
+    let mut unreadable = 0;
     for entry in &policy_periods {
-        collected.add_bundles(history, &entry.policy.bundles);
+        let bundles = &entry.policy.bundles;
+        let digests: Vec<PolicyDigest> =
+            bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
+
+        // A bundle that policies share, such as the baseline, is listed only once.
+        for (position, (digest, bundle)) in digests.iter().zip(bundles).enumerate() {
+            if !seen.insert(*digest) {
+                continue;
+            }
+            if let Some(rows) = build_rule_rows(history, bundle, digests.get(..=position).unwrap_or_default()) {
+                rules.insert((position, &bundle.name, *digest), rows);
+            } else {
+                unreadable += 1;
+            }
+        }
     }
-    let CollectedRules { rules, unreadable, .. } = collected;
 
     let bundles = format_count(rules.len() as u64, "policy bundle");
     let rows: Vec<Row> = rules.into_values().flatten().collect();
     let mut summary =
         format!("{} in {bundles}.{}", format_count(rows.len() as u64, "rule"), describe_omitted_changes(report));
-    if !unreadable.is_empty() {
-        summary +=
-            &format!(" The text of {} more is only in the audit bundles of the hubs that use it.", unreadable.len());
+    if unreadable > 0 {
+        summary += &format!(" The text of {unreadable} more is only in the audit bundles of the hubs that use it.");
     }
     Ok(QueryTable { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: into_row_generator(rows) })
-}
-
-/// The rules of distinct policy bundles.
-#[derive(Default)]
-struct CollectedRules<'r> {
-    /// Each bundle's rows, by its position in the policy, its name and its digest.
-    rules: BTreeMap<(usize, &'r Option<String>, PolicyDigest), Vec<Row>>,
-    seen: BTreeSet<PolicyDigest>,
-    unreadable: BTreeSet<PolicyDigest>,
-}
-
-impl<'r> CollectedRules<'r> {
-    /// Adds the bundles of one policy. One that policies share, such as the baseline, is added only once.
-    fn add_bundles(&mut self, history: &AuditHistory, bundles: &'r [BundleInForce]) {
-        let digests: Vec<PolicyDigest> =
-            bundles.iter().filter_map(|bundle| PolicyDigest::from_hex(&bundle.digest).ok()).collect();
-
-        for (position, (digest, bundle)) in digests.iter().zip(bundles).enumerate() {
-            if !self.seen.insert(*digest) {
-                continue;
-            }
-
-            let stack = digests.get(..=position).unwrap_or_default();
-            if let Some(rows) = build_rule_rows(history, bundle, stack) {
-                self.rules.insert((position, &bundle.name, *digest), rows);
-            } else {
-                self.unreadable.insert(*digest);
-            }
-        }
-    }
 }
 
 /// Returns one row for each rule of `bundle`, or `None` if it cannot be loaded.

@@ -6,11 +6,10 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
-use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, passes_filter, to_time_cell};
-use crate::facts::ReleaseFacts;
+use super::output::{AuditQueryError, QueryTable, Row, RowGenerator, passes_filter, to_time_cell};
+use crate::facts::{ReleaseFacts, TlpSet};
 use crate::formatting::{format_count, format_list, format_thousands};
 use crate::history::{AuditHistory, LogHistory, RecipientCopy};
-use crate::labels::TlpSet;
 use crate::report::Report;
 use crate::titles::ObjectTitles;
 
@@ -59,17 +58,22 @@ const HISTORY_MAIN_COLUMNS: &[&str] =
     &["time", "from", "to", "tlp", "object", "first_released", "group", "approved_by", "state"];
 
 /// Selects releases. An empty list matches everything.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub struct ReleaseFilter {
-    /// Senders, by country, domain or id.
+    /// The sender: country, domain or id. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
     pub from: Vec<String>,
-    /// Recipients.
+    /// The recipient. Repeatable.
+    #[arg(long, value_name = "HUB", value_delimiter = ',')]
     pub to: Vec<String>,
     /// When it was released.
+    #[arg(skip)]
     pub period: Period,
-    /// The label of any unit that the recipient received. TLP:AMBER includes TLP:AMBER+STRICT.
+    /// A label of anything that the recipient received: clear, green, amber (includes amber+strict), amber+strict or red. Repeatable.
+    #[arg(long, value_name = "LABEL", value_delimiter = ',', value_parser = parse_tlp)]
     pub tlp: Vec<Tlp>,
     /// Only recipients that the publisher did not name.
+    #[arg(long)]
     pub unnamed: bool,
 }
 
@@ -78,6 +82,10 @@ impl ReleaseFilter {
         let is_present = |tlp: Tlp| labels.contains(tlp) || (tlp == Tlp::Amber && labels.contains(Tlp::AmberStrict));
         self.tlp.is_empty() || self.tlp.iter().copied().any(is_present)
     }
+}
+
+fn parse_tlp(text: &str) -> Result<Tlp, &'static str> {
+    Tlp::from_user_input(text).ok_or("expected clear, green, amber, amber+strict or red")
 }
 
 struct SelectedReleases<'h> {
@@ -126,17 +134,14 @@ pub(super) fn build_table<'h>(
     }
 
     let main_columns = if report.titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS };
-    Ok(QueryTable { summary, columns: COLUMNS, main_columns, rows: generate_rows(selected, &report.titles) })
-}
-
-/// Generates one row for each selected delivery, as it is needed.
-fn generate_rows<'h>(selected: SelectedReleases<'h>, titles: &'h ObjectTitles) -> RowGenerator<'h> {
-    Box::new(move |sink| {
+    let rows: RowGenerator<'h> = Box::new(move |sink| {
         for (log, release, copy) in selected.listed_copies() {
-            sink(&build_row(selected.history, titles, log, release, &copy))?;
+            sink(&build_row(history, &report.titles, log, release, &copy))?;
         }
         Ok(())
-    })
+    });
+
+    Ok(QueryTable { summary, columns: COLUMNS, main_columns, rows })
 }
 
 pub(super) fn build_history_table<'h>(
@@ -241,7 +246,7 @@ impl<'h> SelectedReleases<'h> {
     /// Says what `senders` gave to whom.
     fn describe_deliveries(&self, senders: &str, counts: &DeliveryCounts, report: &Report) -> String {
         let whom = self.describe_recipients();
-        let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
+        let scope = report.format_scope_suffix();
 
         if counts.objects == 0 {
             let labels = format_list(self.filter.tlp.iter().map(|tlp| tlp.label()));

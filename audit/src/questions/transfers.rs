@@ -1,13 +1,11 @@
 //! The `transfers` query: one row for every exported item and every import.
 
-use std::collections::BTreeSet;
-
 use cresset_federation::PartnerLinkKind;
 use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
-use super::table::{QueryTable, Row, RowGenerator, to_time_cell};
+use super::output::{QueryTable, Row, RowGenerator, to_time_cell};
 use crate::formatting::{format_list, withdrawal_class_name};
 use crate::history::AuditHistory;
 use crate::membership::find_log_entry;
@@ -79,12 +77,12 @@ fn list_events<'h>(history: &'h AuditHistory, period: &Period) -> Vec<(u64, HubI
 
 fn format_summary(history: &AuditHistory, report: &Report) -> String {
     let senders = history.audited_hubs();
-    let hubs: BTreeSet<&str> = senders.iter().map(|hub| history.names.short_name(hub)).collect();
+    let hubs = history.audited_hub_names();
     if hubs.is_empty() {
         return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
 
-    let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
+    let scope = report.format_scope_suffix();
     let what = if report.transfers.is_empty() { "no transfer" } else { "these transfers" };
     let mut lines = vec![format!("The records of {} show {what}{scope}.", format_list(hubs))];
     lines.extend(report.transfers.iter().map(PartnerReport::to_sentences));

@@ -1,5 +1,9 @@
 //! Checks RELEASE records, and the KEYGRANT, PUBLISH and Fetch records that implement them.
 
+use std::sync::Arc;
+
+use cresset_policy::history::HistoryRecord;
+use cresset_policy::{HubPrincipal, ReleaseAudit};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::KeyGrantShare;
 use cresset_protocol::ids::{Commitment, LeafIndex};
@@ -7,33 +11,30 @@ use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::log::record::Opening;
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::attachments::FetchRecord;
-use crate::facts::CheckedDecisionTable;
+use crate::facts::{CheckedDecisionTable, MatchSummary};
 use crate::formatting::{sanitise_for_terminal, short_format_name};
-use crate::matching::MatchSummary;
+use crate::membership::format_hub_name;
+use crate::policy::find_release_fault;
 use crate::release::{ReleaseEvaluation, evaluate_release};
-use crate::tiles::TreeBuilder;
-use crate::views::OpenRelease;
 
 impl RecordChecker<'_, '_> {
     /// Checks a RELEASE record, a hub's decision to share an object, by running the sharing rules (policy) again
     /// and comparing the results. `current` is the log entry, and `opening` reveals its record. `audit` is the
     /// table of the decision's inputs and results, if the hub exported it. Faults are added to the audit's
     /// findings.
-    pub(super) fn check_release(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        opening: &Opening,
-        audit: Option<&[u8]>,
-        tree: &TreeBuilder<'_>,
-    ) {
+    pub(super) fn check_release(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
         let Some(share) = self.ok_or_report_invalid(current, ReleaseShare::decode(&opening.share)) else { return };
 
         // The decision must name the policy and the member list that were in force.
-        if let Some(fault) = self.out.policies.find_release_fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
+        if let Some(fault) =
+            find_release_fault(self.out.policies.in_force.as_deref(), &share, self.cx.chain.as_ref(), &self.cx.policies)
+        {
             self.report_invalid(current, fault);
         }
         self.check_and_record_release_roster(current, &share);
@@ -48,11 +49,26 @@ impl RecordChecker<'_, '_> {
         let evaluation =
             evaluate_release(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
         self.report_faults_and_count_release(current, &evaluation, audit);
-        self.check_and_record_decision_table(current, &evaluation, audit, tree);
+        if let (Some(table), Some(bytes)) = (&evaluation.table, audit) {
+            self.record_top_level_tlp(table);
+            if table.is_history() {
+                self.check_history_release(current, &evaluation.open.share, table, bytes);
+            }
+            let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
+            self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
+        }
         self.check_import_and_record_release(current, &evaluation, audit);
 
         // The next log entries must publish exactly what was decided.
-        self.track_open_release(current, evaluation.open);
+        let release = evaluation.open;
+        self.out.attachments.record_release(
+            (release.share.uuid, current.index),
+            release.share.views,
+            release.recipient_hubs(),
+        );
+        self.releases.insert(current.leaf.commitment, release);
+        self.current_release = Some(current.leaf.commitment);
+        self.remove_release_if_complete(&current.leaf.commitment);
     }
 
     /// Reports the faults of a re-evaluated release, and counts it as confirmed or not.
@@ -65,12 +81,7 @@ impl RecordChecker<'_, '_> {
         for (verdict, message) in &evaluation.faults {
             // Without a table, the only fault is its absence, which is allowed outside the audited period.
             match audit {
-                Some(_) => self.accumulator.findings.of_leaf(
-                    *verdict,
-                    &self.log,
-                    current.index,
-                    sanitise_for_terminal(message),
-                ),
+                Some(_) => self.report_leaf(*verdict, current.index, sanitise_for_terminal(message)),
                 None => self.report_missing_record(current.index, message),
             }
         }
@@ -82,24 +93,6 @@ impl RecordChecker<'_, '_> {
             }
             None => self.out.counts.releases_not_confirmed += 1,
         }
-    }
-
-    /// Keeps a release's decision table for later checks and queries, and checks it if it shares history.
-    fn check_and_record_decision_table(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        evaluation: &ReleaseEvaluation,
-        audit: Option<&[u8]>,
-        tree: &TreeBuilder<'_>,
-    ) {
-        let (Some(table), Some(bytes)) = (&evaluation.table, audit) else { return };
-
-        self.record_top_level_tlp(table);
-        if table.is_history() {
-            self.check_history_release(current, &evaluation.open.share, table, bytes, tree);
-        }
-        let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
-        self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
     }
 
     /// Adds a release to its object's history, after checking any import that its table records.
@@ -116,7 +109,8 @@ impl RecordChecker<'_, '_> {
         }
 
         let key = (self.log, share.uuid, share.version);
-        self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, description);
+        let step = self.build_journey_step(current, description);
+        self.accumulator.journeys.add_owner_step(key, step);
     }
 
     /// Checks that a RELEASE does not use an outdated roster, and records it if its roster had expired.
@@ -139,25 +133,11 @@ impl RecordChecker<'_, '_> {
         let (excluded_hubs, decided_at) = &evaluation.left_out;
         let mut description = sanitise_for_terminal(&evaluation.description);
         for hub in excluded_hubs {
-            let domain =
-                self.cx.chain.as_ref().and_then(|chain| chain.current().hub(hub).map(|hub| hub.domain.clone()));
-            let name = domain.unwrap_or_else(|| hub.to_string());
+            let name = self.cx.chain.as_ref().map_or_else(|| hub.to_string(), |chain| format_hub_name(chain, hub));
             description
                 .push_str(&format!("; {name} left out, {}", self.cx.suspensions.explain_exclusion(hub, *decided_at)));
         }
         description
-    }
-
-    /// Keeps a release open until the log has shown the PUBLISH leaf of each of its views.
-    fn track_open_release(&mut self, current: &IndexedLeaf<'_>, release: OpenRelease) {
-        self.out.attachments.record_release(
-            (release.share.uuid, current.index),
-            release.share.views,
-            release.recipient_hubs(),
-        );
-        self.releases.insert(current.leaf.commitment, release);
-        self.current_release = Some(current.leaf.commitment);
-        self.remove_release_if_complete(&current.leaf.commitment);
     }
 
     /// Checks that a PUBLISH record is a view that an earlier RELEASE permits, and that it went to the permitted
@@ -199,7 +179,8 @@ impl RecordChecker<'_, '_> {
         let marking = &share.marking;
         let format = short_format_name(&share.media_type);
         let what = format!("view published {addressing}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
-        self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, what);
+        let step = self.build_journey_step(current, what);
+        self.accumulator.journeys.add_owner_step(key, step);
     }
 
     /// Reports a PUBLISH without a RELEASE. That proves a violation only if no private record is missing.
@@ -276,12 +257,13 @@ impl RecordChecker<'_, '_> {
     /// Records a view with undisclosed content under its release, and in its object's history.
     fn record_undisclosed_view(&mut self, current: &IndexedLeaf<'_>, commitment: &Commitment) {
         let Some(release) = self.releases.get(commitment) else { return };
-        let (uuid, version) = release.object_uuid_and_version();
+        let ReleaseShare { uuid, version, .. } = release.share;
 
         if self.accumulator.journeys.find_object(&self.log, current.index).is_none() {
             let key = (self.log, uuid, version);
             let what = "view published, but the bundle does not reveal its record".to_owned();
-            self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, what);
+            let step = self.build_journey_step(current, what);
+            self.accumulator.journeys.add_owner_step(key, step);
         }
 
         self.out.facts.record_view(release.index.0, current.index, None, None);
@@ -338,4 +320,69 @@ impl RecordChecker<'_, '_> {
             self.releases.remove(commitment);
         }
     }
+
+    fn check_history_release(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        share: &ReleaseShare,
+        table: &ReleaseAudit,
+        encoded: &[u8],
+    ) {
+        self.out.counts.history_releases += 1;
+        let Some(record) = HistoryRecord::of_table(encoded) else {
+            return self.report_invalid(current, NO_GRANT);
+        };
+        let earlier_log = (record.parent.log != self.log).then_some(record.parent.log);
+        self.check_target_leaf_hash(current, &record.parent, earlier_log);
+        if let Some(fault) = self.cx.chain.as_ref().and_then(|chain| find_grant_violation(chain, share, table, &record))
+        {
+            self.report_invalid(current, fault);
+        }
+    }
+}
+
+pub(crate) const NO_GRANT: &str = "the history release does not name its grant and parent";
+
+/// How a release of history exceeds its grant in the roster, if it does (`protocol-spec/22-history.md`). An unknown
+/// roster is reported with the decision table.
+pub(crate) fn find_grant_violation(
+    chain: &RosterChain,
+    share: &ReleaseShare,
+    table: &ReleaseAudit,
+    record: &HistoryRecord,
+) -> Option<String> {
+    let roster = chain.by_digest(&share.roster_digest)?;
+    let covered_classes = record.scope.covered_classes(table);
+
+    for (position, recipient) in table.recipients.iter().enumerate() {
+        let released_classes = table.released_classes(position);
+        if released_classes.is_empty() {
+            continue;
+        }
+
+        let is_within_grant = !recipient.named
+            && has_history_grant(chain, roster, record, recipient)
+            && released_classes.is_subset(&covered_classes);
+        if !is_within_grant {
+            return Some(format!("hub {} got history that no grant in the roster covers", recipient.hub));
+        }
+    }
+    None
+}
+
+/// Whether the rosters grant `recipient` this history: by its date, or through a sharing group.
+fn has_history_grant(
+    chain: &RosterChain,
+    roster: &Arc<VerifiedRoster>,
+    record: &HistoryRecord,
+    recipient: &HubPrincipal,
+) -> bool {
+    let Some(group) = &record.scope.group else {
+        return roster.extensions().history_from(&recipient.hub).is_some_and(|since| since <= record.first_released);
+    };
+
+    let earlier = chain.in_force().into_iter().filter(|earlier| earlier.version() <= roster.version());
+    // The release's own roster counts even if a conflicting one appeared later, which the hub could not know.
+    let mut rosters = earlier.chain([roster]);
+    recipient.groups.contains(group) && rosters.any(|known| known.extensions().history_groups.contains(group))
 }

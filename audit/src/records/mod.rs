@@ -1,14 +1,11 @@
 //! Replays a log's records: checks entries against leaves, public records against the roster, and private commitment openings.
 
-mod decisions;
-pub(crate) mod history;
+pub(crate) mod decisions;
 mod openings;
 mod private;
 mod public;
 mod roster_order;
-mod selection;
 mod slots;
-mod targets;
 mod transfers;
 
 use std::collections::BTreeMap;
@@ -26,25 +23,24 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
 
-use self::openings::AbsentOpenings;
+use self::openings::{AbsentOpenings, ExpectedRecords};
 use self::roster_order::RosterOrder;
-use self::selection::ExpectedRecords;
 use crate::alerts::AlertRecords;
 use crate::attachments::AttachmentRecords;
-use crate::audience::{AudienceChecker, RecipientsByView};
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::departure::{DepartureDeclaration, DisposalTracker};
 use crate::events::EventRecords;
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::formatting::{format_error, sanitise_for_terminal};
+use crate::journey::JourneyStep;
 use crate::policy::PolicyTracker;
 use crate::quorum::RosterSpans;
 use crate::silence::LogTimeline;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
-use crate::views::OpenRelease;
+use crate::views::{AudienceChecker, OpenRelease, RecipientsByView};
 
 /// A hub's logged statement that it received and decrypted what a leaf of another log published.
 pub(crate) struct Receipt {
@@ -172,6 +168,8 @@ struct IndexedLeaf<'l> {
     leaf: &'l Leaf,
     /// Envelope header in wire form, for the kinds that carry one.
     header: Option<&'l [u8]>,
+    /// The log's Merkle tree up to this leaf.
+    tree: &'l TreeBuilder<'l>,
 }
 
 impl<'a, 'c> RecordChecker<'a, 'c> {
@@ -241,11 +239,14 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         item: Option<&SidecarItem>,
         tree: &TreeBuilder<'_>,
     ) -> Result<(), BundleReadError> {
-        let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
+        let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()), tree };
 
         // Note any long pause in the log, and check that this kind of entry may stand at this position.
-        self.count_leaf_and_record_inactivity(leaf);
-        self.check_leaf_position(&current);
+        *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
+        self.out.timeline.record_leaf(leaf);
+        if let Some(kind) = find_misplaced_kind(index, leaf.kind, self.prologue.is_some()) {
+            self.report_invalid(&current, format!("misplaced or missing {kind} at leaf {index}"));
+        }
         self.out.roster_spans.record_leaf(&self.rosters_in_force, index, leaf.time);
 
         // First check the part that every hub sees. If that is broken, the record cannot be trusted.
@@ -259,7 +260,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
         // Then check the record that the leaf commits to.
         let opening = item.and_then(|item| item.opening.as_ref());
-        let is_heartbeat = self.check_opening_and_detect_slot(&current, opening, tree)? || leaf.kind == LeafKind::Heads;
+        let is_heartbeat = self.check_opening_and_detect_slot(&current, opening)? || leaf.kind == LeafKind::Heads;
 
         // A withdrawal takes an earlier entry back. Remember its hash, to check later that it exists.
         if leaf.kind == LeafKind::Withdraw {
@@ -274,20 +275,6 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         Ok(())
     }
 
-    /// Counts a leaf by its kind, and records the silence that it ends, if any.
-    fn count_leaf_and_record_inactivity(&mut self, leaf: &Leaf) {
-        *self.out.counts.leaves.entry(leaf.kind.name()).or_default() += 1;
-        self.out.timeline.record_leaf(leaf);
-    }
-
-    /// Reports a leaf that breaks the fixed order in which a log starts.
-    fn check_leaf_position(&mut self, current: &IndexedLeaf<'_>) {
-        let index = current.index;
-        if let Some(kind) = find_misplaced_kind(index, current.leaf.kind, self.prologue.is_some()) {
-            self.report_invalid(current, format!("misplaced or missing {kind} at leaf {index}"));
-        }
-    }
-
     /// Checks the entry as other hubs see it: with its header, and with its opening only if that is public.
     fn check_public_entry(&self, leaf: &Leaf, item: Option<&SidecarItem>) -> Result<(), String> {
         let is_public = leaf.kind.opening_is_public();
@@ -297,7 +284,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
         let opening = if is_public { item.and_then(|item| item.opening.clone()) } else { None };
         let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
-        entry.check(&self.cx.consortium, &self.log).map_err(|error| format_error(&error))?;
+        entry.check(&self.cx.consortium, &self.log).map_err(format_error)?;
         Ok(())
     }
 
@@ -306,14 +293,20 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: Option<&Opening>,
-        tree: &TreeBuilder<'_>,
     ) -> Result<bool, BundleReadError> {
         match opening {
             Some(opening) if current.leaf.kind.opening_is_public() => {
-                self.check_public_opening(current, opening, tree)?;
+                if self.has_audit
+                    && let Err(fault) = self.read_audit_part(current, opening)?
+                {
+                    self.report_invalid(current, fault);
+                }
+
+                self.current_release = None;
+                self.check_public_record(current, opening);
                 Ok(false)
             }
-            Some(opening) => Ok(self.check_private_opening(current, opening, tree)? == Some(RecordKind::Slot)),
+            Some(opening) => Ok(self.check_private_opening(current, opening)? == Some(RecordKind::Slot)),
             None => {
                 self.record_absent_opening(current);
 
@@ -324,23 +317,6 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         }
     }
 
-    fn check_public_opening(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        opening: &Opening,
-        tree: &TreeBuilder<'_>,
-    ) -> Result<(), BundleReadError> {
-        if self.has_audit
-            && let Err(fault) = self.read_audit_part(current, opening)?
-        {
-            self.report_invalid(current, fault);
-        }
-
-        self.current_release = None;
-        self.check_public_record(current, opening, tree);
-        Ok(())
-    }
-
     /// Records that a valid checkpoint covers all leaves so far, which makes the confirmations in them count.
     pub(crate) fn mark_signed_up_to(&mut self, size: u64) {
         self.out.signed_size = size;
@@ -349,11 +325,10 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
     /// Runs the checks that need the whole log.
     pub(crate) fn finish_checks_and_collect_results(mut self) -> Result<RecordsReplay, BundleReadError> {
-        let log = self.log;
         if let Some(at) = self.closed_at {
             self.out.closed = true;
             if at + 1 != self.size {
-                self.accumulator.findings.of_leaf(Verdict::Invalid, &log, at, "leaves follow the CLOSE of the log");
+                self.report_leaf(Verdict::Invalid, at, "leaves follow the CLOSE of the log");
             }
         }
 
@@ -391,23 +366,31 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     /// Reports data from a newer version as INCOMPLETE: the log's signatures cover it, but its content cannot be checked.
     fn report_unsupported_data(&mut self, current: &IndexedLeaf<'_>, message: &str) {
         let message = format!("{message} is not known to this auditor and was not replayed; use a newer cresset-audit");
-        self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, current.index, message);
+        self.report_leaf(Verdict::Incomplete, current.index, message);
     }
 
     /// Reports that a private record is missing, unless the leaf that needs it is outside the audited period.
     fn report_missing_record(&mut self, index: u64, message: &str) {
         if self.out.selection.period.contains(&index) {
-            self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, index, message);
+            self.report_leaf(Verdict::Incomplete, index, message);
         }
     }
 
     fn report_invalid(&mut self, current: &IndexedLeaf<'_>, message: impl AsRef<str>) {
-        self.accumulator.findings.of_leaf(
-            Verdict::Invalid,
-            &self.log,
-            current.index,
-            sanitise_for_terminal(message.as_ref()),
-        );
+        self.report_leaf(Verdict::Invalid, current.index, sanitise_for_terminal(message.as_ref()));
+    }
+
+    fn report_leaf(&mut self, verdict: Verdict, index: u64, message: impl Into<String>) {
+        self.accumulator.findings.of_leaf(verdict, &self.log, index, message);
+    }
+
+    fn report_log(&mut self, verdict: Verdict, message: impl Into<String>) {
+        self.accumulator.findings.of_log(verdict, &self.log, message);
+    }
+
+    /// The step of an object's journey that the `current` leaf records.
+    fn build_journey_step(&self, current: &IndexedLeaf<'_>, what: String) -> JourneyStep {
+        JourneyStep { by: self.hub_name.clone(), index: current.index, time: current.leaf.time.0, what }
     }
 
     /// Returns the value, or reports the error as an INVALID leaf.

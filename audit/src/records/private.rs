@@ -1,18 +1,16 @@
 //! Authenticates private records against their leaves, and accounts for those that the bundle does not reveal.
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::LeafIndex;
-use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::{AuditPart, Opening};
 
 use super::{IndexedLeaf, RecordChecker};
-use crate::bundle::{AUDIT_FRAME_BYTES, BundleReadError};
+use crate::bundle::BundleReadError;
 use crate::formatting::format_error;
+use crate::release::decode_audit_part;
 use crate::signature::VerifiedBundleSignature;
-use crate::tiles::TreeBuilder;
 use crate::verdict::Verdict;
 
 /// Maximum number of restores in one finding, newest first. The report's operations list all.
@@ -29,7 +27,6 @@ impl RecordChecker<'_, '_> {
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: &Opening,
-        tree: &TreeBuilder<'_>,
     ) -> Result<Option<RecordKind>, BundleReadError> {
         // A hub can reveal only its own records, and each must match the commitment in its leaf.
         if !self.is_own_log {
@@ -37,7 +34,7 @@ impl RecordChecker<'_, '_> {
             return Ok(None);
         }
         if let Err(error) = opening.check(&self.cx.consortium, &self.log, current.leaf) {
-            self.report_invalid(current, format_error(&error));
+            self.report_invalid(current, format_error(error));
             return Ok(None);
         }
 
@@ -55,27 +52,16 @@ impl RecordChecker<'_, '_> {
         }
 
         // The record is what the hub logged. Now check whether what it says was allowed.
-        self.count_and_check_private_record(current, kind, opening, tree)?;
-        Ok(Some(kind))
-    }
-
-    /// Counts an authentic record, and checks its content together with its auditor-only part.
-    fn count_and_check_private_record(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        kind: RecordKind,
-        opening: &Opening,
-        tree: &TreeBuilder<'_>,
-    ) -> Result<(), BundleReadError> {
         *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
         match self.read_audit_part(current, opening)? {
             Ok(part) => {
                 let audit = part.as_ref().map(|part| part.audit.as_slice());
-                self.dispatch_private_record(current, kind, opening, audit, tree);
+                self.dispatch_private_record(current, kind, opening, audit);
             }
             Err(fault) => self.report_invalid(current, fault),
         }
-        Ok(())
+
+        Ok(Some(kind))
     }
 
     /// Checks a record from a newer version. It cannot be interpreted, but its audit part must still match.
@@ -97,7 +83,6 @@ impl RecordChecker<'_, '_> {
         kind: RecordKind,
         opening: &Opening,
         audit: Option<&[u8]>,
-        tree: &TreeBuilder<'_>,
     ) {
         // A decision to share (RELEASE) is directly followed by the records that carry it out: those that hand out
         // keys and publish the data. Any other record ends that run.
@@ -107,9 +92,9 @@ impl RecordChecker<'_, '_> {
 
         match kind {
             RecordKind::Publish => self.check_publish(current, opening, audit),
-            RecordKind::Release => self.check_release(current, opening, audit, tree),
+            RecordKind::Release => self.check_release(current, opening, audit),
             RecordKind::KeyGrant => self.check_key_grant(current, opening),
-            RecordKind::Withdraw => self.check_and_record_withdrawal(current, opening, audit, tree),
+            RecordKind::Withdraw => self.check_and_record_withdrawal(current, opening, audit),
 
             // A batch of the hub's statements about others' objects, such as receipts.
             RecordKind::Slot => self.check_and_record_slot_statements(current, opening, audit),
@@ -143,11 +128,7 @@ impl RecordChecker<'_, '_> {
     ) -> Result<Result<Option<AuditPart>, String>, BundleReadError> {
         let path = LogPaths(self.log).audit(LeafIndex(current.index));
         let Some(bytes) = self.bundle.read(&path)? else { return Ok(Ok(None)) };
-        let part: Result<AuditPart, _> = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES);
-        Ok(part.map_err(|e| format_error(&e)).and_then(|part| {
-            part.check(opening).map_err(|e| format_error(&e))?;
-            Ok(Some(part))
-        }))
+        Ok(decode_audit_part(&bytes, opening).map(Some))
     }
 
     /// Accounts for a leaf whose record the bundle does not reveal.
@@ -165,7 +146,7 @@ impl RecordChecker<'_, '_> {
         if self.has_audit && !matches!(self.bundle.read(&LogPaths(self.log).audit(LeafIndex(current.index))), Ok(None))
         {
             let message = "audit part has no commitment opening";
-            self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, current.index, message);
+            self.report_leaf(Verdict::Invalid, current.index, message);
         }
     }
 
@@ -188,7 +169,7 @@ impl RecordChecker<'_, '_> {
         for index in absent.unexcused {
             let message = "its opening was erased, and it is not a view of a RELEASE in the bundle: the decision, key \
                         grant, withdrawal or receipts in it cannot be replayed";
-            self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, index, message);
+            self.report_leaf(Verdict::Incomplete, index, message);
         }
     }
 
@@ -202,13 +183,13 @@ impl RecordChecker<'_, '_> {
         {
             message += &format!("; {restore}");
         }
-        self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
+        self.report_log(Verdict::Incomplete, message);
 
         let signature = self.cx.signatures.get(&self.bundle.digest());
         if let Some(options) = signature.and_then(VerifiedBundleSignature::format_scope_options) {
             let message =
                 format!("its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`");
-            self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
+            self.report_log(Verdict::Incomplete, message);
         }
     }
 }

@@ -52,7 +52,14 @@ impl RecordChecker<'_, '_> {
         self.disposals.record_statement(statement);
 
         let target = *statement.target();
-        self.report_target_hash_mismatch(&target);
+
+        let actual_hash = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf_hash_at(target.index));
+        if actual_hash.is_some_and(|hash| hash != target.leaf) {
+            let message =
+                format!("a hub's statement has a different hash for leaf {} than log {}", target.index.0, target.log);
+            self.accumulator.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, message);
+        }
+
         self.record_receipt(current, statement);
         self.record_event(current, target.log, target.index, LeafEventKind::from_statement(statement));
 
@@ -63,16 +70,6 @@ impl RecordChecker<'_, '_> {
         let (message, time) = describe_statement(statement);
         let step = JourneyStep { by: self.hub_name.clone(), index: current.index, time: time.0, what: message };
         self.accumulator.statements.add(target.log, target.index.0, step);
-    }
-
-    /// Reports a fork if the target's log is available, and has another leaf at that index.
-    fn report_target_hash_mismatch(&mut self, target: &LeafRef) {
-        let actual_hash = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf_hash_at(target.index));
-        if actual_hash.is_some_and(|hash| hash != target.leaf) {
-            let message =
-                format!("a hub's statement has a different hash for leaf {} than log {}", target.index.0, target.log);
-            self.accumulator.findings.of_leaf(Verdict::Diverged, &target.log, target.index.0, message);
-        }
     }
 
     /// Keeps a receipt, to compare it with the sender's decisions once all logs have been replayed.
@@ -95,7 +92,7 @@ impl RecordChecker<'_, '_> {
             let has_gaps = self.out.counts.openings_missing + self.out.counts.openings_out_of_scope > 0;
             let (account, faults) = self.disposals.check_declaration(declared, has_gaps);
             for (verdict, message) in faults {
-                self.accumulator.findings.of_leaf(verdict, &self.log, index, message);
+                self.report_leaf(verdict, index, message);
             }
             Some(account)
         } else {

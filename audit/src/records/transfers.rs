@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_federation::{
-    OriginProof, Partner, PartnerLinkKind, ReceivingHub, TransferAudit, TransferItem, TransferShare,
-    extract_imported_share,
+    OriginProof, PartnerLinkKind, ReceivingHub, TransferAudit, TransferItem, TransferShare, extract_imported_share,
 };
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
@@ -49,24 +48,14 @@ impl RecordChecker<'_, '_> {
         }
 
         // Check the agreement. Its ceiling is the strictest confidentiality label that the items may have.
-        let ceiling = self.check_agreement_and_get_ceiling(current, &share, &items);
+        // Withdrawals may be transferred even without an agreement.
+        let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
+        let agreed_ceiling = if has_objects { self.check_export_agreement(current, &share) } else { None };
+        let ceiling = agreed_ceiling.unwrap_or(share.link.max_allowed_tlp());
 
         for item in items {
             self.record_export(current, &share, item, ceiling);
         }
-    }
-
-    /// Returns the highest TLP that a transfer file may carry, and reports objects that left without an agreement.
-    fn check_agreement_and_get_ceiling(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        share: &TransferShare,
-        items: &[TransferItem],
-    ) -> Tlp {
-        // Withdrawals may be transferred even without an agreement.
-        let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
-        let agreed_ceiling = if has_objects { self.check_export_agreement(current, share) } else { None };
-        agreed_ceiling.unwrap_or(share.link.max_allowed_tlp())
     }
 
     /// Returns the strictest label that the agreement with the receiver allows, and reports if there is no agreement.
@@ -192,8 +181,12 @@ impl RecordChecker<'_, '_> {
         let tlp = share.marking.tlp;
 
         let agreement = self.cx.agreements.find_permitting_agreement(&transfer, &partner);
-        if let Some(fault) = find_agreement_violation(agreement, tlp) {
-            self.report_invalid_import(current, &partner, &fault);
+        match agreement {
+            Ok(entry) if tlp > entry.ceiling => {
+                self.report_invalid_import(current, &partner, &format!("{tlp} is above the ceiling, {}", entry.ceiling))
+            }
+            Ok(_) => {}
+            Err(fault) => self.report_invalid_import(current, &partner, fault),
         }
 
         // The import also needs a valid proof that one of the partner's hubs published it.
@@ -246,7 +239,7 @@ impl RecordChecker<'_, '_> {
 
             // Our copy of the partner's member list is too old, which is not a fault of the import.
             Err(error) if error.needs_newer_roster() => return Ok(OriginProofStatus::NotChecked),
-            Err(error) => return Err(format!("its origin is not proven: {}", format_error(&error))),
+            Err(error) => return Err(format!("its origin is not proven: {}", format_error(error))),
         };
 
         // The proof is genuine. It must also show that the object was allowed to travel here.
@@ -276,22 +269,17 @@ impl RecordChecker<'_, '_> {
         }
 
         for (partner, imports) in unchecked {
-            self.report_unchecked_origins(partner, imports);
+            let reason = match self.cx.agreements.chains.get(&partner) {
+                Some(rosters) => format!("version {} of its roster lacks their keys", rosters.current().version()),
+                None => "its roster is not available".to_owned(),
+            };
+            let message = format!(
+                "the origin of {} from `{}` was NOT checked, because {reason}: name its newest roster file with `--partner-roster`",
+                format_count(imports, "import"),
+                self.cx.agreements.partner_name(&partner),
+            );
+            self.report_log(Verdict::Incomplete, message);
         }
-    }
-
-    /// Reports how many imports from `partner` could not be checked for lack of its keys.
-    fn report_unchecked_origins(&mut self, partner: ConsortiumId, imports: u64) {
-        let reason = match self.cx.agreements.chains.get(&partner) {
-            Some(rosters) => format!("version {} of its roster lacks their keys", rosters.current().version()),
-            None => "its roster is not available".to_owned(),
-        };
-        let message = format!(
-            "the origin of {} from `{}` was NOT checked, because {reason}: name its newest roster file with `--partner-roster`",
-            format_count(imports, "import"),
-            self.cx.agreements.partner_name(&partner),
-        );
-        self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
     }
 
     /// The hub, time and roster version of this leaf; `None` if no roster lists the log.
@@ -300,14 +288,5 @@ impl RecordChecker<'_, '_> {
         let time = current.leaf.time.0;
         let known = self.roster_order.newest_version_before(UnixSeconds(time.saturating_sub(GRACE_SECONDS)));
         Some(TransferContext { hub, time, known_roster: known })
-    }
-}
-
-/// Says why an import labelled `tlp` is not allowed: there is no agreement, or the label is above its ceiling.
-fn find_agreement_violation(agreement: Result<&Partner, &str>, tlp: Tlp) -> Option<String> {
-    match agreement {
-        Ok(entry) if tlp > entry.ceiling => Some(format!("{tlp} is above the ceiling, {}", entry.ceiling)),
-        Ok(_) => None,
-        Err(fault) => Some(fault.to_owned()),
     }
 }

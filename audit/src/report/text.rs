@@ -6,11 +6,11 @@ use cresset_protocol::ids::{LogId, ObjectUuid};
 
 use super::{LogReport, Report, RosterReport, ScopeSource};
 use crate::alerts::{AlertTimeline, format_elapsed};
-use crate::finding::Finding;
 use crate::formatting::format_rfc3339;
 use crate::journey::ObjectJourney;
 use crate::records::RecordCounts;
 use crate::suspensions::SuspensionReport;
+use crate::verdict::Finding;
 
 impl Report {
     /// Renders the report as human-readable text.
@@ -22,7 +22,7 @@ impl Report {
 
     /// Writes the whole report: first the verdict and what it rests on, then the findings and details.
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
-        writeln!(out, "{}: {}", self.verdict, self.worst.words())?;
+        writeln!(out, "{}: {}", self.verdict, self.verdict.words())?;
         writeln!(out, "result sha256:{}", self.digest())?;
 
         self.write_sources(out)?;
@@ -36,12 +36,34 @@ impl Report {
             log.write_text(out)?;
         }
         self.write_operations(out)?;
-        self.write_transfers(out)?;
-        self.write_alerts(out)?;
-        self.write_object_journeys(out)?;
+
+        if !self.transfers.is_empty() {
+            writeln!(out, "\nTransfers (`cresset-audit transfers` lists them)")?;
+            for partner in &self.transfers {
+                writeln!(out, "  {}", partner.to_sentences())?;
+            }
+        }
+
+        for timeline in &self.alerts.timelines {
+            write_alert_timeline(out, timeline)?;
+        }
+        if self.alerts.steps_omitted > 0 {
+            writeln!(out, "\n{} older or unreadable alert steps are not listed", self.alerts.steps_omitted)?;
+        }
+
+        for journey in &self.objects {
+            self.write_journey(out, journey)?;
+        }
+
+        if self.objects_omitted > 0 {
+            writeln!(out, "\n{} log entries about other objects are not listed", self.objects_omitted)?;
+        }
+        if !self.objects.is_empty() {
+            writeln!(out, "\n{}", self.titles.list_reliability_notes().join("\n"))?;
+        }
 
         writeln!(out, "\nLimits of this evidence")?;
-        for limit in &self.limits.0 {
+        for limit in &self.limits {
             writeln!(out, "  * {limit}")?;
         }
         Ok(())
@@ -90,17 +112,6 @@ impl Report {
         Ok(())
     }
 
-    /// Writes the totals of the transfers with each partner, if there are any.
-    fn write_transfers(&self, out: &mut String) -> std::fmt::Result {
-        if !self.transfers.is_empty() {
-            writeln!(out, "\nTransfers (`cresset-audit transfers` lists them)")?;
-            for partner in &self.transfers {
-                writeln!(out, "  {}", partner.to_sentences())?;
-            }
-        }
-        Ok(())
-    }
-
     fn write_scope(&self, out: &mut String) -> std::fmt::Result {
         let Some(chosen_by) = self.scope_chosen_by else { return Ok(()) };
         let how = match chosen_by {
@@ -113,7 +124,7 @@ impl Report {
         if let Some(scope) = self.describe_scope_limits() {
             writeln!(out, "  only {scope}")?;
         }
-        for log in self.logs.iter().filter(|log| log.in_scope) {
+        for log in self.logs_in_scope() {
             let end =
                 log.newest.map_or("not replayed".to_owned(), |newest| format!("up to {}", format_rfc3339(newest)));
             writeln!(out, "  {}, {} leaves, {end}", log.origin, log.size)?;
@@ -134,31 +145,6 @@ impl Report {
             writeln!(out, "  and {} more", self.findings_omitted)?;
         }
         self.notices.iter().try_for_each(|notice| writeln!(out, "  NOTICE: {notice}"))
-    }
-
-    fn write_alerts(&self, out: &mut String) -> std::fmt::Result {
-        for timeline in &self.alerts.timelines {
-            write_alert_timeline(out, timeline)?;
-        }
-        if self.alerts.steps_omitted > 0 {
-            writeln!(out, "\n{} older or unreadable alert steps are not listed", self.alerts.steps_omitted)?;
-        }
-        Ok(())
-    }
-
-    /// Writes the steps of each object, from its release to its erasure.
-    fn write_object_journeys(&self, out: &mut String) -> std::fmt::Result {
-        for journey in &self.objects {
-            self.write_journey(out, journey)?;
-        }
-
-        if self.objects_omitted > 0 {
-            writeln!(out, "\n{} log entries about other objects are not listed", self.objects_omitted)?;
-        }
-        if !self.objects.is_empty() {
-            writeln!(out, "\n{}", self.titles.list_reliability_notes().join("\n"))?;
-        }
-        Ok(())
     }
 
     /// Writes one object's title and steps.
@@ -187,6 +173,11 @@ impl Report {
             ends.iter().filter_map(|(end, time)| Some(format!("{end} {}", format_rfc3339((*time)?)))).collect();
         parts.extend((!self.concerning.is_empty()).then(|| format!("concerning {}", self.concerning.join(", "))));
         (!parts.is_empty()).then(|| format!("records {}", parts.join(" ")))
+    }
+
+    /// The same in parentheses, to end a sentence with.
+    pub(crate) fn format_scope_suffix(&self) -> String {
+        self.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default()
     }
 
     pub(crate) fn format_finding(&self, finding: &Finding) -> String {
@@ -253,8 +244,26 @@ impl RosterReport {
 impl LogReport {
     /// Writes the report's section on this log.
     fn write_text(&self, out: &mut String) -> std::fmt::Result {
-        self.write_heading(out)?;
-        self.write_record_counts(out)?;
+        let country = self.country.as_deref().unwrap_or("??");
+        let role = match (self.own, self.in_scope) {
+            (true, true) => "own log, in scope",
+            (true, false) => "own log",
+            (false, true) => "in scope",
+            (false, false) => "replica",
+        };
+        writeln!(out, "\nLog {} ({country}, {role}): {}", self.origin, self.verdict)?;
+        writeln!(out, "  {} leaves, {} checkpoints with both signatures", self.size, self.checkpoints)?;
+        if let (Some(root), Some(newest)) = (&self.root, self.newest) {
+            writeln!(out, "  root {root}, newest checkpoint {}", format_rfc3339(newest))?;
+        }
+
+        let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+        writeln!(out, "  leaves: {}", kinds.join(", "))?;
+        if !self.records.private_openings.is_empty() {
+            let kinds: Vec<String> =
+                self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+            writeln!(out, "  private openings: {}", kinds.join(", "))?;
+        }
 
         // The bundle lacks the text of other hubs' policies. Their digests appear in the JSON report.
         if self.own {
@@ -268,35 +277,6 @@ impl LogReport {
             writeln!(out, "  {}", departure.describe())?;
         }
         self.write_confirmations(out)
-    }
-
-    /// Writes the log's name, verdict, size and root hash.
-    fn write_heading(&self, out: &mut String) -> std::fmt::Result {
-        let country = self.country.as_deref().unwrap_or("??");
-        let role = match (self.own, self.in_scope) {
-            (true, true) => "own log, in scope",
-            (true, false) => "own log",
-            (false, true) => "in scope",
-            (false, false) => "replica",
-        };
-        writeln!(out, "\nLog {} ({country}, {role}): {}", self.origin, self.verdict)?;
-        writeln!(out, "  {} leaves, {} checkpoints with both signatures", self.size, self.checkpoints)?;
-        if let (Some(root), Some(newest)) = (&self.root, self.newest) {
-            writeln!(out, "  root {root}, newest checkpoint {}", format_rfc3339(newest))?;
-        }
-        Ok(())
-    }
-
-    /// Writes how many leaves and private records of each kind the log has.
-    fn write_record_counts(&self, out: &mut String) -> std::fmt::Result {
-        let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        writeln!(out, "  leaves: {}", kinds.join(", "))?;
-        if !self.records.private_openings.is_empty() {
-            let kinds: Vec<String> =
-                self.records.private_openings.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-            writeln!(out, "  private openings: {}", kinds.join(", "))?;
-        }
-        Ok(())
     }
 
     /// Writes the audit report's lines on one hub's releases, its logged decisions to share an object. A release is

@@ -2,27 +2,20 @@
 
 use cresset_policy::BundleSet;
 use cresset_policy::history::HistoryRecord;
-use cresset_protocol::codec;
 use cresset_protocol::ids::LeafIndex;
-use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::{ErasedExtent, PublicShare};
-use cresset_protocol::log::record::{AuditPart, Opening};
+use cresset_protocol::log::record::Opening;
 
-use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_intake_error};
-use super::leaves::LogReader;
-use super::logs::NewFindings;
-use super::state::{FindingKind, Prerequisite, PrivateProgress, WatchedLog};
-use super::tree::StoredTree;
-use crate::bundle::AUDIT_FRAME_BYTES;
-use crate::finding::Findings;
+use super::logs::{IntakeError, IntakeResult, LogReader, NewFindings, ensure_valid, wrap_as_invalid_intake_error};
+use super::state::{FindingKind, Prerequisite, PrivateProgress, StoredTree, WatchedLog};
 use crate::formatting::{format_count, format_error, sanitise_for_terminal};
-use crate::policy::PolicyTracker;
-use crate::records::history::{NO_GRANT, find_grant_violation};
-use crate::release::{ReleaseEvaluation, evaluate_release};
-use crate::verdict::Verdict;
+use crate::policy::find_release_fault;
+use crate::records::decisions::{NO_GRANT, find_grant_violation};
+use crate::release::{ReleaseEvaluation, decode_audit_part, evaluate_release};
+use crate::verdict::{Findings, Verdict};
 
 /// Continues the running audit of a hub with the private records, such as sharing decisions, in its latest export.
 /// Starts where the previous export ended, and advances the position in `log`, so that each record is checked once.
@@ -46,8 +39,12 @@ pub(super) fn check_private_records(
             // An entry only commits to its record. Check the record if the export reveals it, or else note it as
             // missing.
             if let Some(opening) = &entry.opening {
-                let faults = check_record(reader, progress, &policies, index, &entry.leaf, opening)?;
-                report_faults(reader, index, faults, findings);
+                for (verdict, message) in check_record(reader, progress, &policies, index, &entry.leaf, opening)? {
+                    let kind =
+                        if verdict == Verdict::Invalid { FindingKind::Invalid } else { FindingKind::NotReplayed };
+                    let message = format!("leaf {index}: {}", sanitise_for_terminal(&message));
+                    findings.push((kind, reader.entry.origin.clone(), message));
+                }
             } else {
                 progress.unopened.insert(index);
             }
@@ -56,35 +53,14 @@ pub(super) fn check_private_records(
     }
 
     // A later ERASE leaf may excuse a missing record, so report them only at the end of the log.
-    if progress.size == reader.listed.size.0 {
-        report_and_clear_missing_records(reader, progress, findings);
-    }
-    Ok(())
-}
-
-/// Turns the faults of the record at `index` into findings.
-fn report_faults(reader: &LogReader<'_>, index: u64, faults: Vec<(Verdict, String)>, findings: &mut NewFindings) {
-    for (verdict, message) in faults {
-        let kind = if verdict == Verdict::Invalid { FindingKind::Invalid } else { FindingKind::NotReplayed };
-        findings.push((
-            kind,
-            reader.entry.origin.clone(),
-            format!("leaf {index}: {}", sanitise_for_terminal(&message)),
-        ));
-    }
-}
-
-/// Reports the private records that no bundle has shown, and forgets them.
-fn report_and_clear_missing_records(
-    reader: &LogReader<'_>,
-    progress: &mut PrivateProgress,
-    findings: &mut NewFindings,
-) {
-    if let Some(&first) = progress.unopened.first() {
+    if progress.size == reader.listed.size.0
+        && let Some(&first) = progress.unopened.first()
+    {
         let missing = format_count(std::mem::take(&mut progress.unopened).len() as u64, "private record");
         let message = format!("{missing} neither shown nor erased, the first at leaf {first}");
         findings.push((FindingKind::NotReplayed, reader.entry.origin.clone(), message));
     }
+    Ok(())
 }
 
 fn load_policies(reader: &LogReader<'_>) -> IntakeResult<BundleSet> {
@@ -112,39 +88,34 @@ fn check_record(
         .map_err(wrap_as_invalid_intake_error)?;
 
     if leaf.kind.opening_is_public() {
-        track_policy_changes_and_erasures(reader, progress, leaf, opening);
+        // Private records depend on changes of policy, and on erasures.
+        match PublicShare::decode(leaf, &reader.listed.log, &opening.share) {
+            Ok(PublicShare::Policy(share)) => progress.policy = Some(share.bundles),
+            Ok(PublicShare::Erase(share))
+                if share.target_log.is_none() && share.extent == ErasedExtent::PayloadAndOpening =>
+            {
+                progress.unopened.remove(&share.target.0);
+            }
+            _ => {}
+        }
         return Ok(Vec::new());
     }
     if RecordKind::of_share(&opening.share) != Some(RecordKind::Release) {
         return Ok(Vec::new());
     }
-    check_release(reader, progress, policies, index, leaf, opening)
-}
-
-/// Checks a hub's logged decision to share an object, by running the sharing rules (policy) again. `leaf` is the
-/// log entry at `index`, and `opening` reveals its record. `progress` knows which policy was in force at that
-/// point, and counts the decisions checked. Returns each fault with its severity; an empty list means that the
-/// decision holds.
-fn check_release(
-    reader: &LogReader<'_>,
-    progress: &mut PrivateProgress,
-    policies: &BundleSet,
-    index: u64,
-    leaf: &Leaf,
-    opening: &Opening,
-) -> IntakeResult<Vec<(Verdict, String)>> {
     let share = match ReleaseShare::decode(&opening.share) {
         Ok(share) => share,
-        Err(error) => return Ok(vec![(Verdict::Invalid, format_error(&error))]),
+        Err(error) => return Ok(vec![(Verdict::Invalid, format_error(error))]),
     };
 
     // The inputs and results of the decision are in a table that only auditors get.
-    let audit_part = read_audit_part(reader, index, opening)?;
+    let bytes = reader.bundle.read(&reader.paths().audit(LeafIndex(index)))?;
+    let audit_part = bytes.map(|bytes| decode_audit_part(&bytes, opening)).transpose().map_err(IntakeError::Invalid)?;
     let table_bytes = audit_part.as_ref().map(|part| part.audit.as_slice());
 
     // The decision must name the policy that was in force, and that policy must give the logged results.
     let chain = Some(reader.chain);
-    let policy_fault = PolicyTracker::resume(progress.policy.clone()).find_release_fault(&share, chain, policies);
+    let policy_fault = find_release_fault(progress.policy.as_deref(), &share, chain, policies);
     let evaluation =
         evaluate_release(LeafIndex(index), leaf, share, table_bytes, Some(&reader.hub.id), chain, policies);
 
@@ -174,31 +145,4 @@ fn find_history_grant_violation(
         Some(record) => find_grant_violation(reader.chain, &evaluation.open.share, table, &record),
         None => Some(NO_GRANT.to_owned()),
     }
-}
-
-/// Follows the public records on which private ones depend: changes of policy, and erasures.
-fn track_policy_changes_and_erasures(
-    reader: &LogReader<'_>,
-    progress: &mut PrivateProgress,
-    leaf: &Leaf,
-    opening: &Opening,
-) {
-    match PublicShare::decode(leaf, &reader.listed.log, &opening.share) {
-        Ok(PublicShare::Policy(share)) => progress.policy = Some(share.bundles),
-        Ok(PublicShare::Erase(share))
-            if share.target_log.is_none() && share.extent == ErasedExtent::PayloadAndOpening =>
-        {
-            progress.unopened.remove(&share.target.0);
-        }
-        _ => {}
-    }
-}
-
-/// Reads and verifies a record's auditor-only part, if the bundle has it.
-fn read_audit_part(reader: &LogReader<'_>, index: u64, opening: &Opening) -> IntakeResult<Option<AuditPart>> {
-    let Some(bytes) = reader.bundle.read(&reader.paths().audit(LeafIndex(index)))? else { return Ok(None) };
-    let part: AuditPart =
-        codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(wrap_as_invalid_intake_error)?;
-    part.check(opening).map_err(wrap_as_invalid_intake_error)?;
-    Ok(Some(part))
 }

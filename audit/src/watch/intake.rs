@@ -11,18 +11,17 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::SignedRoster;
 
-use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_intake_error};
-use super::leaves::LogReader;
-use super::logs::{FORK, NewFindings};
-use super::state::{FindingKind, Prerequisite, SeenFile, WatchFinding, WatchState};
-use super::timeline::TimelineReporter;
-use super::tree::StoredTree;
-use super::{decisions, logs};
-use crate::archive::TarBundle;
+use super::decisions;
+use super::logs::{
+    self, FORK, IntakeError, IntakeResult, LogReader, NewFindings, ensure_valid, report_timeline_changes,
+    wrap_as_invalid_intake_error,
+};
+use super::state::{FindingKind, Prerequisite, SeenFile, StoredTree, WatchFinding, WatchState};
 use crate::bundle::Bundle;
 use crate::formatting::format_rfc3339;
 use crate::membership::find_log_entry;
 use crate::signature::VerifiedBundleSignature;
+use crate::source::TarBundle;
 
 /// How far a bundle may be dated ahead. One from the future would make every other log look silent.
 const CLOCK_SKEW_SECONDS_MAX: u64 = 300;
@@ -74,7 +73,7 @@ impl Intake<'_> {
     /// Verifies the bundle's rosters, signature and logs, and adds what is new in them to the watcher's state.
     fn verify_and_ingest_bundle(&mut self, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
         let archive = TarBundle::open(self.path).map_err(|error| IntakeError::Unreadable(format!("it {error}")))?;
-        let bundle = Bundle::open_lazily(&archive)?;
+        let (bundle, _) = Bundle::open_lazily(&archive)?;
         self.check_consortium_and_date(&bundle)?;
 
         // The rosters come first, because they hold the keys for everything else.
@@ -150,9 +149,15 @@ impl Intake<'_> {
 
         let reported_silences = log.timeline.silences.clone();
         logs::verify_and_append_new_leaves(reader, log, &tree, &mut self.findings)?;
-        let reporter = TimelineReporter { origin: &reader.entry.origin, now: self.now, reported_silences };
-        reporter.remove_corrected_findings(&log.timeline, &mut self.state.findings);
-        reporter.report_changes_and_trim(&mut log.timeline, &mut self.findings);
+        let origin = &reader.entry.origin;
+        report_timeline_changes(
+            origin,
+            self.now,
+            &reported_silences,
+            &mut log.timeline,
+            &mut self.state.findings,
+            &mut self.findings,
+        );
 
         if signature.is_some_and(|signature| signature.format_scope_options().is_none()) {
             decisions::check_private_records(reader, log, &tree, &mut self.findings)?;
@@ -193,22 +198,16 @@ fn append_bundle_rosters_to_chain(bundle: &Bundle<'_>, chain: &mut Option<Roster
             return Err(missing_roster_error(version - 1));
         }
 
-        add_roster_if_new(bundle, &signed, chain)?;
-    }
-    Ok(())
-}
-
-/// Verifies a roster and adds it to `chain`, unless it is known. Without a chain, it must be the founding roster.
-fn add_roster_if_new(bundle: &Bundle<'_>, signed: &SignedRoster, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
-    let manifest = bundle.manifest();
-    let Some(known) = chain.as_mut() else {
-        *chain =
-            Some(RosterChain::found(&manifest.consortium, signed, &Verifier).map_err(wrap_as_invalid_intake_error)?);
-        return Ok(());
-    };
-
-    if known.by_digest(&roster_digest(&signed.body)).is_none() {
-        known.accept(signed, manifest.created, &Verifier).map_err(wrap_as_invalid_intake_error)?;
+        let manifest = bundle.manifest();
+        let Some(known) = chain.as_mut() else {
+            *chain = Some(
+                RosterChain::found(&manifest.consortium, &signed, &Verifier).map_err(wrap_as_invalid_intake_error)?,
+            );
+            continue;
+        };
+        if known.by_digest(&roster_digest(&signed.body)).is_none() {
+            known.accept(&signed, manifest.created, &Verifier).map_err(wrap_as_invalid_intake_error)?;
+        }
     }
     Ok(())
 }

@@ -1,22 +1,31 @@
 //! Extends a watched log with a bundle's checkpoints, leaves and public records.
 
+use std::io;
+use std::ops::Range;
+
+use cresset_crypto::Verifier;
 use cresset_protocol::codec::{self, CodecError};
-use cresset_protocol::ids::{NodeHash, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{LogId, NodeHash, TreeSize, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
+use cresset_protocol::log::bundle::{BundledLog, LogPaths, Sidecar, decode_leaves};
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::merkle::{Frontier, NodeSource};
 use cresset_protocol::log::public::{PublicShare, ShareError};
-use cresset_protocol::log::tile::TILE_WIDTH;
+use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
+use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::{HubEntry, LogEntry};
+use cresset_protocol::signing::LogKeys;
 
-use super::error::{IntakeError, IntakeResult, ensure_valid, wrap_as_invalid_intake_error};
-use super::leaves::LogReader;
-use super::state::{FindingKind, Prerequisite, SizeAt, WatchedLog};
-use super::tree::{StoredTree, frontier_nodes};
-use crate::formatting::format_error;
+use super::state::{FindingKind, Prerequisite, SizeAt, StoredTree, WatchFinding, WatchedLog, frontier_nodes};
+use crate::bundle::{Bundle, BundleReadError};
+use crate::formatting::{format_duration, format_error, format_jump, format_rfc3339};
 use crate::membership::{find_log_entry, verify_fork_evidence};
+use crate::silence::{LogTimeline, STALE_SECONDS};
 use crate::tiles::ReplayedTree;
+use crate::verdict::FINDINGS_MAX;
 
 /// How long after its time stamp a checkpoint may still be with the token, and so be absent from an honest export.
 const SIGNING_SECONDS_MAX: u64 = 300;
@@ -38,25 +47,27 @@ pub(super) fn verify_and_record_newest_checkpoint(
     let size = reader.listed.size.0;
     let Some(signed) = reader.verify_checkpoint(&reader.paths().checkpoint(), size)? else { return Ok(()) };
     record_signed_size(reader, log, signed.timestamp.0, exported);
-    if let Some(time) = exported {
-        record_exported_size(reader, log, time);
+
+    // A log that a new generation replaced is rightly cut back, so the size in its export does not count.
+    let is_current = reader.hub.current_log().is_some_and(|current| current.id == reader.listed.log);
+    if let Some(time) = exported
+        && is_current
+        && time > log.exported.time
+    {
+        log.exported = SizeAt { size, time };
     }
 
-    report_rollback(reader, log, findings);
+    // A later export with fewer leaves means that the hub has dropped leaves that it had signed.
+    if log.exported.size < log.largest.size && log.exported.time > log.largest.time {
+        let message = format!("its hub exported {} leaves after it had signed {}", log.exported.size, log.largest.size);
+        findings.push((FindingKind::Rollback, reader.entry.origin.clone(), message));
+    }
 
     // Another root for a size that is already verified means that the hub signed two histories.
     if size <= log.verified.size && tree.root_at(size)? != signed.checkpoint.root {
         return Err(IntakeError::Fork);
     }
     Ok(())
-}
-
-/// Reports a later export with fewer leaves, which means that the hub has dropped leaves that it had signed.
-fn report_rollback(reader: &LogReader<'_>, log: &WatchedLog, findings: &mut NewFindings) {
-    if log.exported.size < log.largest.size && log.exported.time > log.largest.time {
-        let message = format!("its hub exported {} leaves after it had signed {}", log.exported.size, log.largest.size);
-        findings.push((FindingKind::Rollback, reader.entry.origin.clone(), message));
-    }
 }
 
 /// Remembers the largest signed size, and a time by which the hub must have stored that checkpoint.
@@ -68,14 +79,6 @@ fn record_signed_size(reader: &LogReader<'_>, log: &mut WatchedLog, signed_at: u
     } else if size > log.largest.size && may_signing_keys_extend_log(reader, log, signed_at) {
         log.largest = SizeAt { size, time: reached_by };
         log.newest = signed_at;
-    }
-}
-
-/// Remembers the size in the hub's newest export. A log that a new generation replaced is rightly cut back, so it is skipped.
-fn record_exported_size(reader: &LogReader<'_>, log: &mut WatchedLog, time: u64) {
-    let is_current = reader.hub.current_log().is_some_and(|current| current.id == reader.listed.log);
-    if is_current && time > log.exported.time {
-        log.exported = SizeAt { size: reader.listed.size.0, time };
     }
 }
 
@@ -123,7 +126,12 @@ pub(super) fn verify_and_append_new_leaves(
         check_and_apply_public_entries(reader, &mut updated_log, entries, &mut pending_findings)?;
     }
 
-    check_new_root(reader, tree, known_size, end, signed.checkpoint.root)?;
+    if tree.root_at(end)? != signed.checkpoint.root {
+        // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.
+        let bundled_root = compute_root_from_bundle(reader, known_size, end)?;
+        ensure_valid(bundled_root == Some(signed.checkpoint.root), "the leaves do not match their checkpoint")?;
+        return Err(IntakeError::Fork);
+    }
 
     // The leaves are authentic: make them durable, and adopt the new state.
     tree.sync()?;
@@ -131,24 +139,6 @@ pub(super) fn verify_and_append_new_leaves(
     *log = updated_log;
     findings.append(&mut pending_findings);
     Ok(())
-}
-
-/// Checks that the tree, grown from `known_size` to `end`, has the signed root. If not, tells a fork from false leaves.
-fn check_new_root(
-    reader: &LogReader<'_>,
-    tree: &StoredTree,
-    known_size: u64,
-    end: u64,
-    signed_root: NodeHash,
-) -> IntakeResult<()> {
-    if tree.root_at(end)? == signed_root {
-        return Ok(());
-    }
-
-    // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.
-    let bundled_root = compute_root_from_bundle(reader, known_size, end)?;
-    ensure_valid(bundled_root == Some(signed_root), "the leaves do not match their checkpoint")?;
-    Err(IntakeError::Fork)
 }
 
 /// Checks the public part of each entry, and updates `log` with it.
@@ -222,25 +212,199 @@ fn apply_public_record(
     match PublicShare::decode(&entry.leaf, &reader.listed.log, &opening.share) {
         Ok(PublicShare::Heads(share)) => log.heads.extend(share.heads.iter().map(|head| (head.log, *head))),
         Ok(PublicShare::Close(_)) => log.is_closed = true,
-        Ok(PublicShare::Evidence(share)) => verify_and_report_evidence(reader, index, &share, findings),
+        Ok(PublicShare::Evidence(share)) => findings.push(match verify_fork_and_name_log(reader, &share) {
+            Ok(origin) => (FindingKind::Fork, origin, FORK.to_owned()),
+            Err(reason) => (FindingKind::Invalid, reader.entry.origin.clone(), format!("leaf {index}: {reason}")),
+        }),
         Ok(_) => {}
 
         // Content from a newer version is not a fault of the hub. Any other decoding error is.
         Err(ShareError::Codec(_, CodecError::UnknownContent)) => report(FindingKind::NotReplayed, UNKNOWN.to_owned()),
-        Err(error) => report(FindingKind::Invalid, format!("leaf {index}: {}", format_error(&error))),
+        Err(error) => report(FindingKind::Invalid, format!("leaf {index}: {}", format_error(error))),
     }
-}
-
-/// Reports valid fork evidence against the accused log, and invalid evidence against the log that presents it.
-fn verify_and_report_evidence(reader: &LogReader<'_>, index: u64, share: &EvidenceShare, findings: &mut NewFindings) {
-    findings.push(match verify_fork_and_name_log(reader, share) {
-        Ok(origin) => (FindingKind::Fork, origin, FORK.to_owned()),
-        Err(reason) => (FindingKind::Invalid, reader.entry.origin.clone(), format!("leaf {index}: {reason}")),
-    });
 }
 
 /// Verifies fork evidence, and returns the origin of the forked log.
 fn verify_fork_and_name_log(reader: &LogReader<'_>, share: &EvidenceShare) -> Result<String, String> {
     verify_fork_evidence(reader.chain, share).map_err(|reason| format!("invalid fork evidence: {reason}"))?;
     Ok(find_log_entry(reader.chain, &share.log).map_or_else(|| share.log.to_string(), |(_, log)| log.origin.clone()))
+}
+
+/// A log in a bundle, with what the roster says about it.
+pub(super) struct LogReader<'a> {
+    pub(super) bundle: &'a Bundle<'a>,
+    pub(super) listed: &'a BundledLog,
+    pub(super) chain: &'a RosterChain,
+    pub(super) hub: &'a HubEntry,
+    pub(super) entry: &'a LogEntry,
+}
+
+impl LogReader<'_> {
+    pub(super) fn paths(&self) -> LogPaths {
+        LogPaths(self.listed.log)
+    }
+
+    /// Verifies a checkpoint. `None` if it was signed with expired keys, as by a hub that missed a key change.
+    pub(super) fn verify_checkpoint(&self, path: &str, size: u64) -> IntakeResult<Option<SignedCheckpoint>> {
+        let note = String::from_utf8(self.bundle.require(path)?).map_err(wrap_as_invalid_intake_error)?;
+        let (_, time) = SignedCheckpoint::claims(&note).map_err(wrap_as_invalid_intake_error)?;
+        let open = |keys: &LogKeys| SignedCheckpoint::open(&note, &self.listed.origin, keys, &Verifier).ok();
+        let Some(signed) = self.entry.keys_at(time).and_then(open) else {
+            let mut expired = self.entry.keys.iter().filter(|period| period.until.is_some_and(|until| until <= time));
+            ensure_valid(
+                expired.any(|period| open(&period.keys).is_some()),
+                "a checkpoint's signatures do not verify",
+            )?;
+            return Ok(None);
+        };
+        ensure_valid(signed.checkpoint.size.0 == size, "a checkpoint has the wrong size")?;
+        Ok(Some(signed))
+    }
+
+    /// The size of the bundle's last stored checkpoint, if it is after `position`. Fails if the bundle's leaves start later.
+    pub(super) fn find_end_of_new_leaves(
+        &self,
+        position: u64,
+        prerequisite: fn(LogId, u64) -> Prerequisite,
+    ) -> IntakeResult<Option<u64>> {
+        let Some(end) = self.find_largest_checkpoint().filter(|end| *end > position) else { return Ok(None) };
+        ensure_valid(end <= self.listed.size.0, "a checkpoint lies beyond the end of the log")?;
+
+        // An incremental bundle omits old leaves. If that leaves a gap, wait for the bundle that fills it.
+        let first_leaf = self.find_first_leaf().unwrap_or(end);
+        if first_leaf > position {
+            let message = format!(
+                "an earlier bundle with leaves {position} to {} of {} is missing",
+                first_leaf - 1,
+                self.entry.origin
+            );
+            return Err(IntakeError::Waiting(prerequisite(self.listed.log, first_leaf), message));
+        }
+
+        Ok(Some(end))
+    }
+
+    /// Returns the largest tree size among the names of the bundle's checkpoint files.
+    fn find_largest_checkpoint(&self) -> Option<u64> {
+        let prefix = format!("logs/{}/checkpoints/", self.listed.log);
+        self.bundle.below(&prefix).filter_map(|path| path.strip_prefix(&prefix)?.parse::<u64>().ok()).max()
+    }
+
+    /// Returns the index of the first leaf that the bundle contains.
+    fn find_first_leaf(&self) -> Option<u64> {
+        let prefix = format!("logs/{}/tile/entries/", self.listed.log);
+        let tiles = self.bundle.below(&prefix).filter_map(|path| parse_number_path(path.strip_prefix(&prefix)?));
+        tiles.map(|(number, _)| number.saturating_mul(TILE_WIDTH)).min()
+    }
+
+    /// The entries of `range` with their indexes, one file at a time. Nothing in them is verified yet.
+    pub(super) fn read_entries(&self, range: Range<u64>) -> impl Iterator<Item = IntakeResult<Vec<(u64, Entry)>>> {
+        let numbers = range.start / TILE_WIDTH..range.end.div_ceil(TILE_WIDTH);
+        numbers.map(move |number| self.read_tile_entries(number, &range))
+    }
+
+    fn read_tile_entries(&self, number: u64, range: &Range<u64>) -> IntakeResult<Vec<(u64, Entry)>> {
+        let width = TileId { level: 0, index: number }.width_in(self.listed.size);
+        let leaves = decode_leaves(&self.bundle.require(&self.paths().leaves(number, width))?)
+            .map_err(wrap_as_invalid_intake_error)?;
+        ensure_valid(leaves.len() as u64 == width, "a file has the wrong number of leaves")?;
+        let sidecar = match self.bundle.read(&self.paths().sidecar(number, width))? {
+            Some(bytes) => Sidecar::decode(&bytes).map_err(wrap_as_invalid_intake_error)?,
+            None => Sidecar::default(),
+        };
+
+        let mut items = sidecar.items.into_iter().peekable();
+        let entries = (0..=u8::MAX).zip(leaves).map(|(position, leaf)| {
+            let item = items.next_if(|item| item.position == position);
+            let (header, opening) = item.map_or((None, None), |item| (item.header, item.opening));
+            (number * TILE_WIDTH + u64::from(position), Entry { leaf, header, opening })
+        });
+        Ok(entries.filter(|(index, _)| range.contains(index)).collect())
+    }
+}
+
+/// Why the watcher cannot use a bundle, or one log in it.
+pub(super) enum IntakeError {
+    /// The file is incomplete or damaged, which says nothing against its hub.
+    Unreadable(String),
+    Waiting(Prerequisite, String),
+    /// The content matches the manifest, but does not verify.
+    Invalid(String),
+    /// The log has signed a history other than the stored one.
+    Fork,
+    /// The watcher's own directory failed.
+    State(io::Error),
+}
+
+pub(super) type IntakeResult<T> = Result<T, IntakeError>;
+
+pub(super) fn wrap_as_invalid_intake_error(error: impl std::error::Error) -> IntakeError {
+    IntakeError::Invalid(format_error(error))
+}
+
+pub(super) fn ensure_valid(condition: bool, otherwise: &str) -> IntakeResult<()> {
+    if condition { Ok(()) } else { Err(IntakeError::Invalid(otherwise.to_owned())) }
+}
+
+impl From<BundleReadError> for IntakeError {
+    fn from(error: BundleReadError) -> Self {
+        Self::Unreadable(format_error(error))
+    }
+}
+
+impl From<io::Error> for IntakeError {
+    fn from(error: io::Error) -> Self {
+        Self::State(error)
+    }
+}
+
+/// Reports how one bundle has changed the timeline of the log `origin`, which had the `reported` silences before.
+pub(super) fn report_timeline_changes(
+    origin: &str,
+    now: u64,
+    reported: &[(u64, u64)],
+    timeline: &mut LogTimeline,
+    stored: &mut Vec<WatchFinding>,
+    findings: &mut NewFindings,
+) {
+    let unchanged = reported.iter().zip(&timeline.silences).take_while(|(old, new)| old == new).count();
+
+    // The return of the hub's clock has shortened or disproved the others.
+    for &(from, until) in reported.iter().skip(unchanged) {
+        let messages = [describe_silence(from, until), describe_jump_ahead(from, until)];
+        stored.retain(|finding| finding.subject != origin || !messages.contains(&finding.what));
+    }
+
+    let mut report = |kind: FindingKind, message: String| findings.push((kind, origin.to_owned(), message));
+
+    for &(from, until) in timeline.silences.iter().skip(unchanged) {
+        // A period that ends in the future has not passed.
+        if until.saturating_sub(now) > STALE_SECONDS {
+            report(FindingKind::ClockJump, describe_jump_ahead(from, until));
+        } else {
+            report(FindingKind::PastSilence, describe_silence(from, until));
+        }
+    }
+    for (back_to, reached) in std::mem::take(&mut timeline.clock_jumps) {
+        report(FindingKind::ClockJump, describe_jump_back(reached, back_to));
+    }
+
+    // A later jump may correct only the newest silences.
+    let surplus = timeline.silences.len().saturating_sub(FINDINGS_MAX);
+    timeline.silences.drain(..surplus);
+}
+
+fn describe_silence(from: u64, until: u64) -> String {
+    let length = format_duration(until - from);
+    format!("it logged nothing from {} until {} ({length})", format_rfc3339(from), format_rfc3339(until))
+}
+
+fn describe_jump_ahead(from: u64, until: u64) -> String {
+    let length = format_jump(until - from);
+    format!("its dates jump ahead from {} to {} ({length})", format_rfc3339(from), format_rfc3339(until))
+}
+
+fn describe_jump_back(reached: u64, back_to: u64) -> String {
+    let length = format_jump(reached - back_to);
+    format!("its dates reach {}, and then go back to {} ({length})", format_rfc3339(reached), format_rfc3339(back_to))
 }

@@ -87,7 +87,8 @@ impl WatchStatus {
     pub(super) fn from_state(state: &WatchState, chain: Option<&RosterChain>, limits: &WatchLimits) -> Self {
         let roster = chain.map(RosterChain::effective);
         let findings = collect_findings(state, roster.as_deref(), limits);
-        let worst = find_worst_verdict(&findings);
+        let present_kinds = KINDS.iter().filter(|(_, name, _)| findings.iter().any(|finding| finding.kind == *name));
+        let worst = present_kinds.filter_map(|(_, _, verdict)| *verdict).max();
 
         Self {
             format: "cresset-audit-watch/1",
@@ -123,12 +124,6 @@ impl WatchStatus {
             return text;
         }
 
-        text + &self.format_logs()
-    }
-
-    /// Formats one line for each watched log.
-    fn format_logs(&self) -> String {
-        let mut text = String::new();
         for LogStatus { origin, size, confirmed_size, releases, newest } in &self.logs {
             let releases = format_count(*releases, "release");
             text += &format!(
@@ -144,7 +139,13 @@ impl WatchStatus {
     /// need no escaping: the rules for the member list keep hub and log names free of special characters.
     pub fn to_metrics(&self, now: UnixSeconds) -> String {
         // A sample is the text that follows the metric's name, such as `{kind="fork"} 0`.
-        let findings = KINDS.map(|(_, kind, _)| self.format_finding_count_sample(kind));
+        let findings = KINDS.map(|(_, kind, _)| {
+            let total = self.findings.iter().filter(|finding| finding.kind == kind).count();
+            format!("{{kind=\"{kind}\"}} {total}")
+        });
+        let per_log = |value: fn(&LogStatus) -> u64| -> Vec<String> {
+            self.logs.iter().map(|log| format!("{{log=\"{}\"}} {}", log.origin, value(log))).collect()
+        };
         let exports: Vec<String> = self.exports.iter().map(|(hub, time)| format!("{{hub=\"{hub}\"}} {time}")).collect();
 
         // This sample has no labels, which leaves only the space and the value.
@@ -154,36 +155,20 @@ impl WatchStatus {
             format_gauge("scan_timestamp_seconds", "When the watcher last looked for bundles.", &scanned),
             format_gauge("findings", "Findings by kind.", &findings),
             format_gauge("bundle_timestamp_seconds", "When a hub exported its newest bundle.", &exports),
-            self.format_log_gauges(),
+            format_gauge(
+                "checkpoint_timestamp_seconds",
+                "When a log signed its newest checkpoint.",
+                &per_log(|log| log.newest),
+            ),
+            format_gauge("leaves", "Verified leaves.", &per_log(|log| log.size)),
+            format_gauge(
+                "confirmed_leaves",
+                "Leaves that a majority of the other Member States confirm.",
+                &per_log(|log| log.confirmed_size),
+            ),
+            format_gauge("releases", "Releases whose decisions were checked.", &per_log(|log| log.releases)),
         ]
         .concat()
-    }
-
-    /// Returns the sample with the number of findings of this `kind`, even if that is zero.
-    fn format_finding_count_sample(&self, kind: &str) -> String {
-        let total = self.findings.iter().filter(|finding| finding.kind == kind).count();
-        format!("{{kind=\"{kind}\"}} {total}")
-    }
-
-    /// Formats the gauges that have one sample for each log.
-    fn format_log_gauges(&self) -> String {
-        let checkpoints = self.format_log_metric_samples(|log| log.newest);
-        let leaves = self.format_log_metric_samples(|log| log.size);
-        let confirmed = self.format_log_metric_samples(|log| log.confirmed_size);
-        let releases = self.format_log_metric_samples(|log| log.releases);
-
-        [
-            format_gauge("checkpoint_timestamp_seconds", "When a log signed its newest checkpoint.", &checkpoints),
-            format_gauge("leaves", "Verified leaves.", &leaves),
-            format_gauge("confirmed_leaves", "Leaves that a majority of the other Member States confirm.", &confirmed),
-            format_gauge("releases", "Releases whose decisions were checked.", &releases),
-        ]
-        .concat()
-    }
-
-    /// Returns one sample of `value` for each log.
-    fn format_log_metric_samples(&self, value: fn(&LogStatus) -> u64) -> Vec<String> {
-        self.logs.iter().map(|log| format!("{{log=\"{}\"}} {}", log.origin, value(log))).collect()
     }
 }
 
@@ -208,12 +193,6 @@ fn collect_findings(state: &WatchState, roster: Option<&VerifiedRoster>, limits:
         }
     }
     findings
-}
-
-/// Returns the worst verdict that any of `findings` causes.
-fn find_worst_verdict(findings: &[FindingStatus]) -> Option<Verdict> {
-    let present_kinds = KINDS.iter().filter(|(_, name, _)| findings.iter().any(|finding| finding.kind == *name));
-    present_kinds.filter_map(|(_, _, verdict)| *verdict).max()
 }
 
 /// Formats a gauge. A sample is the part of a line after the metric's name: labels and value.
@@ -268,7 +247,11 @@ fn find_hub_problems(state: &WatchState, roster: &VerifiedRoster, hub: &HubEntry
     }
 
     let mut findings = Vec::new();
-    if let Some(message) = describe_overdue_export(state, hub, limits) {
+    if let Some(&time) = state.exports.get(&hub.domain)
+        && limits.is_export_overdue(time)
+        && !limits.became_overdue_before_cutoff(time)
+    {
+        let message = format!("its newest bundle is from {}", format_rfc3339(time));
         findings.push((FindingKind::Overdue, hub.domain.clone(), message));
     }
 
@@ -282,15 +265,6 @@ fn find_hub_problems(state: &WatchState, roster: &VerifiedRoster, hub: &HubEntry
         findings.push((FindingKind::Waiting, entry.origin.clone(), message));
     }
     findings
-}
-
-/// Says how old a hub's newest bundle is, if another is overdue.
-fn describe_overdue_export(state: &WatchState, hub: &HubEntry, limits: &WatchLimits) -> Option<String> {
-    let time = *state.exports.get(&hub.domain)?;
-    if !limits.is_export_overdue(time) || limits.became_overdue_before_cutoff(time) {
-        return None;
-    }
-    Some(format!("its newest bundle is from {}", format_rfc3339(time)))
 }
 
 /// Says why a log's newest checkpoint does not show that its hub is running, if it does not.

@@ -40,7 +40,7 @@ fn only_a_hub_that_was_given_an_attachment_is_served() {
     let malformed = after(|traffic| {
         traffic.story.record(0, LeafKind::Private, &[0xa1, 0x00, 0x18, 0x2a], &[]);
     });
-    assert_eq!(malformed.verdict(), Verdict::Invalid);
+    assert_eq!(malformed.verdict, Verdict::Invalid);
 }
 
 #[test]

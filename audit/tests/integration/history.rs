@@ -114,5 +114,5 @@ fn a_later_conflict_with_the_granting_roster_does_not_invalidate_history() {
     story.consortium.rosters.push(without_grant);
     story.consortium.change(|body| body.predecessors = predecessors);
     let report = replay(&story.consortium.request(&[&story.export(0)]));
-    assert_eq!(report.verdict(), Verdict::SignedOnly, "{}", report.to_text());
+    assert_eq!(report.verdict, Verdict::SignedOnly, "{}", report.to_text());
 }

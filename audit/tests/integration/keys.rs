@@ -75,7 +75,7 @@ fn a_log_goes_on_under_its_new_keys() {
     // The hub has not learned of the key change yet, so its checkpoint is genuine but ignored.
     story.logs[0].checkpoint();
     let before = audit(&story);
-    assert_eq!(before.verdict(), Verdict::Incomplete, "{}", before.to_text());
+    assert_eq!(before.verdict, Verdict::Incomplete, "{}", before.to_text());
     assert!(has(&before, "signed with superseded keys"), "{}", before.to_text());
 
     epoch(&mut story, next.log_keys());
@@ -83,7 +83,7 @@ fn a_log_goes_on_under_its_new_keys() {
     story.logs[0].checkpoint();
     story.confirm();
     let after = audit(&story);
-    assert_eq!(after.verdict(), Verdict::Witnessed, "{}", after.to_text());
+    assert_eq!(after.verdict, Verdict::Witnessed, "{}", after.to_text());
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn keys_that_no_roster_lists_are_found() {
     story.logs[0].checkpoint();
     story.confirm();
     let report = audit(&story);
-    assert_eq!(report.verdict(), Verdict::Invalid);
+    assert_eq!(report.verdict, Verdict::Invalid);
     assert!(has(&report, "KEY_EPOCH names a key"), "{}", report.to_text());
 
     let mut story = AuditFixture::told();
@@ -104,7 +104,7 @@ fn keys_that_no_roster_lists_are_found() {
     note_roster(&mut story);
     story.logs[0].signer = Signer::log();
     story.logs[0].checkpoint();
-    assert_eq!(audit(&story).verdict(), Verdict::Invalid);
+    assert_eq!(audit(&story).verdict, Verdict::Invalid);
 }
 
 #[test]
@@ -117,13 +117,13 @@ fn old_keys_add_no_leaves_by_dating_back() {
     let old = std::mem::replace(&mut story.logs[0].signer, next);
     story.logs[0].checkpoint();
     story.confirm();
-    assert_eq!(audit(&story).verdict(), Verdict::Witnessed);
+    assert_eq!(audit(&story).verdict, Verdict::Witnessed);
     // An attacker who stole the old keys extends the log.
     note_roster(&mut story);
     story.logs[0].signer = old;
     let root = story.logs[0].tree.root();
     story.logs[0].checkpoint_of(root, before);
     let report = audit(&story);
-    assert_eq!(report.verdict(), Verdict::Incomplete, "{}", report.to_text());
+    assert_eq!(report.verdict, Verdict::Incomplete, "{}", report.to_text());
     assert!(has(&report, "signed with superseded keys"), "{}", report.to_text());
 }

@@ -288,7 +288,7 @@ fn try_all(ways: &[TamperingCase]) {
         reseal(&mut operator.bundle);
         let report = replay(&story.consortium.request(&[&operator.bundle]));
         let named = report.findings.iter().any(|finding| finding.what.contains(words));
-        assert!(report.verdict() == *verdict && named, "{name}, seed {seed}:\n{}", report.to_text());
+        assert!(report.verdict == *verdict && named, "{name}, seed {seed}:\n{}", report.to_text());
     }
 }
 
@@ -305,7 +305,7 @@ fn a_stripped_bundle_does_not_hide_behind_honest_ones() {
     reseal(&mut operator.bundle);
     let report = replay(&story.consortium.request(&[&operator.bundle, &story.export(1), &story.export(2)]));
     let austria = report.logs.iter().find(|log| log.country.as_deref() == Some("AT")).unwrap();
-    assert_eq!((report.verdict(), austria.in_scope, austria.verdict), (Incomplete, true, "INCOMPLETE"));
+    assert_eq!((report.verdict, austria.in_scope, austria.verdict), (Incomplete, true, Incomplete));
 }
 
 mod slow {

@@ -28,7 +28,7 @@ fn the_told_story_is_witnessed_and_gives_one_result() {
     let story = AuditFixture::told();
     let bundle = story.export(0);
     let first = audit(vec![&bundle], story.consortium.id);
-    assert_eq!(first.verdict(), Verdict::Witnessed, "{}", first.to_text());
+    assert_eq!(first.verdict, Verdict::Witnessed, "{}", first.to_text());
     assert!(first.findings.is_empty());
     let second = audit(vec![&bundle.clone()], story.consortium.id);
     assert_eq!((first.digest(), first.to_json()), (second.digest(), second.to_json()));
@@ -53,7 +53,7 @@ fn several_bundles_tell_one_journey_in_any_order() {
     let received = forward.objects[0].steps.iter().filter(|step| step.what == "received: Admitted").count();
     assert_eq!(received, 2, "{}", forward.to_text());
     // Only Austria has confirmed Luxembourg and Estonia, which are in scope now.
-    assert_eq!(forward.verdict(), Verdict::SignedOnly, "{}", forward.to_text());
+    assert_eq!(forward.verdict, Verdict::SignedOnly, "{}", forward.to_text());
 }
 
 #[test]

@@ -124,7 +124,7 @@ fn rosters_are_an_unbroken_signed_chain() {
 #[test]
 fn twins_weigh_until_they_are_resolved() {
     let mut story = AuditFixture::told();
-    let verdict = audit(&story, &story.export(0)).verdict();
+    let verdict = audit(&story, &story.export(0)).verdict;
     let first = story.consortium.rosters.last().unwrap().clone();
     let body: RosterBody = codec::decode(&first.body, 1 << 20).unwrap();
     let twin = story.consortium.sign(&RosterBody { name: "twin".to_owned(), ..body.clone() }, 2);
@@ -136,7 +136,7 @@ fn twins_weigh_until_they_are_resolved() {
     let resolution = story.consortium.sign(&RosterBody { version, predecessors, ..body }, 2);
     story.consortium.rosters.push(resolution);
     let report = audit(&story, &story.export(0));
-    assert_eq!((report.verdict(), report.rosters.unwrap().twins), (verdict, vec![version.0 - 1]));
+    assert_eq!((report.verdict, report.rosters.unwrap().twins), (verdict, vec![version.0 - 1]));
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn suspensions_are_shown_if_an_officer_signed_them() {
         audit(&story, &bundle)
     };
     let report = signed_by(0);
-    assert_eq!(report.verdict(), audit(&story, &story.export(0)).verdict());
+    assert_eq!(report.verdict, audit(&story, &story.export(0)).verdict);
     assert!(report.to_text().contains("`officer-0` suspended hub.lu.example"), "{}", report.to_text());
     let suspensions = report.rosters.unwrap().suspensions;
     let shown: Vec<_> = suspensions.iter().map(|one| (one.until - one.from, one.reason.as_str())).collect();
@@ -409,7 +409,7 @@ fn decisions_are_made_under_the_policy_of_log_and_roster() {
     expect(&released(slice::from_ref(&both), &both, false), Verdict::Invalid, "that its roster does not name");
 
     let report = released(&[alone, both.clone()], &both, true);
-    assert_eq!((report.verdict(), report.findings.len()), (Verdict::SignedOnly, 0), "{}", report.to_text());
+    assert_eq!((report.verdict, report.findings.len()), (Verdict::SignedOnly, 0), "{}", report.to_text());
     let own = report.logs.iter().find(|log| log.own).unwrap();
     let names: Vec<String> = own.policies.iter().map(ToString::to_string).collect();
     let baseline = format!("baseline cresset-baseline version {}", PolicyBundle::baseline().version);
@@ -461,7 +461,7 @@ fn openings_are_there_or_erased() {
     let report = audit(&story, &story.export(0));
     expect(&report, Verdict::Incomplete, "neither shown nor erased");
     let public = replay(&ReplayRequest { public_only: true, ..request(&story, &story.export(0)) });
-    assert_eq!(public.verdict(), Verdict::Incomplete, "the PUBLISH that are shown name a RELEASE that is not");
+    assert_eq!(public.verdict, Verdict::Incomplete, "the PUBLISH that are shown name a RELEASE that is not");
 
     let mut story = AuditFixture::told();
     let index = story.views[1];
@@ -512,7 +512,7 @@ fn a_log_ends_with_its_close_and_stands_still_only_then() {
     story.logs[0].checkpoint();
     bundle = story.export(0);
     later(&mut bundle);
-    assert_eq!(audit(&story, &bundle).verdict(), Verdict::SignedOnly);
+    assert_eq!(audit(&story, &bundle).verdict, Verdict::SignedOnly);
     story.logs[0].noise(1);
     story.logs[0].checkpoint();
     expect(&audit(&story, &story.export(0)), Verdict::Invalid, "leaves follow the CLOSE");
@@ -547,7 +547,7 @@ fn a_hub_that_leaves_accounts_for_what_it_held() {
         (Some("order 7/26"), DestructionStatus::SomeKept, DisposalCounts { destroyed: 0, kept: 1, unaccounted: 0 }),
     ] {
         let report = leave(Some(kept_on), destruction);
-        assert_eq!((report.verdict(), account(&report)), (Verdict::SignedOnly, expected), "{}", report.to_text());
+        assert_eq!((report.verdict, account(&report)), (Verdict::SignedOnly, expected), "{}", report.to_text());
         assert!(report.to_text().contains("left with leaf"));
     }
     expect(&leave(None, DestructionStatus::Complete), Verdict::Invalid, "accounting for 1 objects");
@@ -607,7 +607,7 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
         story.consortium.bundle(&logs)
     };
     let report = audit(&story, &all(&story, &next));
-    assert_eq!(report.verdict(), Verdict::Recovered, "{}", report.to_text());
+    assert_eq!(report.verdict, Verdict::Recovered, "{}", report.to_text());
     assert!(report.to_text().contains("The earlier generation hub.at.example/prov/1 is not in scope"));
 
     // Auditing the hub needs both generations, each from its own bundle. The old log must not pass as the current one.
@@ -617,7 +617,7 @@ fn a_later_generation_is_recovered_if_a_roster_lists_it() {
         replay(&ReplayRequest { hubs: vec!["AT".to_owned()], ..story.consortium.request(bundles) })
     };
     expect(&of_hub(&[&present]), Verdict::Incomplete, "log's own hub was not provided");
-    assert_eq!(of_hub(&[&ended, &present]).verdict(), Verdict::Recovered);
+    assert_eq!(of_hub(&[&ended, &present]).verdict, Verdict::Recovered);
     expect(&audit(&story, &ended), Verdict::Incomplete, "hub.at.example/prov/2 is in scope, and no bundle has it");
 }
 
@@ -633,7 +633,7 @@ fn a_policy_file_says_who_must_confirm() {
             consortium: None,
             ..request(&story, &bundle)
         })
-        .verdict()
+        .verdict
     };
     assert_eq!(with("group all all hub.lu.example hub.ee.example hub.fi.example\nquorum all\n"), Verdict::Witnessed);
     assert_eq!(with("quorum hub.at.example\n"), Verdict::SignedOnly, "nobody confirms itself");
@@ -652,17 +652,17 @@ fn scope_is_what_was_asked_for() {
     let of = |hubs: &[&str]| {
         replay(&ReplayRequest { hubs: hubs.iter().map(|hub| (*hub).to_owned()).collect(), ..request(&story, &bundle) })
     };
-    assert_eq!(of(&["at"]).verdict(), Verdict::Witnessed);
+    assert_eq!(of(&["at"]).verdict, Verdict::Witnessed);
     expect(&of(&["hub.lu.example"]), Verdict::Incomplete, "log's own hub was not provided");
     expect(&of(&["SE"]), Verdict::Incomplete, "no log of hub");
     let mut unconfirmed = AuditFixture::told();
     unconfirmed.record(0, LeafKind::Private, &[0xa1, 0x00, 0x18, 0x25], &[]);
     unconfirmed.logs[0].checkpoint();
     let bundle = unconfirmed.export(0);
-    assert_eq!(audit(&unconfirmed, &bundle).verdict(), Verdict::SignedOnly);
+    assert_eq!(audit(&unconfirmed, &bundle).verdict, Verdict::SignedOnly);
     let until = unconfirmed.logs[0].leaves[unconfirmed.logs[0].size() as usize - 2].time;
     let report = replay(&ReplayRequest { until: Some(until), ..request(&unconfirmed, &bundle) });
-    assert_eq!(report.verdict(), Verdict::Witnessed);
+    assert_eq!(report.verdict, Verdict::Witnessed);
 }
 
 #[test]
@@ -698,7 +698,7 @@ mod slow {
                     let file = manifest.files.iter_mut().find(|file| file.path == *path).unwrap();
                     *file = BundledFile::of(path, content);
                 });
-                assert_ne!(audit(&story, &bundle).verdict(), Verdict::Witnessed, "{path}");
+                assert_ne!(audit(&story, &bundle).verdict, Verdict::Witnessed, "{path}");
             }
         }
     }

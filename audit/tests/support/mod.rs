@@ -189,14 +189,14 @@ impl Consortium {
 /// Asserts the verdict, and that a finding with that verdict contains `words`.
 #[track_caller]
 pub fn expect(report: &Report, verdict: Verdict, words: &str) {
-    let found = report.findings.iter().any(|finding| finding.verdict == verdict.name() && finding.what.contains(words));
-    assert!(report.verdict() == verdict && found, "expected {verdict} with `{words}`:\n{}", report.to_text());
+    let found = report.findings.iter().any(|finding| finding.verdict == verdict && finding.what.contains(words));
+    assert!(report.verdict == verdict && found, "expected {verdict} with `{words}`:\n{}", report.to_text());
 }
 
 /// Asserts a verdict without any finding.
 #[track_caller]
 pub fn expect_clean(report: &Report, verdict: Verdict) {
-    assert!(report.verdict() == verdict && report.findings.is_empty(), "expected {verdict}:\n{}", report.to_text());
+    assert!(report.verdict == verdict && report.findings.is_empty(), "expected {verdict}:\n{}", report.to_text());
 }
 
 pub fn hub_id(n: u8) -> HubId {

@@ -75,6 +75,6 @@ pub fn check_bundle(script: &[u8], replay: fn(&ReplayRequest<'_>) -> Report) {
     assert!(!report.to_text().is_empty());
     let changed = bundle.0.iter().find(|(path, content)| *path != MANIFEST_PATH && honest.0[*path] != **content);
     if let Some((path, _)) = changed {
-        assert_ne!(report.verdict(), Verdict::Witnessed, "an edit of {path} goes unnoticed");
+        assert_ne!(report.verdict, Verdict::Witnessed, "an edit of {path} goes unnoticed");
     }
 }

@@ -74,10 +74,14 @@ pub fn compare_watch(directory: &Path, arguments: &str, ours: &Value) {
 pub fn replay(request: &ReplayRequest<'_>) -> Report {
     let report = cresset_audit::replay::replay(request);
     let Some(second) = second_result(request) else { return report };
-    let verdict = report.verdict().name();
+    let verdict = report.verdict;
     let mut decisive = report.findings.iter().filter(|finding| finding.verdict == verdict).peekable();
     let needs_cedar = decisive.peek().is_some() && decisive.all(|finding| finding.what.contains(NEEDS_CEDAR));
-    assert!(second["verdict"] == verdict || needs_cedar, "the verifiers disagree:\n{second:#}\n{}", report.to_text());
+    assert!(
+        second["verdict"] == verdict.name() || needs_cedar,
+        "the verifiers disagree:\n{second:#}\n{}",
+        report.to_text()
+    );
     if report.findings.is_empty() {
         let whole = serde_json::to_value(&report).unwrap();
         assert_eq!(second["notices"], whole.get("notices").cloned().unwrap_or(json!([])));

@@ -53,7 +53,7 @@ mod slow {
 
         let report = audit(exported.iter().map(|bundle| bundle as &dyn BundleSource).collect(), week.consortium);
         assert_eq!(
-            (report.verdict(), report.findings.as_slice()),
+            (report.verdict, report.findings.as_slice()),
             (Verdict::SignedOnly, &[][..]),
             "{}",
             report.to_text()
@@ -81,7 +81,7 @@ mod slow {
                 let at = dice.below(bytes.len());
                 bytes[at] ^= 1 << dice.below(8);
                 let report = audit(vec![&resealed(altered)], week.consortium);
-                assert!(report.verdict() > Verdict::SignedOnly, "byte {at} of `{path}` went unnoticed");
+                assert!(report.verdict > Verdict::SignedOnly, "byte {at} of `{path}` went unnoticed");
             }
         }
     }
