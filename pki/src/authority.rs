@@ -12,6 +12,7 @@ use cresset_protocol::membership::root_key::{ALT_PUBLIC_KEY_EXTENSION, ml_dsa_87
 use cresset_protocol::signing::{MlDsa87PublicKey, P384PublicKey};
 use cresset_token::csr::p384_signature_der;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
+use minicbor::{Decode, Encode};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CustomExtension, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose, PKCS_ECDSA_P384_SHA384, PublicKeyData,
@@ -110,11 +111,28 @@ pub(crate) fn sign_hub_certificate(
     sign_certificate(&params, hub, issuing, &build_ca_params(consortium, "issuing CA", 0))
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A revocation, as the issuing CA stores it.
+#[derive(Encode, Decode)]
+#[cbor(array)]
 pub(crate) struct CrlEntry {
+    #[cbor(n(0), with = "minicbor::bytes")]
     pub(crate) serial: Vec<u8>,
+    #[n(1)]
     pub(crate) at: UnixSeconds,
-    pub(crate) reason: RevocationReason,
+    /// The code of RFC 5280 section 5.3.1.
+    #[n(2)]
+    pub(crate) reason: u32,
+}
+
+/// The reason with this code, if it is one that this program writes.
+pub(crate) fn reason_from_code(code: u32) -> RevocationReason {
+    match code {
+        1 => RevocationReason::KeyCompromise,
+        3 => RevocationReason::AffiliationChanged,
+        4 => RevocationReason::Superseded,
+        5 => RevocationReason::CessationOfOperation,
+        _ => RevocationReason::Unspecified,
+    }
 }
 
 /// Signs a certificate revocation list (RFC 5280 section 5) with the key of the CA that issues hubs' certificates,
@@ -133,7 +151,7 @@ pub(crate) fn sign_revocation_list(
     let revoked = revoked.iter().map(|entry| RevokedCertParams {
         serial_number: SerialNumber::from_slice(&entry.serial),
         revocation_time: to_date_time(entry.at.0),
-        reason_code: Some(entry.reason),
+        reason_code: Some(reason_from_code(entry.reason)),
         invalidity_date: None,
     });
 

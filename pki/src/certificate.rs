@@ -3,13 +3,16 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CERTIFICATE_BYTES_MAX;
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::p384_spki;
 use cresset_protocol::signing::{P384PublicKey, P384Signature, SignatureVerifier};
+use sha2::{Digest, Sha256};
 use thiserror::Error;
 use x509_cert::crl::CertificateList;
 use x509_cert::der::asn1::Uint;
 use x509_cert::der::oid::ObjectIdentifier;
-use x509_cert::der::{Decode, DecodePem, Encode, EncodePem, pem::LineEnding};
+use x509_cert::der::pem::LineEnding;
+use x509_cert::der::{Decode, DecodePem, Encode, EncodePem};
 use x509_cert::ext::pkix::BasicConstraints;
 use x509_cert::request::CertReq;
 use x509_cert::{AlgorithmIdentifier, Certificate, SubjectPublicKeyInfo};
@@ -67,6 +70,11 @@ pub(crate) fn not_before(certificate: &Certificate) -> UnixSeconds {
     UnixSeconds(certificate.tbs_certificate().validity().not_before.to_unix_duration().as_secs())
 }
 
+/// Whether this is the root certificate that `roster` names.
+pub(crate) fn is_roster_root(certificate: &Certificate, roster: &VerifiedRoster) -> bool {
+    certificate.to_der().is_ok_and(|der| <[u8; 32]>::from(Sha256::digest(der)) == roster.body().root_certificate)
+}
+
 /// A revocation list from PEM, if `issuer` signed it.
 pub(crate) fn parse_and_verify_crl(pem: &[u8], issuer: &Certificate) -> Result<CertificateList, CertificateError> {
     let list = CertificateList::from_pem(pem)?;
@@ -98,16 +106,14 @@ pub(crate) fn verify_issuer_and_validity(
         return Err(CertificateError::NotAnAuthority);
     }
 
-    for validity in [tbs.validity(), issuer_tbs.validity()] {
-        let from = validity.not_before.to_unix_duration().as_secs();
-        let until = validity.not_after.to_unix_duration().as_secs();
-        if !(from..=until).contains(&now.0) {
+    for certificate in [certificate, issuer] {
+        if !(not_before(certificate)..=not_after(certificate)).contains(&now) {
             return Err(CertificateError::Validity);
         }
     }
 
     // Finally, the issuer's key must have signed exactly this content.
-    let key = parse_spki_key(issuer_tbs.subject_public_key_info())?;
+    let key = public_key(issuer)?;
     check_signature(certificate.signature_algorithm(), certificate.signature().raw_bytes(), &tbs.to_der()?, &key)
 }
 

@@ -2,11 +2,15 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 
 /// The current time. A clock before 1970 yields 0, which fails every age check.
 pub(crate) fn now() -> UnixSeconds {
     UnixSeconds(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
+}
+
+pub(crate) fn add_days(time: UnixSeconds, days: u64) -> UnixSeconds {
+    UnixSeconds(time.0.saturating_add(days.saturating_mul(SECONDS_PER_DAY)))
 }
 
 /// Formats a time as RFC 3339 in UTC.

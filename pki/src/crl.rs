@@ -7,30 +7,33 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
+use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER_PERMISSIVE;
-use rcgen::RevocationReason;
 use serde_json::json;
 use x509_cert::crl::{CertificateList, RevokedCert};
 use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Decode, Encode, EncodePem};
 use x509_cert::ext::pkix::{CrlNumber, CrlReason};
 
-use crate::authority::{CrlEntry, HUB_DAYS, sign_revocation_list};
-use crate::certificate::{CertificateError, parse_and_verify_crl, parse_pem, public_key, verify_issuer_and_validity};
-use crate::clock;
+use crate::authority::{CrlEntry, HUB_DAYS, reason_from_code, sign_revocation_list};
+use crate::certificate::{parse_and_verify_crl, public_key, verify_issuer_and_validity};
 use crate::error::{PkiError, Result};
-use crate::issuing::{AuthorityArguments, IssuingAuthority, PEM_BYTES_MAX};
-use crate::membership::ChainArguments;
+use crate::issuing::{AuthorityArguments, IssuingAuthority, read_issued_certificates};
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{files, membership, revocations};
+use crate::{clock, files};
 
 /// The file name of the current revocation list, in the ceremony's public directory.
 pub(crate) const FILE: &str = "issuing.crl";
+
+/// The permanent record of revocations, in the issuing CA's directory. The published list cannot serve as that: it drops expired
+/// certificates, and lies in a directory that others may write.
+const RECORD_FILE: &str = "revocations.cbor";
 const DAYS: u64 = 7;
 /// The age at which the issuing service replaces the list, so that hubs, which fetch it daily, never hold an outdated one.
 const REISSUE_SECONDS: u64 = (DAYS - 3) * SECONDS_PER_DAY;
@@ -38,7 +41,7 @@ const REISSUE_SECONDS: u64 = (DAYS - 3) * SECONDS_PER_DAY;
 const KEPT_SECONDS: u64 = (HUB_DAYS + DAYS) * SECONDS_PER_DAY;
 const SERIAL_BYTES_MAX: usize = 20;
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct CrlArguments {
     #[command(flatten)]
     authority: AuthorityArguments,
@@ -53,13 +56,13 @@ pub(crate) struct CrlArguments {
 }
 
 /// Reasons that a hub's certificate can be revoked for (RFC 5280 section 5.3.1).
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, ValueEnum)]
 enum RevocationReasonArgument {
-    Unspecified,
-    KeyCompromise,
-    AffiliationChanged,
-    Superseded,
-    CessationOfOperation,
+    Unspecified = 0,
+    KeyCompromise = 1,
+    AffiliationChanged = 3,
+    Superseded = 4,
+    CessationOfOperation = 5,
 }
 
 /// Adds the certificates named by `--revoke` to the revoked ones, and signs and writes the next revocation list.
@@ -79,28 +82,23 @@ pub(crate) fn revoke_certificates_and_issue_crl(arguments: &CrlArguments) -> Res
         for serial in resolve_and_register_serials(target, &chain.current(), &authority)? {
             if !revoked.iter().any(|entry| entry.serial == serial) {
                 added.push(HEXLOWER_PERMISSIVE.encode(&serial));
-                revoked.push(CrlEntry { serial, at: now, reason: convert_reason_argument(arguments.reason) });
+                revoked.push(CrlEntry { serial, at: now, reason: arguments.reason as u32 });
             }
         }
     }
 
     let list = record_revocations_and_issue_crl(&authority, &chain, revoked, now)?;
-    Ok(report_issued_crl(&list, &added, &path, now))
-}
+    let number = read_crl_number(&list);
+    let count = read_entries(&list).len();
 
-/// Describes a list that was issued `now`, with the serial numbers that it adds.
-fn report_issued_crl(list: &CertificateList, added: &[String], path: &Path, now: UnixSeconds) -> CommandReport {
-    let number = read_crl_number(list);
-    let count = read_entries(list).len();
-
-    let until = UnixSeconds(now.0.saturating_add(DAYS * SECONDS_PER_DAY));
+    let until = clock::add_days(now, DAYS);
     let mut lines = vec![format!("Revocation list {number}, {count} entries, until {}.", clock::format_time(until))];
     lines.extend(added.iter().map(|serial| format!("  + {serial}")));
     lines.push(format!("  written to {}", path.display()));
     let json = json!({
         "number": number, "entries": count, "added": added, "next_update": until.0, "file": path,
     });
-    CommandReport::new(lines, json)
+    Ok(CommandReport::new(lines, json))
 }
 
 /// The current list. Issues a new one if it is missing, due, or lacks a recorded revocation.
@@ -125,7 +123,7 @@ pub(crate) fn load_or_reissue(
 /// Fails if any certificate for this key was ever revoked. Only `cresset-pki issue` certifies such a key again.
 pub(crate) fn check_not_revoked(authority: &IssuingAuthority, hub: &HubId, key: &P384PublicKey) -> Result<()> {
     let revoked = load_all_revocations(authority)?;
-    for certificate in authority.load_issued_certificates(hub)? {
+    for certificate in read_issued_certificates(&authority.holder.directory, hub)? {
         let serial = certificate.tbs_certificate().serial_number().as_bytes();
         if public_key(&certificate)? == *key && revoked.iter().any(|entry| entry.serial == serial) {
             return Err(PkiError::Revoked(hub.to_string()));
@@ -141,14 +139,14 @@ fn record_revocations_and_issue_crl(
     mut revoked: Vec<CrlEntry>,
     now: UnixSeconds,
 ) -> Result<CertificateList> {
-    revocations::write(&authority.holder.directory, &revoked)?;
+    files::write(&authority.holder.directory.join(RECORD_FILE), &codec::encode(&revoked))?;
     revoked.retain(|entry| is_within_retention(entry, now));
 
     // Use at least the current time, so that numbers keep rising even if the previous list was lost.
     let number = load_list(authority)?.as_ref().map_or(0, read_crl_number).saturating_add(1).max(now.0);
     let der = sign_revocation_list(&authority.open_key()?, &chain.founding().body().name, number, &revoked, now, DAYS)?;
-    let list = <CertificateList>::from_der(&der).map_err(CertificateError::from)?;
-    let pem = list.to_pem(LineEnding::LF).map_err(CertificateError::from)?;
+    let list = <CertificateList>::from_der(&der)?;
+    let pem = list.to_pem(LineEnding::LF)?;
     files::write(&authority.ceremony.join(FILE), pem.as_bytes())?;
     Ok(list)
 }
@@ -159,9 +157,14 @@ fn is_within_retention(entry: &CrlEntry, now: UnixSeconds) -> bool {
 
 /// The recorded revocations and those of the current list, which is all that releases before 0.4.0 kept.
 fn load_all_revocations(authority: &IssuingAuthority) -> Result<Vec<CrlEntry>> {
-    let listed = load_list(authority)?.as_ref().map_or_else(Vec::new, read_entries);
-    let all = listed.into_iter().chain(revocations::read(&authority.holder.directory)?);
-    let by_serial: BTreeMap<_, _> = all.map(|entry| (entry.serial.clone(), entry)).collect();
+    let mut all = load_list(authority)?.as_ref().map_or_else(Vec::new, read_entries);
+    if let Some(bytes) =
+        files::read_if_present(&authority.holder.directory.join(RECORD_FILE), REVOCATION_LIST_BYTES_MAX)?
+    {
+        all.extend(codec::decode::<Vec<CrlEntry>>(&bytes, REVOCATION_LIST_BYTES_MAX)?);
+    }
+
+    let by_serial: BTreeMap<_, _> = all.into_iter().map(|entry| (entry.serial.clone(), entry)).collect();
     Ok(by_serial.into_values().collect())
 }
 
@@ -169,14 +172,15 @@ fn load_all_revocations(authority: &IssuingAuthority) -> Result<Vec<CrlEntry>> {
 pub(crate) fn load_list(authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
     let path = authority.ceremony.join(FILE);
     let Some(pem) = files::read_if_present(&path, REVOCATION_LIST_BYTES_MAX)? else { return Ok(None) };
-    Ok(Some(parse_and_verify_crl(&pem, authority.certificate())?))
+    Ok(Some(parse_and_verify_crl(&pem, &authority.certificate)?))
 }
 
 pub(crate) fn read_entries(list: &CertificateList) -> Vec<CrlEntry> {
     let entry = |entry: &RevokedCert| CrlEntry {
         serial: entry.serial_number.as_bytes().to_vec(),
         at: UnixSeconds(entry.revocation_date.to_unix_duration().as_secs()),
-        reason: read_reason(entry),
+        reason: decode_extension::<CrlReason>(entry.crl_entry_extensions.as_deref())
+            .map_or(0, |code| reason_from_code(code as u32) as u32),
     };
     list.tbs_cert_list.revoked_certificates.iter().flatten().map(entry).collect()
 }
@@ -185,21 +189,6 @@ pub(crate) fn read_entries(list: &CertificateList) -> Vec<CrlEntry> {
 pub(crate) fn read_crl_number(list: &CertificateList) -> u64 {
     let number = decode_extension::<CrlNumber>(list.tbs_cert_list.crl_extensions.as_deref());
     number.map_or(0, |number| number.0.as_bytes().iter().fold(0, |sum: u64, byte| sum << 8 | u64::from(*byte)))
-}
-
-fn read_reason(entry: &RevokedCert) -> RevocationReason {
-    let code = decode_extension::<CrlReason>(entry.crl_entry_extensions.as_deref());
-    code.map_or(RevocationReason::Unspecified, |code| revocations::reason_from_code(code as u32))
-}
-
-fn convert_reason_argument(cause: RevocationReasonArgument) -> RevocationReason {
-    match cause {
-        RevocationReasonArgument::Unspecified => RevocationReason::Unspecified,
-        RevocationReasonArgument::KeyCompromise => RevocationReason::KeyCompromise,
-        RevocationReasonArgument::AffiliationChanged => RevocationReason::AffiliationChanged,
-        RevocationReasonArgument::Superseded => RevocationReason::Superseded,
-        RevocationReasonArgument::CessationOfOperation => RevocationReason::CessationOfOperation,
-    }
 }
 
 fn decode_extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
@@ -217,7 +206,7 @@ fn resolve_and_register_serials(
     authority: &IssuingAuthority,
 ) -> Result<Vec<Vec<u8>>> {
     if let Some(hub) = find_hub(text, roster) {
-        let issued = authority.load_issued_certificates(&hub)?;
+        let issued = read_issued_certificates(&authority.holder.directory, &hub)?;
         if issued.is_empty() {
             return Err(PkiError::NothingIssued(hub.to_string()));
         }
@@ -244,10 +233,10 @@ fn register_certificate_and_return_serial(
     roster: &VerifiedRoster,
     authority: &IssuingAuthority,
 ) -> Result<Vec<u8>> {
-    let certificate = parse_pem(&files::read(path, PEM_BYTES_MAX)?)?;
-    verify_issuer_and_validity(&certificate, authority.certificate(), clock::now())?;
+    let certificate = files::read_certificate(path)?;
+    verify_issuer_and_validity(&certificate, &authority.certificate, clock::now())?;
     if let Some(hub) = roster.hub_by_spki(&p384_spki_digest(&public_key(&certificate)?)) {
-        authority.record_issued_certificate(&hub.id, &certificate.to_der().map_err(CertificateError::from)?)?;
+        authority.record_issued_certificate(&hub.id, &certificate.to_der()?)?;
     }
     Ok(certificate.tbs_certificate().serial_number().as_bytes().to_vec())
 }

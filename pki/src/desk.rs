@@ -3,9 +3,7 @@
 //! It speaks plain HTTP, because hubs need it most when their certificates have expired. Requests are signed with keys that the
 //! roster lists, and each side verifies the rosters and certificates that it receives.
 
-mod connection_limits;
 mod http;
-mod rosters;
 mod service;
 
 use std::net::SocketAddr;
@@ -15,8 +13,7 @@ use cresset_token::pin::CredentialSource;
 use cresset_token::{KeyStoreError, PinSource};
 use serde_json::json;
 
-use self::rosters::RosterStore;
-use self::service::IssuingService;
+use self::service::{IssuingService, RosterStore};
 use crate::ceremony::ROSTER_FILE;
 use crate::error::{PkiError, Result};
 use crate::issuing::AuthorityArguments;
@@ -24,7 +21,7 @@ use crate::keyholder::Keyholder;
 use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
 
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Args)]
 pub(crate) struct IssuingServiceArguments {
     #[command(flatten)]
     authority: AuthorityArguments,

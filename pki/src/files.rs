@@ -6,8 +6,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
+use cresset_protocol::codec;
+use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
+use x509_cert::Certificate;
 
+use crate::certificate::parse_pem;
 use crate::error::{PkiError, Result};
 
 const PUBLIC: u32 = 0o644;
@@ -18,6 +22,8 @@ const FOLDER_ENTRIES_MAX: usize = 8192;
 const IDENTIFY_BYTES_MAX: usize = 16 << 20;
 /// Maximum size of an evidence document; the same limit as at the hub.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
+
+pub(crate) const PEM_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>> {
     let read_error = |source| PkiError::Read { path: path.to_owned(), source };
@@ -55,6 +61,16 @@ pub(crate) fn read_expected_kind(path: &Path, max: usize, expected: &[FileKind])
         return Err(PkiError::TooLarge { path: path.to_owned(), len: bytes.len() as u64, max });
     }
     Ok(bytes)
+}
+
+/// Reads and decodes a CBOR file.
+pub(crate) fn read_cbor<T: Encode<()> + for<'b> Decode<'b, ()>>(path: &Path, max: usize) -> Result<T> {
+    Ok(codec::decode(&read(path, max)?, max)?)
+}
+
+/// Reads the first certificate of a PEM file.
+pub(crate) fn read_certificate(path: &Path) -> Result<Certificate> {
+    Ok(parse_pem(&read(path, PEM_BYTES_MAX)?)?)
 }
 
 /// The regular files of a folder with at most `max` bytes, sorted. Leaves out links, pipes and half-written files.

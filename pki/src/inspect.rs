@@ -1,43 +1,45 @@
 //! `cresset-pki inspect`: identifies a file, describes it, and verifies what it can.
 
-mod verdict;
-
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_FILE_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
-use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate};
+use cresset_protocol::membership::contacts::SealedContactDirectory;
+use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
+use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::membership::twins::RosterConflictEvidence;
+use cresset_protocol::membership::verify::check_unsigned;
 use cresset_protocol::membership::welcome::WelcomeBundle;
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
 use data_encoding::HEXLOWER;
 use serde_json::json;
 use x509_cert::crl::CertificateList;
 use x509_cert::der::DecodePem;
 
-use crate::associate::inspect as associate;
-use crate::ceremony::inspect as ceremony;
-use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
+use crate::authority::reason_from_code;
+use crate::ceremony::display as ceremony;
+use crate::certificate::{check_request, parse_pem, public_key};
 use crate::error::{PkiError, Result};
 use crate::report::{CommandReport, InspectResult};
 use crate::roster::inspect::{inspect_consent_or_departure, inspect_endorsement, inspect_offer};
-use crate::{clock, crl, files, journal, membership, policy, request, roster};
-use verdict::PEM_MARK;
+use crate::{associate, clock, crl, files, membership, officer, policy, request, roster};
 
 const CRL_MARK: &[u8] = b"-----BEGIN X509 CRL-----";
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct InspectArguments {
     /// The file: a request, approval, roster, certificate, and so on.
     pub(crate) file: PathBuf,
@@ -59,8 +61,6 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
     let readers = [
         inspect_certificate,
         inspect_revocation_list,
-        inspect_packet,
-        inspect_chain,
         inspect_enrolment,
         associate::inspect_request,
         associate::inspect_contacts,
@@ -73,7 +73,7 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
         inspect_welcome,
         inspect_offer,
         inspect_endorsement,
-        crate::root::review::inspect_offer_or_handover,
+        crate::root::inspect_offer_or_handover,
         inspect_consent_or_departure,
         inspect_roster_body,
         inspect_conflict_evidence,
@@ -85,21 +85,25 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
         inspect_signing_journal,
     ];
 
+    let mut found = inspect_packet(&arguments.file, &bytes)?;
+    if found.is_none() {
+        found = inspect_chain(&arguments.file, &bytes)?;
+    }
     for read in readers {
-        if let Some((kind, mut lines)) = read(&arguments.file, &bytes)? {
-            // The description shows what the file claims. The verdict checks that against a trusted member list, if
-            // there is one.
-            let verdict = verify_against_roster_if_given(arguments, &bytes)?;
-            lines.push(format!("Verdict: {verdict}"));
-            let json = json!({ "kind": kind, "text": lines, "verdict": verdict });
-
-            // The file's author chose its texts, and must not be able to print a verdict of their own.
-            let lines = lines.iter().map(|line| policy::escape_hidden_characters(line)).collect();
-            return Ok(CommandReport::new(lines, json));
+        if found.is_none() {
+            found = read(&bytes)?;
         }
     }
+    let (kind, mut lines) = found.ok_or_else(|| PkiError::UnknownDocument { path: arguments.file.clone() })?;
 
-    Err(PkiError::UnknownDocument { path: arguments.file.clone() })
+    // The description shows what the file claims. The verdict checks that against a trusted roster, if there is one.
+    let verdict = verify_against_roster_if_given(arguments, &bytes)?;
+    lines.push(format!("Verdict: {verdict}"));
+    let json = json!({ "kind": kind, "text": lines, "verdict": verdict });
+
+    // The file's author chose its texts, and must not be able to print a verdict of their own.
+    let lines = lines.iter().map(|line| policy::escape_hidden_characters(line)).collect();
+    Ok(CommandReport::new(lines, json))
 }
 
 /// Verifies the file against the roster, if one was given. Standalone checks have already run.
@@ -108,11 +112,11 @@ fn verify_against_roster_if_given(arguments: &InspectArguments, bytes: &[u8]) ->
         return Ok("well-formed; pass --roster and --consortium to verify it against the roster".to_owned());
     };
     let chain = membership::read_and_verify_chain(roster, &membership::parse_or_read_consortium_id(consortium)?)?;
-    Ok(verdict::verify_against_roster(bytes, &chain)?
+    Ok(verify_against_roster(bytes, &chain)?
         .unwrap_or_else(|| "well-formed; no roster check applies to this file type".to_owned()))
 }
 
-fn inspect_certificate(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_certificate(bytes: &[u8]) -> InspectResult {
     if !bytes.starts_with(PEM_MARK) {
         return Ok(None);
     }
@@ -128,11 +132,11 @@ fn inspect_certificate(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("certificate", lines)))
 }
 
-fn inspect_revocation_list(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_revocation_list(bytes: &[u8]) -> InspectResult {
     if !bytes.starts_with(CRL_MARK) {
         return Ok(None);
     }
-    let list = <CertificateList>::from_pem(bytes).map_err(CertificateError::from)?;
+    let list = <CertificateList>::from_pem(bytes)?;
     let until = list.tbs_cert_list.next_update.map_or_else(|| "no end".to_owned(), |until| until.to_string());
     let mut lines = vec![
         format!("Revocation list {} (signature not checked: that needs the issuer)", crl::read_crl_number(&list)),
@@ -140,7 +144,12 @@ fn inspect_revocation_list(_: &Path, bytes: &[u8]) -> InspectResult {
         format!("  valid    {} to {until}", list.tbs_cert_list.this_update),
     ];
     lines.extend(crl::read_entries(&list).iter().map(|entry| {
-        format!("  revoked  {} at {}: {:?}", HEXLOWER.encode(&entry.serial), clock::format_time(entry.at), entry.reason)
+        format!(
+            "  revoked  {} at {}: {:?}",
+            HEXLOWER.encode(&entry.serial),
+            clock::format_time(entry.at),
+            reason_from_code(entry.reason)
+        )
     }));
     Ok(Some(("revocation-list", lines)))
 }
@@ -167,23 +176,23 @@ fn inspect_packet(path: &Path, bytes: &[u8]) -> InspectResult {
 fn inspect_part(path: &Path, container: &Packet, part: &PacketPart) -> InspectResult {
     let bytes = part.bytes.as_slice();
     match part.kind {
-        PartKind::PLAN => ceremony::inspect_plan(path, bytes),
-        PartKind::FOUNDING_STEP => ceremony::inspect_step(path, bytes),
+        PartKind::PLAN => ceremony::inspect_plan(bytes),
+        PartKind::FOUNDING_STEP => ceremony::inspect_step(bytes),
         // This reader opens the file again, so it can describe only the chain that counts.
         PartKind::ROSTERS if container.rosters() == Some(bytes) => inspect_chain(path, bytes),
-        PartKind::CERTIFICATE => inspect_certificate(path, bytes),
-        PartKind::POLICY => policy::inspect(path, bytes),
-        PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(bytes).is_ok() => inspect_enrolment(path, bytes),
-        PartKind::JOIN_REQUEST => associate::inspect_request(path, bytes),
-        PartKind::RENEWAL => inspect_renewal(path, bytes),
-        PartKind::RECOVERY => roster::recovery::inspect_request(path, bytes),
-        PartKind::TOKEN_CHECK => crate::token_check::inspect(path, bytes),
-        PartKind::OFFICER_OFFER => inspect_offer(path, bytes),
-        PartKind::DECISION => inspect_approval(path, bytes),
-        PartKind::PROPOSAL => inspect_roster_body(path, bytes),
-        PartKind::SIGNATURE => inspect_signature(path, bytes),
-        PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::review::inspect_offer_or_handover(path, bytes),
-        PartKind::WELCOME => inspect_welcome(path, bytes),
+        PartKind::CERTIFICATE => inspect_certificate(bytes),
+        PartKind::POLICY => policy::inspect(bytes),
+        PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(bytes).is_ok() => inspect_enrolment(bytes),
+        PartKind::JOIN_REQUEST => associate::inspect_request(bytes),
+        PartKind::RENEWAL => inspect_renewal(bytes),
+        PartKind::RECOVERY => roster::recovery::inspect_request(bytes),
+        PartKind::TOKEN_CHECK => crate::token_check::inspect(bytes),
+        PartKind::OFFICER_OFFER => inspect_offer(bytes),
+        PartKind::DECISION => inspect_approval(bytes),
+        PartKind::PROPOSAL => inspect_roster_body(bytes),
+        PartKind::SIGNATURE => inspect_signature(bytes),
+        PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::inspect_offer_or_handover(bytes),
+        PartKind::WELCOME => inspect_welcome(bytes),
         PartKind::ISSUING_REQUEST => Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()]))),
         _ => Ok(None),
     }
@@ -200,7 +209,7 @@ fn inspect_chain(path: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("roster-chain", lines)))
 }
 
-fn inspect_enrolment(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_enrolment(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<EnrolmentRequest>(bytes, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     // A renewal request has the same outer structure, so check the body too.
     let Ok(body) = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX) else { return Ok(None) };
@@ -212,7 +221,7 @@ fn inspect_enrolment(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("enrolment-request", lines)))
 }
 
-fn inspect_renewal(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_renewal(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = RenewalRequest::from_bytes(bytes) else { return Ok(None) };
     let Ok(body) = codec::decode::<RenewalBody>(&parsed.body, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     let periods = body.encryption_keys.iter().map(|key| key.period.to_string()).collect::<Vec<_>>().join(", ");
@@ -234,7 +243,7 @@ fn inspect_renewal(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("renewal-request", lines)))
 }
 
-fn inspect_succession(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_succession(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = SuccessionRequest::from_bytes(bytes) else { return Ok(None) };
     let Ok(manifest) = LogManifest::decode(&parsed.manifest) else { return Ok(None) };
     let log = manifest.value();
@@ -249,7 +258,7 @@ fn inspect_succession(_: &Path, bytes: &[u8]) -> InspectResult {
 }
 
 /// Describes evidence of a roster conflict: two rosters of the same version, each signed by a quorum.
-fn inspect_conflict_evidence(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_conflict_evidence(bytes: &[u8]) -> InspectResult {
     let Ok(twins) = codec::decode::<RosterConflictEvidence>(bytes, 2 * ROSTER_BYTES_MAX) else { return Ok(None) };
     let mut lines = vec![
         "Evidence that officers signed two rosters of one version (verifying it needs the roster chain)".to_owned(),
@@ -261,15 +270,15 @@ fn inspect_conflict_evidence(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("twin-evidence", lines)))
 }
 
-fn inspect_signing_journal(_: &Path, bytes: &[u8]) -> InspectResult {
-    let Some(signed) = journal::parse_entries(bytes) else { return Ok(None) };
+fn inspect_signing_journal(bytes: &[u8]) -> InspectResult {
+    let Some(signed) = officer::parse_journal_entries(bytes) else { return Ok(None) };
     let mut lines =
         vec!["Signing journal of an officer: keep it, it guards against signing two rosters of one version".to_owned()];
     lines.extend(signed.iter().map(|(version, digest)| format!("  version {version:>4}  {digest}")));
     Ok(Some(("signing-journal", lines)))
 }
 
-fn inspect_approval(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_approval(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<Approval>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = codec::decode::<ApprovalBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let word = if body.verdict == ApprovalVerdict::Approve { "Approval" } else { "Rejection" };
@@ -287,7 +296,7 @@ fn inspect_approval(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("approval", lines)))
 }
 
-fn inspect_suspension(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_suspension(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = codec::decode::<SuspensionBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let lines = vec![
@@ -300,13 +309,13 @@ fn inspect_suspension(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("suspension", lines)))
 }
 
-fn inspect_signature(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_signature(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RosterSignature>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let line = format!("Roster signature of `{}` (checked by `roster assemble`)", parsed.role);
     Ok(Some(("roster-signature", vec![line])))
 }
 
-fn inspect_welcome(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_welcome(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = WelcomeBundle::from_bytes(bytes) else { return Ok(None) };
     let lines = vec![
         "Welcome bundle, encrypted".to_owned(),
@@ -317,7 +326,7 @@ fn inspect_welcome(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("welcome", lines)))
 }
 
-fn inspect_roster_body(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_roster_body(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX) else { return Ok(None) };
     check_body(&parsed)?;
     let lines = vec![
@@ -326,4 +335,129 @@ fn inspect_roster_body(_: &Path, bytes: &[u8]) -> InspectResult {
         format!("  hubs    {}", parsed.hubs.len()),
     ];
     Ok(Some(("roster-body", lines)))
+}
+
+const PEM_MARK: &[u8] = b"-----BEGIN CERTIFICATE-----";
+
+/// Recognises the kind of a file and checks it against the newest roster.
+///
+/// Returns the verdict as text, or `None` if no roster check applies. Fails if verification fails.
+fn verify_against_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
+    let roster = chain.current();
+
+    if bytes.starts_with(PEM_MARK) {
+        return Ok(Some(describe_certificate_owner(bytes, &roster)?));
+    }
+    if let Ok(file) = RosterFile::from_bytes(bytes) {
+        let is_ours = file.rosters.first().is_some_and(|first| consortium_id(&first.body) == roster.consortium());
+        let verdict = if is_ours { "belongs to your consortium" } else { "belongs to ANOTHER consortium" };
+        return Ok(Some(verdict.to_owned()));
+    }
+
+    match verify_applicant_file(bytes, &roster)? {
+        Some(verdict) => Ok(Some(verdict)),
+        None => verify_member_file(bytes, chain),
+    }
+}
+
+/// Verifies a request to join, or describes an associate's contact directory. `None` for any other file.
+fn verify_applicant_file(bytes: &[u8], roster: &VerifiedRoster) -> Result<Option<String>> {
+    let now = clock::now();
+    let version = roster.version();
+
+    // Several file types share the same outer structure; the body tells them apart.
+    if let Ok(request) = EnrolmentRequest::from_bytes(bytes)
+        && codec::decode::<EnrolmentBody>(&request.body, ENROLMENT_BYTES_MAX).is_ok()
+    {
+        request.check(&roster.consortium(), now, &Verifier)?.check_against(roster)?;
+        return Ok(Some(format!("proofs verify, and the hub is not yet in roster version {version}")));
+    }
+    if AssociateRequest::from_bytes(bytes).is_ok() {
+        CheckedAssociate::read(bytes, &roster.consortium(), now)?.check_against(roster)?;
+        return Ok(Some(format!("name and key are not yet in roster version {version}")));
+    }
+    if let Ok(copy) = SealedContactDirectory::from_bytes(bytes) {
+        return Ok(Some(match roster.body().associates.iter().find(|associate| associate.name == copy.to) {
+            Some(reader) => format!("for the {} `{}`", reader.role.word(), reader.name),
+            None => format!("encrypted to a recipient that roster version {} does not list", roster.version()),
+        }));
+    }
+    Ok(None)
+}
+
+/// Verifies a file of unknown kind against the trusted member list (roster) in `chain`, and returns a phrase for
+/// the user, such as who signed it. Tries each kind of file that members exchange, and takes the first that parses.
+/// Returns `None` if none does, and an error if the file is recognised but does not verify.
+fn verify_member_file(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
+    let roster = chain.current();
+    let now = clock::now();
+    let version = roster.version();
+
+    if let Some(verdict) = verify_hub_request(bytes, &roster, now)? {
+        return Ok(Some(verdict));
+    }
+    // The outer wrapper alone does not identify a suspension, so its body must parse too.
+    if let Ok(suspension) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX)
+        && codec::decode::<SuspensionBody>(&suspension.body, STATEMENT_BYTES_MAX).is_ok()
+    {
+        let role = suspension.verify(chain, now, &Verifier)?.body().role.clone();
+        return Ok(Some(format!("signed by the officer `{role}`")));
+    }
+    if let Ok(approval) = Approval::from_bytes(bytes) {
+        let body = approval.verify(&roster, now, &Verifier)?;
+        let word = if body.verdict == ApprovalVerdict::Approve { "approval" } else { "rejection" };
+        return Ok(Some(format!("{word} signed by the officer `{}`", body.role)));
+    }
+
+    // The file that gives a new hub its certificate: say whom it is for.
+    if let Ok(welcome) = WelcomeBundle::from_bytes(bytes) {
+        return Ok(Some(match roster.hub(&welcome.hub) {
+            Some(hub) => format!("for {} ({}), {}", hub.domain, hub.country, hub.status.word()),
+            None => format!("for a hub that version {} does not list", roster.version()),
+        }));
+    }
+
+    // A proposal for the next roster has no signatures yet, so check only that it is a valid successor.
+    if codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX).is_ok() {
+        check_unsigned(&roster, bytes, now)?;
+        return Ok(Some(format!("may follow version {version}, once a quorum has signed it")));
+    }
+
+    Ok(None)
+}
+
+/// Verifies a hub's request to renew its keys or certificate, to recover, or to start a new log. `None` for any other file.
+fn verify_hub_request(bytes: &[u8], roster: &VerifiedRoster, now: UnixSeconds) -> Result<Option<String>> {
+    let version = roster.version();
+    if let Ok(request) = RenewalRequest::from_bytes(bytes) {
+        let body = request.authenticate(roster, now, &Verifier)?;
+        return Ok(Some(format!("signed with the keys that version {version} lists for hub {}", body.hub)));
+    }
+    if let Ok(request) = RecoveryRequest::from_bytes(bytes) {
+        let hub = request.verify(roster, now, &Verifier)?;
+        if request.body().is_listed_in(hub) {
+            return Ok(Some(format!("version {version} lists these keys for {}", hub.domain)));
+        }
+        request.check(roster, now, &Verifier)?;
+        return Ok(Some(format!(
+            "would TAKE OVER {}; only its operator can tell you whether it is genuine",
+            hub.domain
+        )));
+    }
+    if let Ok(request) = SuccessionRequest::from_bytes(bytes) {
+        request.check(roster, now, &Verifier)?;
+        return Ok(Some(format!("signed with the authentication key that version {version} lists")));
+    }
+    Ok(None)
+}
+
+fn describe_certificate_owner(pem: &[u8], roster: &VerifiedRoster) -> Result<String> {
+    let version = roster.version();
+    let key = p384_spki_digest(&public_key(&parse_pem(pem)?)?);
+    Ok(match roster.hub_by_spki(&key) {
+        Some(hub) => {
+            format!("version {version} lists this key for {} ({}), {}", hub.domain, hub.country, hub.status.word())
+        }
+        None => format!("version {version} lists no hub with this key"),
+    })
 }

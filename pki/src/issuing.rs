@@ -1,40 +1,48 @@
-//! The issuing CA: certifies hubs listed in the roster and keeps a register of issued certificates.
+//! The issuing CA: certifies hubs listed in the roster, hands out their welcome bundles, and keeps a register.
 //!
 //! Domain and key come from the newest quorum-signed roster, so a certificate can neither grant nor extend membership.
 
 use std::fs;
+use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use cresset_cli::FileKind;
 use cresset_cli::deadlines::DeadlineKind;
-use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
-use cresset_protocol::membership::RosterChain;
+use cresset_crypto::{Verifier, encryption_key_id, hpke_seal};
+use cresset_protocol::ids::{ConsortiumId, HubId, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 use cresset_protocol::membership::digest::p384_spki_digest;
-use cresset_protocol::membership::roster::{HubEntry, HubStatus};
+use cresset_protocol::membership::packet::{Packet, PartKind};
+use cresset_protocol::membership::recovery::RecoveryRequest;
+use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::membership::snapshot::RosterValidity;
-use cresset_protocol::signing::P384PublicKey;
+use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
+use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
+use cresset_protocol::signing::{EncryptionPublicKey, P384PublicKey};
+use cresset_protocol::suite::Suite;
 use data_encoding::HEXLOWER;
-use sha2::{Digest, Sha256};
+use serde_json::json;
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
-use crate::authority::{AuthorityKey, ISSUING_KEY, sign_hub_certificate};
+use crate::authority::{AuthorityKey, HUB_DAYS, ISSUING_KEY, sign_hub_certificate};
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{
-    CertificateError, not_after, parse, parse_pem, public_key, to_pem, verify_issuer_and_validity,
-};
+use crate::certificate::{is_roster_root, not_after, parse, public_key, to_pem, verify_issuer_and_validity};
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
-use crate::{clock, files, rollback};
+use crate::keyholder::{self, Keyholder};
+use crate::membership::{self, ChainArguments};
+use crate::report::CommandReport;
+use crate::{clock, files, request};
 
 /// Folder beside the issuing CA's configuration: `issued/<hub id>/<serial number>.pem`.
 const REGISTER: &str = "issued";
-pub(crate) const PEM_BYTES_MAX: usize = 64 << 10;
 /// How long before the issuing CA's certificate expires warnings begin.
 const WARN_SECONDS: u64 = DeadlineKind::IssuingCa.advance_warning_days() * SECONDS_PER_DAY;
 
 /// The issuing CA.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Args)]
 pub(crate) struct AuthorityArguments {
     /// Configuration of the issuing CA's key store. Issued certificates are kept beside it.
     #[arg(long, value_name = "CONFIG")]
@@ -49,7 +57,7 @@ pub(crate) struct IssuingAuthority {
     /// The directory of the public files.
     pub(crate) ceremony: PathBuf,
     pub(crate) root: Certificate,
-    certificate: Certificate,
+    pub(crate) certificate: Certificate,
 }
 
 impl IssuingAuthority {
@@ -60,10 +68,8 @@ impl IssuingAuthority {
 
     /// Like [`Self::open`], for a key holder who may have logged in already.
     pub(crate) fn open_with_holder(holder: Keyholder, ceremony: &Path) -> Result<Self> {
-        let read =
-            |name: &str| -> Result<Certificate> { Ok(parse_pem(&files::read(&ceremony.join(name), PEM_BYTES_MAX)?)?) };
-        let root = read(ROOT_FILE)?;
-        let certificate = read(ISSUING_FILE)?;
+        let root = files::read_certificate(&ceremony.join(ROOT_FILE))?;
+        let certificate = files::read_certificate(&ceremony.join(ISSUING_FILE))?;
         let authority = Self { holder, ceremony: ceremony.to_owned(), root, certificate };
         if *authority.open_key()?.public_key() != public_key(&authority.certificate)? {
             return Err(PkiError::WrongAuthority("issuing CA"));
@@ -73,10 +79,6 @@ impl IssuingAuthority {
 
     pub(crate) fn open_key(&self) -> Result<AuthorityKey<'_>> {
         AuthorityKey::open(self.holder.get_or_open_key_store()?, ISSUING_KEY)
-    }
-
-    pub(crate) fn certificate(&self) -> &Certificate {
-        &self.certificate
     }
 
     /// Issues a TLS certificate for a hub's `key`, records it, and returns the DER chain: hub, issuing CA, root.
@@ -93,13 +95,22 @@ impl IssuingAuthority {
         if roster.validity(clock::now()) == RosterValidity::Expired {
             return Err(PkiError::RosterExpired(roster.version()));
         }
-        let entry = require_active_hub(roster.hub_by_spki(&p384_spki_digest(key)), hub)?;
+        let entry = roster
+            .hub_by_spki(&p384_spki_digest(key))
+            .filter(|entry| entry.id == *hub && entry.status == HubStatus::Active)
+            .ok_or_else(|| PkiError::NotListed(hub.to_string()))?;
 
         let now = clock::now();
-        self.check_ca_certificates(&roster.body().root_certificate, now)?;
+        if !is_roster_root(&self.root, &roster) {
+            return Err(PkiError::WrongAuthority("root certificate of the roster"));
+        }
+        if not_after(&self.root) < now {
+            return Err(PkiError::RootExpired);
+        }
+        verify_issuer_and_validity(&self.certificate, &self.root, now)?;
 
         // Refuse a roster older than one that we have used before, since it could still list an expelled hub.
-        rollback::reject_rollback_and_record_version(&self.holder, chain)?;
+        keyholder::reject_rollback_and_record_version(&self.holder, chain)?;
 
         // Sign for the domain that the roster gives, and verify the result.
         let consortium_name = &chain.founding().body().name;
@@ -109,17 +120,6 @@ impl IssuingAuthority {
         // Record the certificate before handing it out, so that it can be found and revoked.
         self.record_issued_certificate(hub, &leaf)?;
         self.build_chain(&parse(&leaf)?)
-    }
-
-    /// Checks that our root has the digest that the roster names, and that both CA certificates are valid at `now`.
-    fn check_ca_certificates(&self, root_digest: &[u8; 32], now: UnixSeconds) -> Result<()> {
-        if <[u8; 32]>::from(Sha256::digest(encode_der(&self.root)?)) != *root_digest {
-            return Err(PkiError::WrongAuthority("root certificate of the roster"));
-        }
-        if not_after(&self.root) < now {
-            return Err(PkiError::RootExpired);
-        }
-        Ok(verify_issuer_and_validity(&self.certificate, &self.root, now)?)
     }
 
     /// A warning if the issuing CA's certificate expires within a year, since every hub's chain depends on it.
@@ -135,12 +135,7 @@ impl IssuingAuthority {
 
     /// The DER chain of leaf, issuing CA and root.
     pub(crate) fn build_chain(&self, leaf: &Certificate) -> Result<[Vec<u8>; 3]> {
-        Ok([encode_der(leaf)?, encode_der(&self.certificate)?, encode_der(&self.root)?])
-    }
-
-    /// The hub's certificates in the register.
-    pub(crate) fn load_issued_certificates(&self, hub: &HubId) -> Result<Vec<Certificate>> {
-        read_issued_certificates(&self.holder.directory, hub)
+        Ok([leaf.to_der()?, self.certificate.to_der()?, self.root.to_der()?])
     }
 
     /// Whether a certificate with this serial number is in the register.
@@ -179,7 +174,7 @@ pub(crate) fn read_issued_certificates(directory: &Path, hub: &HubId) -> Result<
         let path = entry.map_err(read_error)?.path();
         // A crash may leave a file that was not renamed yet.
         if path.extension().is_some_and(|extension| extension == "pem") {
-            issued.push(parse_pem(&files::read(&path, PEM_BYTES_MAX)?)?);
+            issued.push(files::read_certificate(&path)?);
         }
     }
     Ok(issued)
@@ -189,11 +184,163 @@ fn issued_certificates_path(directory: &Path, hub: &HubId) -> PathBuf {
     directory.join(REGISTER).join(hub.to_string())
 }
 
-fn require_active_hub<'a>(listed: Option<&'a HubEntry>, hub: &HubId) -> Result<&'a HubEntry> {
-    let active = listed.filter(|entry| entry.id == *hub && entry.status == HubStatus::Active);
-    active.ok_or_else(|| PkiError::NotListed(hub.to_string()))
+/// The most bytes of roster bodies that go into a welcome bundle.
+const WELCOME_ROSTERS_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Args)]
+pub(crate) struct IssueArguments {
+    #[command(flatten)]
+    pub(crate) authority: AuthorityArguments,
+    #[command(flatten)]
+    pub(crate) chain: ChainArguments,
+    /// The hub's request to join, its renewal request (from `cresset hub renew`), or its recovery request.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) request: PathBuf,
+    /// Where to write the certificate chain (PEM).
+    #[arg(long, value_name = "FILE", required_unless_present = "welcome")]
+    pub(crate) certificate: Option<PathBuf>,
+    /// Where to write the welcome file, which only the hub can open.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) welcome: Option<PathBuf>,
 }
 
-fn encode_der(certificate: &Certificate) -> Result<Vec<u8>, CertificateError> {
-    Ok(certificate.to_der()?)
+/// Certifies the TLS key of a hub that the roster lists, and writes the result as PEM, as a welcome file, or both.
+pub(crate) fn issue_hub_certificate(arguments: &IssueArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
+    let roster = chain.settled()?;
+    let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest, FileKind::RecoveryRequest];
+    let request = files::read_expected_kind(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?;
+    let applicant = CertificateApplicant::parse_and_verify_request(&request, &roster)?;
+
+    // If the roster has replaced the root, the CA certificates on disk must follow first.
+    crate::root::update_after_root_replacement(&chain, &arguments.authority.ceremony)?;
+    let authority = IssuingAuthority::open(&arguments.authority)?;
+    let certificates = authority.issue_hub_certificate_chain(&chain, &applicant.hub, &applicant.tls_key)?;
+    let hub = roster.hub(&applicant.hub).ok_or_else(|| hub_not_in_roster_error(&applicant.hub))?;
+
+    let leaf_and_issuer: Vec<&[u8]> = certificates.iter().take(2).map(Vec::as_slice).collect();
+    if let Some(path) = &arguments.certificate {
+        files::write(path, to_pem(&leaf_and_issuer)?.as_bytes())?;
+    }
+    if let Some(path) = &arguments.welcome {
+        files::write(path, &encode_welcome_file(&chain, &applicant, certificates)?)?;
+    }
+
+    let is_recovery = FileKind::RecoveryRequest.matches_content(&request);
+    let command = if is_recovery {
+        "cresset hub recover --recovery-key FILE --welcome WELCOME"
+    } else {
+        "cresset hub enrol finish"
+    };
+    let mut lines = vec![format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country)];
+    if let Some(path) = &arguments.certificate {
+        lines.push(format!("  written to {}", path.display()));
+    }
+    lines.push(match &arguments.welcome {
+        Some(welcome) => format!("Next: send {} to the hub, which runs `{command}`.", welcome.display()),
+        None => "Next: the hub needs a welcome file; repeat the command with `--welcome FILE`.".to_owned(),
+    });
+    if let Some(warning) = authority.expiry_warning(clock::now()) {
+        lines.push(format!("  warning: {warning}"));
+    }
+
+    let json = json!({
+        "hub": hub.id.to_string(), "domain": hub.domain, "days": HUB_DAYS,
+        "certificate": arguments.certificate, "welcome": arguments.welcome,
+    });
+    Ok(CommandReport::new(lines, json))
+}
+
+/// The requesting hub, the key to certify, and the key to encrypt the response to.
+pub(crate) struct CertificateApplicant {
+    pub(crate) hub: HubId,
+    pub(crate) tls_key: P384PublicKey,
+    encryption_key: EncryptionPublicKey,
+}
+
+impl CertificateApplicant {
+    /// Reads an enrolment request, or the renewal or recovery request of an enrolled hub.
+    pub(crate) fn parse_and_verify_request(bytes: &[u8], roster: &VerifiedRoster) -> Result<Self> {
+        let now = clock::now();
+        if let Ok(recovery) = RecoveryRequest::from_bytes(bytes) {
+            let hub = recovery.verify(roster, now, &Verifier)?;
+            let body = recovery.body();
+            if !body.is_listed_in(hub) {
+                return Err(PkiError::RecoveryNotListed(hub.domain.clone()));
+            }
+
+            // This clock may be behind the hub's, and the key before is that of the lost token.
+            let key = hub.encryption_key_at(now.max(roster.body().issued));
+            let key = key.ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
+            return Ok(Self { hub: body.hub, tls_key: body.tls_key.clone(), encryption_key: key.key.clone() });
+        }
+
+        if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
+            let body = renewal.authenticate(roster, now, &Verifier)?;
+            let hub = roster.hub(&body.hub).ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
+            let key = hub.encryption_key_at(now).ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
+            let tls_key = body.certificate_key(hub).clone();
+            return Ok(Self { hub: body.hub, tls_key, encryption_key: key.key.clone() });
+        }
+
+        let request = request::check_hub_request(bytes, &roster.consortium(), now)?;
+        let body = request.body();
+        let first = body.encryption_keys.first().ok_or_else(|| hub_not_in_roster_error(&body.hub))?;
+        Ok(Self { hub: body.hub, tls_key: body.tls_key.clone(), encryption_key: first.key.clone() })
+    }
+}
+
+fn hub_not_in_roster_error(hub: &HubId) -> PkiError {
+    PkiError::NotListed(hub.to_string())
+}
+
+/// Whether the chain is too long for a welcome bundle, which a hub has to decrypt in one piece.
+pub(crate) fn is_chain_long(chain: &RosterChain) -> bool {
+    chain.iter().map(|roster| roster.signed().body.len()).sum::<usize>() > WELCOME_ROSTERS_BYTES_MAX
+}
+
+/// A welcome bundle with the whole chain, or a packet that has a long chain beside the bundle.
+fn encode_welcome_file(
+    chain: &RosterChain,
+    applicant: &CertificateApplicant,
+    certificates: [Vec<u8>; 3],
+) -> Result<Vec<u8>> {
+    if !is_chain_long(chain) {
+        return Ok(build_encrypted_welcome_bundle(chain, .., applicant, certificates)?.to_bytes());
+    }
+
+    let welcome = build_encrypted_welcome_bundle(chain, ..=RosterVersion(0), applicant, certificates)?;
+    let mut packet = Packet::default();
+    packet.insert(PartKind::ROSTERS, chain.to_file().to_bytes());
+    packet.insert(PartKind::WELCOME, welcome.to_bytes());
+    Ok(packet.to_bytes())
+}
+
+/// Encrypts the certificates and these `versions` of the chain to the hub. Decrypting them proves that the hub holds the key.
+pub(crate) fn build_encrypted_welcome_bundle(
+    chain: &RosterChain,
+    versions: impl RangeBounds<RosterVersion>,
+    applicant: &CertificateApplicant,
+    certificates: [Vec<u8>; 3],
+) -> Result<WelcomeBundle> {
+    let consortium = chain.founding().consortium();
+    let included = chain.iter().filter(|roster| versions.contains(&roster.version()));
+    let rosters = RosterFile { rosters: included.map(|roster| roster.signed().clone()).collect() };
+    encrypt_welcome_bundle(consortium, applicant.hub, &applicant.encryption_key, certificates, rosters)
+}
+
+/// Like [`build_encrypted_welcome_bundle`], without a request and with any start of the roster chain.
+pub(crate) fn encrypt_welcome_bundle(
+    consortium: ConsortiumId,
+    hub: HubId,
+    encryption_key: &EncryptionPublicKey,
+    certificates: [Vec<u8>; 3],
+    rosters: RosterFile,
+) -> Result<WelcomeBundle> {
+    let key = encryption_key_id(encryption_key);
+    let certificates = certificates.into_iter().map(CertificateDer).collect();
+    let content = WelcomeContent { certificates, rosters };
+    let info = WelcomeBundle::info(Suite::Hybrid2026, &consortium, &hub, &key);
+    let sealed = hpke_seal(encryption_key, &info, &[], &content.to_bytes())?;
+    Ok(WelcomeBundle { consortium, hub, key, sealed })
 }

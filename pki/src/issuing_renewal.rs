@@ -2,7 +2,7 @@
 //!
 //! Only the root has to sign: hubs accept any issuing CA certificate that chains to the root.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_protocol::membership::RosterChain;
@@ -11,24 +11,22 @@ use cresset_protocol::signing::P384PublicKey;
 use cresset_token::KeyName;
 use cresset_token::csr::certificate_request;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
-use x509_cert::der::Encode;
 
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate};
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{
-    CertificateError, check_request, not_after, parse, parse_pem, parse_requested_key, public_key, to_pem,
+    check_request, is_roster_root, not_after, parse, parse_requested_key, public_key, to_pem,
     verify_issuer_and_validity,
 };
 use crate::error::{PkiError, Result};
-use crate::issuing::PEM_BYTES_MAX;
+use crate::files::{self, PEM_BYTES_MAX};
 use crate::keyholder::Keyholder;
-use crate::membership::ChainArguments;
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{clock, consent, files, membership};
+use crate::{clock, consent};
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum IssuingCommand {
     /// Request a new certificate from the root. Creates a key if the token has none.
     Request(RequestArguments),
@@ -36,7 +34,7 @@ pub(crate) enum IssuingCommand {
     Certify(CertifyArguments),
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct RequestArguments {
     /// Configuration of the issuing CA's key store.
     #[arg(long, value_name = "CONFIG")]
@@ -46,7 +44,7 @@ pub(crate) struct RequestArguments {
     out: PathBuf,
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct CertifyArguments {
     /// The issuing CA's certificate request.
     request: PathBuf,
@@ -97,8 +95,11 @@ fn renew_issuing_ca_certificate(arguments: &CertifyArguments) -> Result<CommandR
 
     // The signed member list (roster) says which root is current. Update the local files if the root was replaced,
     // and then load the certificate that the roster names.
-    crate::root::certificates::update_after_root_replacement(&chain, &arguments.ceremony)?;
-    let root = read_pinned_root_certificate(&arguments.ceremony, &roster.body().root_certificate)?;
+    crate::root::update_after_root_replacement(&chain, &arguments.ceremony)?;
+    let root = files::read_certificate(&arguments.ceremony.join(ROOT_FILE))?;
+    if !is_roster_root(&root, &roster) {
+        return Err(PkiError::WrongAuthority("root certificate of the roster"));
+    }
 
     // Read the key to certify, and verify the request's signature with it.
     let request_der = files::read(&arguments.request, PEM_BYTES_MAX)?;
@@ -120,16 +121,6 @@ fn renew_issuing_ca_certificate(arguments: &CertifyArguments) -> Result<CommandR
         "Next: the issuing CA replaces issuing.pem with it.".to_owned(),
     ];
     Ok(CommandReport::new(lines, json!({ "key": digest, "file": arguments.out })))
-}
-
-/// Reads the root certificate. The ceremony directory is not trusted, so it must have the digest that the roster names.
-fn read_pinned_root_certificate(ceremony: &Path, expected_digest: &[u8; 32]) -> Result<Certificate> {
-    let root = parse_pem(&files::read(&ceremony.join(ROOT_FILE), PEM_BYTES_MAX)?)?;
-    let root_der = root.to_der().map_err(CertificateError::from)?;
-    if <[u8; 32]>::from(Sha256::digest(root_der)) != *expected_digest {
-        return Err(PkiError::WrongAuthority("root certificate of the roster"));
-    }
-    Ok(root)
 }
 
 /// Certifies the issuing CA's key with the root's, and returns the DER certificate.

@@ -1,12 +1,16 @@
-//! A key holder: an officer or a certification authority, with a key store and a directory of small files.
+//! A key holder (officer, associate or certification authority), with a key store and a directory of small files.
 //!
-//! The configuration file names the key store; its own directory holds the rest (an officer's wrapped encryption key and
-//! signing journal).
+//! The configuration file names the key store; its own directory holds the rest.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use cresset_token::{KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore};
+use cresset_crypto::EncryptionKeyPair;
+use cresset_protocol::ids::{RosterDigest, RosterVersion};
+use cresset_protocol::membership::RosterChain;
+use cresset_protocol::signing::P384Signature;
+use cresset_protocol::{codec, domain};
+use cresset_token::{KeyName, KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore};
 use serde::Deserialize;
 
 use crate::error::{PkiError, Result};
@@ -60,6 +64,10 @@ impl Keyholder {
         store.as_deref().ok_or_else(|| failure.unwrap_or_else(earlier).into())
     }
 
+    pub(crate) fn sign_p384(&self, key: &str, message: &[u8]) -> Result<P384Signature> {
+        Ok(self.get_or_open_key_store()?.sign_p384(&KeyName::new(key)?, message)?)
+    }
+
     pub(crate) fn role(&self) -> Result<&str> {
         self.role.as_deref().ok_or_else(|| PkiError::NoRole { path: self.config.clone() })
     }
@@ -86,4 +94,68 @@ fn resolve_relative_paths(keystore: &mut KeyStoreConfig, directory: &Path) {
             }
         }
     }
+}
+
+const WRAP: &str = "wrap";
+const ENCRYPTION_KEY_FILE: &str = "encryption.key";
+const WRAPPED_BYTES_MAX: usize = 4 << 10;
+
+/// Officers decrypt sharing group documents with this key, and associates data from hubs. It is stored next to the
+/// configuration, wrapped by a key in the key store.
+pub(crate) fn open_or_create_encryption_key(holder: &Keyholder) -> Result<EncryptionKeyPair> {
+    if !holder.directory.join(ENCRYPTION_KEY_FILE).exists() {
+        let wrap = KeyName::new(WRAP)?;
+        match holder.get_or_open_key_store()?.generate_wrapping(&wrap) {
+            Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let pair = EncryptionKeyPair::generate()?;
+        let wrapped = holder.get_or_open_key_store()?.wrap(
+            &wrap,
+            &key_wrap_associated_data(holder.role()?),
+            pair.to_secret_bytes().as_slice(),
+        )?;
+        files::write_secret(&holder.directory.join(ENCRYPTION_KEY_FILE), &wrapped)?;
+    }
+    load_encryption_key(holder)
+}
+
+pub(crate) fn load_encryption_key(holder: &Keyholder) -> Result<EncryptionKeyPair> {
+    let wrapped = files::read(&holder.directory.join(ENCRYPTION_KEY_FILE), WRAPPED_BYTES_MAX)?;
+    let secret = holder.get_or_open_key_store()?.unwrap(
+        &KeyName::new(WRAP)?,
+        &key_wrap_associated_data(holder.role()?),
+        &wrapped,
+    )?;
+    Ok(EncryptionKeyPair::from_secret_bytes(&secret)?)
+}
+
+fn key_wrap_associated_data(role: &str) -> Vec<u8> {
+    domain::KEY_WRAP.message(&[b"holder ", role.as_bytes()])
+}
+
+const NEWEST_ROSTER_FILE: &str = "newest-roster.cbor";
+const NEWEST_ROSTER_BYTES_MAX: usize = 64;
+
+/// Rejects a chain that lacks the newest roster that the holder has used, and records a newer one. An older chain could
+/// otherwise get a removed hub certified, or a version signed by former officers.
+///
+/// If the record is lost, protection restarts with the next chain. If it is edited, valid chains may be rejected or old
+/// ones accepted.
+pub(crate) fn reject_rollback_and_record_version(holder: &Keyholder, chain: &RosterChain) -> Result<()> {
+    let path = holder.directory.join(NEWEST_ROSTER_FILE);
+    let current = chain.current();
+    if let Some(bytes) = files::read_if_present(&path, NEWEST_ROSTER_BYTES_MAX)? {
+        let (version, digest): (RosterVersion, RosterDigest) = codec::decode(&bytes, NEWEST_ROSTER_BYTES_MAX)?;
+        let offered =
+            chain.version(version).ok_or(PkiError::OldChain { known: version, offered: current.version() })?;
+        if chain.by_digest(&digest).is_none() {
+            return Err(PkiError::OtherHistory { version, known: digest, offered: offered.digest(), note: path });
+        }
+        if version == current.version() {
+            return Ok(());
+        }
+    }
+
+    files::write_secret(&path, &codec::encode(&(current.version(), current.digest())))
 }

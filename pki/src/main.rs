@@ -5,7 +5,6 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod applicant;
 mod associate;
 mod authority;
 mod ceremony;
@@ -15,16 +14,12 @@ mod clock;
 mod consent;
 mod crl;
 mod desk;
-mod encryption_key;
 mod error;
 mod files;
-mod help;
 mod hubs;
 mod inspect;
-mod issue;
 mod issuing;
 mod issuing_renewal;
-mod journal;
 mod keyholder;
 mod membership;
 mod offer;
@@ -34,8 +29,6 @@ mod policy;
 mod report;
 mod request;
 mod review;
-mod revocations;
-mod rollback;
 mod root;
 mod root_ml_dsa;
 mod roster;
@@ -61,7 +54,7 @@ fn main() -> ExitCode {
         Some(workdir) => workdir.with_defaults(Cli::command(), Workdir::has_consortium()),
         None => Cli::command(),
     };
-    let matches = cresset_cli::parse_matches_or_exit(help::HELP.add_help_and_completions(program));
+    let matches = cresset_cli::parse_matches_or_exit(cli::HELP.add_help_and_completions(program));
     let cli: Cli = cresset_cli::convert_matches_or_exit(&matches);
 
     // cryptoki logs an error for each mechanism that it has no name for; we ask only for those that it knows.
@@ -98,9 +91,9 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
         Command::Reject(arguments) => request::reject(arguments),
 
         // Certificates.
-        Command::Issue(arguments) => issue::issue_hub_certificate(arguments),
+        Command::Issue(arguments) => issuing::issue_hub_certificate(arguments),
         Command::Issuing(command) => issuing_renewal::run_issuing_command(command),
-        Command::Root(command) => root::commands::run_root_replacement_step(command),
+        Command::Root(command) => root::run_root_replacement_step(command),
         Command::Crl(arguments) => crl::revoke_certificates_and_issue_crl(arguments),
         Command::Desk(arguments) => desk::run_issuing_service(arguments),
 
@@ -115,7 +108,7 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
 
         // Tools for the key device and for unknown files.
         Command::Token(TokenCommand::Init(arguments)) => token::initialise_token_and_report(arguments),
-        Command::Token(TokenCommand::Doctor(arguments)) => token::doctor::diagnose_token(arguments),
+        Command::Token(TokenCommand::Doctor(arguments)) => token::diagnose_token(arguments),
         Command::Token(TokenCommand::Check { files }) => workdir::check_token::sign_and_save_check(files),
         Command::Inspect(arguments) => inspect::describe_and_verify_file(arguments),
     }

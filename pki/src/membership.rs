@@ -19,7 +19,7 @@ use crate::{clock, files};
 const ID_FILE_BYTES_MAX: usize = 256;
 
 /// The roster chain and the consortium id to verify it against.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Args)]
 pub(crate) struct ChainArguments {
     /// Roster file, with all signed versions.
     #[arg(long, value_name = "FILE")]

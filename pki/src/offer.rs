@@ -15,13 +15,13 @@ use crate::report::CommandReport;
 use crate::roster::describe_officer_keys;
 use crate::{clock, files, membership, officer};
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum OfficerCommand {
     /// Create your keys, and the file with which the officers add you.
     Offer(OfferArguments),
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct OfferArguments {
     /// Configuration of the new officer's key store.
     #[arg(long, value_name = "CONFIG")]

@@ -88,27 +88,15 @@ pub(crate) fn read_signatures(
     for path in paths {
         match read(path.as_ref())? {
             Some(packet) => packets.push(packet),
-            None => signatures.push(read_single_signature(path.as_ref())?),
+            None => {
+                let bytes =
+                    files::read_expected_kind(path.as_ref(), STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?;
+                signatures.push(codec::decode(&bytes, STATEMENT_BYTES_MAX)?);
+            }
         }
     }
 
-    add_packet_signatures(&mut signatures, &packets, body, roster)?;
-    Ok(signatures)
-}
-
-/// Reads a file that holds one officer's signature.
-fn read_single_signature(path: &Path) -> Result<RosterSignature> {
-    let bytes = files::read_expected_kind(path, STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?;
-    Ok(codec::decode(&bytes, STATEMENT_BYTES_MAX)?)
-}
-
-/// Adds only valid signatures of `body`, one per officer: packets repeat each other, and may cover other proposals.
-fn add_packet_signatures(
-    signatures: &mut Vec<RosterSignature>,
-    packets: &[Packet],
-    body: &[u8],
-    roster: &VerifiedRoster,
-) -> Result<()> {
+    // Add only valid signatures of `body`, one per officer: packets repeat each other, and may cover other proposals.
     let version = codec::decode::<RosterBody>(body, ROSTER_BYTES_MAX)?.version;
     let message = roster_signing_bytes(&roster.consortium(), version, &roster_digest(body));
 
@@ -119,7 +107,8 @@ fn add_packet_signatures(
             signatures.push(signature);
         }
     }
-    Ok(())
+
+    Ok(signatures)
 }
 
 /// Whether an officer of `roster` made this signature over `message`.

@@ -15,13 +15,13 @@ use crate::report::{CommandReport, InspectResult};
 /// The `--policy` value that removes the policy bundle.
 const NONE: &str = "none";
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum PolicyCommand {
     /// Build a bundle for `roster next --policy`.
     Bundle(BundleArguments),
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct BundleArguments {
     /// A directory with *.cedar files, or one such file.
     policies: PathBuf,
@@ -77,7 +77,7 @@ pub(crate) fn copy_bundle_to_exchange_folder(text: &str, exchange: &Path) -> Res
     files::write_if_changed(&exchange.join(format!("{digest:.16}.bundle")), &bytes)
 }
 
-pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect(bytes: &[u8]) -> InspectResult {
     let Ok(bundle) = PolicyBundle::from_bytes(bytes) else { return Ok(None) };
     let mut lines = vec![
         format!(

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
-use crate::error::{INTEGRITY, Result, TOKEN};
+use crate::error::Result;
 
 /// The kind of a document and its description; `None` if the bytes are not such a document.
 pub(crate) type InspectResult = Result<Option<(&'static str, Vec<String>)>>;
@@ -27,14 +27,9 @@ impl CommandReport {
         Self { lines, json, code: 0 }
     }
 
-    /// Sets the exit code for failed verification.
-    pub(crate) fn with_integrity_exit_code(self) -> Self {
-        Self { code: INTEGRITY, ..self }
-    }
-
-    /// Sets the exit code for an unsuitable token.
-    pub(crate) fn with_token_exit_code(self) -> Self {
-        Self { code: TOKEN, ..self }
+    /// For a result that is printed in full, but is a failure.
+    pub(crate) fn with_exit_code(self, code: u8) -> Self {
+        Self { code, ..self }
     }
 
     pub(crate) fn print(&self, json: bool) -> ExitCode {

@@ -1,29 +1,32 @@
-//! Requests to join: an officer approves or rejects.
+//! Requests to join, from a hub or an associate (a member without a hub). Officers approve or reject both in the same
+//! way.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_cli::country;
+use cresset_cli::{FileKind, country};
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
-use cresset_protocol::membership::RosterChain;
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
-use cresset_protocol::membership::enrolment::{CheckedEnrolment, VettingEvidence};
-use cresset_protocol::membership::roster::PqCustody;
+use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate};
+use cresset_protocol::membership::enrolment::{CheckedEnrolment, EnrolmentRequest, VettingEvidence};
+use cresset_protocol::membership::roster::{PqCustody, RosterBody};
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use data_encoding::HEXLOWER;
 use serde_json::json;
 
-use crate::applicant::Applicant;
+use crate::certificate::check_request;
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
-use crate::membership::ChainArguments;
+use crate::keyholder::{self, Keyholder};
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{clock, files, membership, officer, rollback};
+use crate::{clock, files, officer};
 
 /// A hub is vetted again after a year, unless an officer says otherwise.
 const VETTING_DAYS: u64 = 365;
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct ApproveArguments {
     /// Request file.
     request: PathBuf,
@@ -46,7 +49,7 @@ pub(crate) struct ApproveArguments {
     out: Option<PathBuf>,
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct RejectArguments {
     /// Request file.
     request: PathBuf,
@@ -99,7 +102,7 @@ pub(crate) struct OfficerDecision {
 impl OfficerDecision {
     /// An approval without remarks.
     pub(crate) fn approval() -> Self {
-        let next_year = UnixSeconds(clock::now().0.saturating_add(VETTING_DAYS * SECONDS_PER_DAY));
+        let next_year = clock::add_days(clock::now(), VETTING_DAYS);
         Self { verdict: ApprovalVerdict::Approve, reason: None, vet_again: Some(next_year), evidence: Vec::new() }
     }
 }
@@ -122,7 +125,7 @@ pub(crate) fn sign_decision(
     }
 
     // The roster must not be older than one that this officer has used before, and must list their keys.
-    rollback::reject_rollback_and_record_version(holder, chain)?;
+    keyholder::reject_rollback_and_record_version(holder, chain)?;
     officer::check_is_officer(holder, &roster)?;
 
     // The vote names the request by its hash, so it cannot be reused for an altered one.
@@ -157,25 +160,16 @@ fn sign_and_write_decision(
     let request = Applicant::load(request_path, &roster.consortium())?;
     let (body, approval) = sign_decision(&Keyholder::open(officer_config)?, &chain, &request, decision)?;
 
-    let extension = match body.verdict {
-        ApprovalVerdict::Approve => "approval",
-        ApprovalVerdict::Reject => "rejection",
+    let (extension, outcome) = match body.verdict {
+        ApprovalVerdict::Approve => ("approval", "approved"),
+        ApprovalVerdict::Reject => ("rejection", "rejected"),
     };
     let out = match out {
         Some(path) => path.to_owned(),
         None => request_path.with_extension(format!("{}.{extension}", body.role)),
     };
     files::write(&out, &approval.to_bytes())?;
-    Ok(report_decision(&body, &request, &out, roster.body().quorum))
-}
-
-/// Builds the output, as text and as JSON, after an officer of the consortium has voted on a request to join and
-/// the signed vote was written to `out`. `quorum` is the number of approvals that the applicant needs.
-fn report_decision(body: &ApprovalBody, request: &Applicant, out: &Path, quorum: u32) -> CommandReport {
-    let outcome = match body.verdict {
-        ApprovalVerdict::Approve => "approved",
-        ApprovalVerdict::Reject => "rejected",
-    };
+    let quorum = roster.body().quorum;
 
     let mut lines = vec![
         format!("`{}` {outcome} the request of {}.", body.role, request.display_name()),
@@ -199,7 +193,7 @@ fn report_decision(body: &ApprovalBody, request: &Applicant, out: &Path, quorum:
         "role": body.role, "verdict": outcome, "request": HEXLOWER.encode(&body.request), "file": out,
         "vet_again": body.vet_again.map(|due| due.0),
     });
-    CommandReport::new(lines, json)
+    Ok(CommandReport::new(lines, json))
 }
 
 /// Splits an option value such as `NAME=FILE`. `what` describes the expected form in the error.
@@ -239,4 +233,84 @@ pub(crate) fn post_quantum_key_storage_label(pq: PqCustody) -> &'static str {
         PqCustody::Token => "token",
         PqCustody::Software => "software",
     }
+}
+
+/// A request whose form, age and proofs have been checked.
+#[derive(Clone)]
+pub(crate) enum Applicant {
+    Hub(Box<CheckedEnrolment>),
+    Associate(CheckedAssociate),
+}
+
+impl Applicant {
+    /// Reads a request and makes every check that needs no roster.
+    pub(crate) fn load(path: &Path, consortium: &ConsortiumId) -> Result<Self> {
+        Self::parse_and_check(&read_request(path)?, consortium)
+    }
+
+    /// Like `load`, from the bytes of a request.
+    pub(crate) fn parse_and_check(bytes: &[u8], consortium: &ConsortiumId) -> Result<Self> {
+        if AssociateRequest::from_bytes(bytes).is_ok() {
+            return Ok(Self::Associate(CheckedAssociate::read(bytes, consortium, clock::now())?));
+        }
+        Ok(Self::Hub(Box::new(check_hub_request(bytes, consortium, clock::now())?)))
+    }
+
+    pub(crate) fn created(&self) -> UnixSeconds {
+        match self {
+            Self::Hub(request) => request.body().created,
+            Self::Associate(request) => request.request().created,
+        }
+    }
+
+    /// Digest of the request: what officers approve.
+    pub(crate) fn digest(&self) -> &[u8; 32] {
+        match self {
+            Self::Hub(request) => request.digest(),
+            Self::Associate(request) => request.digest(),
+        }
+    }
+
+    pub(crate) fn display_name(&self) -> String {
+        match self {
+            Self::Hub(request) => format!("{} ({})", request.body().domain, request.body().country),
+            Self::Associate(request) => format!("`{}` ({})", request.request().name, request.request().role.word()),
+        }
+    }
+
+    /// Checks that the applicant could join this roster.
+    pub(crate) fn check_can_join_roster(&self, roster: &VerifiedRoster) -> Result<()> {
+        match self {
+            Self::Hub(request) => Ok(request.check_against(roster)?),
+            Self::Associate(request) => Ok(request.check_against(roster)?),
+        }
+    }
+
+    /// Adds the applicant to `body` if a quorum has approved.
+    pub(crate) fn admit_if_quorum_approved(
+        self,
+        approvals: &[Approval],
+        roster: &VerifiedRoster,
+        body: &mut RosterBody,
+        now: UnixSeconds,
+    ) -> Result<()> {
+        match self {
+            Self::Hub(request) => body.hubs.push(request.approve(approvals, roster, now, &Verifier)?.to_hub_entry()),
+            Self::Associate(request) => {
+                body.admit_associate(request.approve(approvals, roster, now, &Verifier)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn read_request(path: &Path) -> Result<Vec<u8>> {
+    files::read_expected_kind(path, ENROLMENT_BYTES_MAX, &[FileKind::EnrolmentRequest, FileKind::AssociateRequest])
+}
+
+/// Parses a hub's request and checks its format, age, proofs of possession and PKCS#10 request.
+pub(crate) fn check_hub_request(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedEnrolment> {
+    let checked = EnrolmentRequest::from_bytes(bytes)?.check(consortium, now, &Verifier)?;
+    check_request(&checked.body().csr, &checked.body().tls_key)?;
+    Ok(checked)
 }

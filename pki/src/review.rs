@@ -18,12 +18,12 @@ use data_encoding::HEXLOWER;
 use serde_json::json;
 
 use crate::certificate::check_request;
-use crate::error::Result;
-use crate::membership::ChainArguments;
+use crate::error::{INTEGRITY, Result};
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{applicant, clock, files, membership, request};
+use crate::{clock, files, request};
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct ReviewArguments {
     /// Request file.
     request: PathBuf,
@@ -36,12 +36,13 @@ pub(crate) struct ReviewArguments {
 
 const FORM: &str = "conforms to the specification";
 
-#[derive(PartialEq)]
-enum CheckOutcome {
-    Passed,
-    /// Needs the officer's judgement.
-    Look,
-    Failed,
+cresset_protocol::states! {
+    enum CheckOutcome {
+        Passed = "ok",
+        /// Needs the officer's judgement.
+        Look = "LOOK",
+        Failed = "FAIL",
+    }
 }
 
 struct JoinRequestCheck {
@@ -52,24 +53,23 @@ struct JoinRequestCheck {
 
 pub(crate) fn review_request_file(arguments: &ReviewArguments) -> Result<CommandReport> {
     let roster = membership::load_verified_chain(&arguments.chain)?.current();
-    let bytes = applicant::read_request(&arguments.request)?;
+    let bytes = request::read_request(&arguments.request)?;
     let JoinRequestReview { digest, mut lines, checks, is_fit } =
         review_request(&bytes, &roster, &EvidenceDocument::hash_files(&arguments.evidence)?)?;
 
-    let refused = !is_fit;
-    lines.push(if refused {
-        "Next: ask for a new request, or `cresset-pki reject` with the reason.".to_owned()
-    } else {
+    lines.push(if is_fit {
         "Next: ask the sender to read you the digest, by telephone for example; then `cresset-pki approve`.".to_owned()
+    } else {
+        "Next: ask for a new request, or `cresset-pki reject` with the reason.".to_owned()
     });
 
     let json = json!({
         "digest": HEXLOWER.encode(&digest),
-        "roster_version": roster.version().0, "fit": !refused,
+        "roster_version": roster.version().0, "fit": is_fit,
         "checks": checks.iter().map(JoinRequestCheck::to_json).collect::<Vec<_>>(),
     });
     let report = CommandReport::new(lines, json);
-    Ok(if refused { report.with_integrity_exit_code() } else { report })
+    Ok(if is_fit { report } else { report.with_exit_code(INTEGRITY) })
 }
 
 /// A document that the officer got from its issuer.
@@ -172,7 +172,12 @@ fn run_hub_checks(
         result_to_check("new to the roster", request.check_against(roster), "hub id, domain, log and every key"),
         check_one_hub_per_country(request, roster),
         check_evidence("designation act", DESIGNATION, &body.evidence, evidence),
-        check_post_quantum_key_storage(body.pq),
+        match body.pq {
+            PqCustody::Token => passed_check("post-quantum keys", "on the hub's token"),
+            PqCustody::Software => {
+                manual_check("post-quantum keys", "in software, wrapped by a key of the hub's token")
+            }
+        },
     ]
 }
 
@@ -211,13 +216,6 @@ fn format_days_left(created: UnixSeconds, now: UnixSeconds) -> String {
     format!("valid for another {left} days")
 }
 
-fn check_post_quantum_key_storage(pq: PqCustody) -> JoinRequestCheck {
-    match pq {
-        PqCustody::Token => passed_check("post-quantum keys", "on the hub's token"),
-        PqCustody::Software => manual_check("post-quantum keys", "in software, wrapped by a key of the hub's token"),
-    }
-}
-
 fn passed_check(what: &'static str, text: &str) -> JoinRequestCheck {
     JoinRequestCheck { what, outcome: CheckOutcome::Passed, text: text.to_owned() }
 }
@@ -238,19 +236,11 @@ fn result_to_check<E: std::error::Error>(what: &'static str, result: Result<(), 
 }
 
 impl JoinRequestCheck {
-    fn outcome_label(&self) -> &'static str {
-        match self.outcome {
-            CheckOutcome::Passed => "ok",
-            CheckOutcome::Look => "LOOK",
-            CheckOutcome::Failed => "FAIL",
-        }
-    }
-
     fn format_line(&self) -> String {
-        format!("  {:<4} {:<20} {}", self.outcome_label(), self.what, self.text)
+        format!("  {:<4} {:<20} {}", self.outcome.name(), self.what, self.text)
     }
 
     fn to_json(&self) -> serde_json::Value {
-        json!({ "check": self.what, "result": self.outcome_label().to_lowercase(), "text": self.text })
+        json!({ "check": self.what, "result": self.outcome.name().to_lowercase(), "text": self.text })
     }
 }

@@ -18,7 +18,7 @@ use crate::membership::ChainArguments;
 use crate::report::CommandReport;
 use crate::{clock, files, membership, officer};
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct SuspendArguments {
     /// Hub: country, domain or hub id.
     pub(crate) hub: String,
@@ -38,7 +38,7 @@ pub(crate) struct SuspendArguments {
     pub(crate) out: PathBuf,
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct ReinstateArguments {
     /// The suspension, as `suspend` wrote it.
     pub(crate) suspension: PathBuf,

@@ -1,23 +1,20 @@
 //! A dated signature that shows that the offline token of an officer or of the root still works
 //! (`protocol-spec/05-membership.md` section 20).
 
-use std::path::Path;
-
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::signing::{OfficerSignatures, P384PublicKey, P384Signature, SignatureVerifier};
 use cresset_protocol::{codec, domain};
-use cresset_token::KeyName;
 use minicbor::{Decode, Encode};
 
 use crate::authority::ROOT_KEY;
 use crate::ceremony::ROOT;
 use crate::error::Result;
-use crate::keyholder::Keyholder;
+use crate::keyholder::{self, Keyholder};
 use crate::report::InspectResult;
-use crate::{clock, encryption_key, officer};
+use crate::{clock, officer};
 
 #[derive(Encode, Decode)]
 #[cbor(array)]
@@ -45,10 +42,10 @@ impl TokenCheck {
         let time = clock::now();
         let message = signing_bytes(consortium, role, time);
         let signature = if role == ROOT {
-            HolderSignature::Root(holder.get_or_open_key_store()?.sign_p384(&KeyName::new(ROOT_KEY)?, &message)?)
+            HolderSignature::Root(holder.sign_p384(ROOT_KEY, &message)?)
         } else {
             // Without this key, an officer cannot review a version that changes a sharing group.
-            encryption_key::load_key_pair(holder)?;
+            keyholder::load_encryption_key(holder)?;
             HolderSignature::Officer(officer::sign(holder, &message)?)
         };
         Ok(Self { role: role.to_owned(), time, signature })
@@ -84,7 +81,7 @@ fn signing_bytes(consortium: &ConsortiumId, role: &str, time: UnixSeconds) -> Ve
 }
 
 /// Describes a check for `cresset-pki inspect`.
-pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect(bytes: &[u8]) -> InspectResult {
     let Some(check) = TokenCheck::parse(bytes) else { return Ok(None) };
     let line = format!("Token check of `{}`, made {}", check.role, clock::format_time(check.time));
     Ok(Some(("token-check", vec![line])))

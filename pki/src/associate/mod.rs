@@ -1,34 +1,38 @@
 //! Commands for associates (members without a hub): requesting to join, and decrypting data from hubs.
 
-pub(crate) mod inspect;
-mod open;
 mod openings;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use cresset_protocol::ids::Country;
+use cresset_crypto::hpke_open;
+use cresset_protocol::ids::{Country, HubId};
+use cresset_protocol::limits::{CONTACTS_BYTES_MAX, HUBS_MAX};
+use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::associate::{AssociateRequest, AssociateRole, CheckedAssociate, MANDATE};
+use cresset_protocol::membership::contacts::{Contact, ContactDirectory, SealedContactDirectory};
 use cresset_protocol::membership::enrolment::VettingEvidence;
+use cresset_protocol::suite::Suite;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
-use crate::report::CommandReport;
-use crate::{clock, encryption_key, files, membership};
+use crate::keyholder::{self, Keyholder};
+use crate::membership::{self, ChainArguments};
+use crate::report::{CommandReport, InspectResult};
+use crate::{clock, files};
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum AssociateCommand {
     /// Create an associate's key and its request to join.
     Request(RequestArguments),
     /// Decrypt the hubs' contact details.
-    Open(open::OpenArguments),
+    Open(OpenArguments),
     /// Decrypt the backups of a hub's private records, for `cresset-audit`.
     Openings(openings::OpeningsArguments),
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct RequestArguments {
     /// Configuration of the member's key store; its `role` is the name in the roster, for example `court-of-auditors`.
     #[arg(long, value_name = "CONFIG")]
@@ -50,7 +54,7 @@ pub(crate) struct RequestArguments {
     out: PathBuf,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, ValueEnum)]
 enum RoleArgument {
     /// Reads the contacts of the hubs.
     Coordinator,
@@ -65,7 +69,7 @@ enum RoleArgument {
 pub(crate) fn run_associate_command(command: &AssociateCommand) -> Result<CommandReport> {
     match command {
         AssociateCommand::Request(arguments) => create_key_and_join_request(arguments),
-        AssociateCommand::Open(arguments) => open::decrypt_and_list_contacts(arguments),
+        AssociateCommand::Open(arguments) => decrypt_and_list_contacts(arguments),
         AssociateCommand::Openings(arguments) => openings::decrypt_backups_into_bundle(arguments),
     }
 }
@@ -88,7 +92,7 @@ fn create_key_and_join_request(arguments: &RequestArguments) -> Result<CommandRe
         name: holder.role()?.to_owned(),
         role: arguments.role.into(),
         jurisdiction,
-        encryption: encryption_key::open_or_create(&holder)?.public().clone(),
+        encryption: keyholder::open_or_create_encryption_key(&holder)?.public().clone(),
         created: clock::now(),
         evidence: vec![evidence],
     };
@@ -128,4 +132,80 @@ impl From<RoleArgument> for AssociateRole {
             RoleArgument::Auditor => Self::Auditor,
         }
     }
+}
+
+const FILE_BYTES_MAX: usize = HUBS_MAX * CONTACTS_BYTES_MAX + (4 << 10);
+
+#[derive(Args)]
+pub(crate) struct OpenArguments {
+    /// File written by `cresset peer contacts copy`.
+    file: PathBuf,
+    /// Configuration of the member's key store.
+    #[arg(long, value_name = "CONFIG")]
+    member: PathBuf,
+    #[command(flatten)]
+    chain: ChainArguments,
+}
+
+/// Decrypts a copy of the contact directory with the associate's key, and lists the contacts of each hub.
+fn decrypt_and_list_contacts(arguments: &OpenArguments) -> Result<CommandReport> {
+    let chain = membership::load_verified_chain(&arguments.chain)?;
+    let roster = chain.current();
+    let copy = SealedContactDirectory::from_bytes(&files::read(&arguments.file, FILE_BYTES_MAX)?)?;
+    let holder = Keyholder::open(&arguments.member)?;
+
+    let SealedContactDirectory { from, to, sealed, .. } = &copy;
+    // Use the verified chain's consortium id, not the file's.
+    let info = SealedContactDirectory::info(Suite::Hybrid2026, &roster.consortium(), from, to);
+    let plaintext = hpke_open(&keyholder::load_encryption_key(&holder)?, &info, &[], sealed)?;
+    let directory = ContactDirectory::from_bytes(&plaintext)?;
+
+    let mut lines = vec![format!("Contacts provided by {}", format_hub_name(&roster, from))];
+    let mut hubs = Vec::new();
+    for (hub, card) in directory.cards.iter().filter(|(_, card)| !card.contacts.is_empty()) {
+        lines.push(format!("{}, confirmed {}", format_hub_name(&roster, hub), clock::format_time(card.confirmed)));
+        lines.extend(card.contacts.iter().map(format_contact));
+        let contacts: Vec<_> = card.contacts.iter().map(contact_to_json).collect();
+        hubs.push(json!({ "hub": hub.to_string(), "confirmed": card.confirmed.0, "contacts": contacts }));
+    }
+
+    Ok(CommandReport::new(lines, json!({ "from": from.to_string(), "hubs": hubs })))
+}
+
+fn contact_to_json(contact: &Contact) -> serde_json::Value {
+    json!({
+        "role": contact.role, "name": contact.name, "phones": contact.phones, "emails": contact.emails,
+        "hours": contact.hours, "languages": contact.languages,
+    })
+}
+
+fn format_hub_name(roster: &VerifiedRoster, id: &HubId) -> String {
+    roster.hub(id).map_or_else(
+        || format!("hub {id}, which the roster does not list"),
+        |hub| format!("{} {}", hub.country, hub.domain),
+    )
+}
+
+fn format_contact(contact: &Contact) -> String {
+    let Contact { role, name, phones, emails, hours, languages } = contact;
+    let addresses = [phones.as_slice(), emails].concat().join(", ");
+    format!("  {role}  {name}  {hours}  {}  {addresses}", languages.join(" "))
+}
+
+pub(crate) fn inspect_request(bytes: &[u8]) -> InspectResult {
+    let Ok(parsed) = AssociateRequest::from_bytes(bytes) else { return Ok(None) };
+    let checked = CheckedAssociate::read(bytes, &parsed.consortium, clock::now())?;
+    let mut lines = describe_request(&checked);
+    lines.push(format!("  consortium      {}", parsed.consortium));
+    Ok(Some(("associate-request", lines)))
+}
+
+pub(crate) fn inspect_contacts(bytes: &[u8]) -> InspectResult {
+    let Ok(parsed) = SealedContactDirectory::from_bytes(bytes) else { return Ok(None) };
+    let lines = vec![
+        format!("Contacts of the hubs, encrypted to `{}`", parsed.to),
+        format!("  from hub    {}", parsed.from),
+        format!("  consortium  {}", parsed.consortium),
+    ];
+    Ok(Some(("contacts-copy", lines)))
 }

@@ -21,12 +21,12 @@ use cresset_protocol::log::tile::TILE_WIDTH;
 use serde_json::json;
 
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
-use crate::membership::ChainArguments;
+use crate::files;
+use crate::keyholder::{self, Keyholder};
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{encryption_key, files, membership};
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct OpeningsArguments {
     /// Bundle exported by a hub that keeps the audited hub's backups.
     bundle: PathBuf,
@@ -58,7 +58,7 @@ pub(super) fn decrypt_backups_into_bundle(arguments: &OpeningsArguments) -> Resu
 
     // The backups are encrypted to the auditor, whose key reveals that log's private records.
     let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
-    let auditor_key = encryption_key::load_key_pair(&Keyholder::open(&arguments.member)?)?;
+    let auditor_key = keyholder::load_encryption_key(&Keyholder::open(&arguments.member)?)?;
     let DecryptedBackups { leaves, backups, unreadable } = bundle.decrypt_backups(&log, &auditor_key)?;
 
     // Some backups may be for other keys, which is only reported. Fail if none could be read.
@@ -187,7 +187,14 @@ impl AuditBundleDirectory {
         // Find the log of the hub that really made this bundle, unless that is the audited log itself.
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
 
-        self.copy_public_files(&mut writer, log, exporter)?;
+        // Copy what does not depend on who exports the bundle.
+        for file in &self.manifest.files {
+            let is_private = is_private_file(&file.path, log)
+                || exporter.is_some_and(|exporter| is_private_file(&file.path, &exporter));
+            if !is_private && !file.path.contains("/backup/") {
+                writer.write_and_record_file(&file.path, &self.read_verified_file(&file.path)?)?;
+            }
+        }
 
         // Records are stored in sidecar files. Rewriting the exporter's with an empty map leaves only the public ones.
         if let Some(exporter) = exporter {
@@ -207,19 +214,10 @@ impl AuditBundleDirectory {
         for listed in &mut manifest.logs {
             listed.own = listed.log == *log;
         }
-        writer.write_manifest(manifest)
-    }
-
-    /// Copies what does not depend on who exports the bundle.
-    fn copy_public_files(&self, writer: &mut AuditBundleWriter, log: &LogId, exporter: Option<LogId>) -> Result<()> {
-        for file in &self.manifest.files {
-            let is_private = is_private_file(&file.path, log)
-                || exporter.is_some_and(|exporter| is_private_file(&file.path, &exporter));
-            if !is_private && !file.path.contains("/backup/") {
-                writer.write_and_record_file(&file.path, &self.read_verified_file(&file.path)?)?;
-            }
-        }
-        Ok(())
+        // It is written last, so that interrupted output is not a valid bundle.
+        manifest.files = writer.files.values().cloned().collect();
+        writer.write(MANIFEST_PATH, &manifest.to_bytes())?;
+        Ok(manifest.files.len())
     }
 
     /// Writes the files that accompany a log's leaves: headers, public commitment openings, and the private ones in `decrypted`.
@@ -294,12 +292,5 @@ impl AuditBundleWriter {
         let full = self.directory.join(path);
         full.parent().map_or(Ok(()), files::create_directory)?;
         std::fs::write(&full, content).map_err(|source| PkiError::Write { path: full, source })
-    }
-
-    /// Writes the manifest last, so that interrupted output is not a valid bundle.
-    fn write_manifest(self, mut manifest: BundleManifest) -> Result<usize> {
-        manifest.files = self.files.values().cloned().collect();
-        self.write(MANIFEST_PATH, &manifest.to_bytes())?;
-        Ok(manifest.files.len())
     }
 }

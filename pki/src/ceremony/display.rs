@@ -1,19 +1,21 @@
-//! Human-readable ceremony output: the draft, the consortium id as digits and QR code, and the printed summary.
+//! Describes a ceremony for people: its files, the consortium id as digits and QR code, and the printed summary.
 
+use cresset_protocol::codec;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::extensions::RosterExtensions;
-use cresset_protocol::membership::roster::Officer;
-use cresset_protocol::membership::spoken::spoken_groups;
+use cresset_protocol::membership::roster::{Officer, WIRE_VERSION};
+use cresset_protocol::membership::spoken::{read_consortium_id, spoken_groups};
 use data_encoding::HEXLOWER;
 use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
 use sha2::{Digest, Sha256};
 
-use super::rounds::{CeremonyDraft, CompletedCeremony};
-use super::step::{CeremonyAction, StepBody, TranscriptDigest};
+use super::plan::CeremonyPlan;
+use super::rounds::{CeremonyDraft, CompletedCeremony, Transcript};
+use super::step::{CeremonyAction, STEP_BYTES_MAX, SignedCeremonyStep, StepBody};
 use crate::clock;
-use crate::report::short_hex;
+use crate::report::{InspectResult, short_hex};
 
 const GROUPS_PER_LINE: usize = 4;
 
@@ -38,9 +40,13 @@ pub(super) fn describe_draft(draft: &CeremonyDraft) -> Vec<String> {
     lines
 }
 
+pub(super) fn print_draft(draft: &CeremonyDraft) {
+    describe_draft(draft).iter().for_each(|line| eprintln!("{line}"));
+}
+
 /// Says how many stolen officers' keys a quorum withstands. Two quorums of m among n share 2m - n officers, so that many can sign
 /// two rosters of one version, each with the help of honest officers who see only one.
-pub(super) fn describe_stolen_key_tolerance(quorum: usize, officers: usize) -> String {
+fn describe_stolen_key_tolerance(quorum: usize, officers: usize) -> String {
     match (2 * quorum).saturating_sub(officers + 1) {
         0 => "no stolen key: one officer who signs twice can split the hubs; 3 of 4 or 4 of 5 is safer".to_owned(),
         1 => "1 stolen officer's key".to_owned(),
@@ -48,7 +54,7 @@ pub(super) fn describe_stolen_key_tolerance(quorum: usize, officers: usize) -> S
     }
 }
 
-pub(super) fn format_officer(officer: &Officer) -> String {
+fn format_officer(officer: &Officer) -> String {
     let p384 = short_hex(p384_spki_digest(&officer.keys.p384).as_bytes());
     let ml_dsa = short_hex(&Sha256::digest(officer.keys.ml_dsa_87.as_bytes()));
     format!("{:<16} p-384 {p384}  ml-dsa-87 {ml_dsa}", officer.role)
@@ -133,8 +139,41 @@ pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
     lines.join("\n") + "\n"
 }
 
-pub(super) fn format_digest(head: &TranscriptDigest) -> String {
-    HEXLOWER.encode(head)
+pub(crate) fn inspect_consortium_id(bytes: &[u8]) -> InspectResult {
+    let Ok(id) = read_consortium_id(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
+    let mut lines = vec![format!("Consortium id {id}"), "  by telephone".to_owned()];
+    lines.extend(format_id_for_reading_aloud(&id).iter().map(|groups| format!("    {groups}")));
+    Ok(Some(("consortium-id", lines)))
+}
+
+pub(crate) fn inspect_plan(bytes: &[u8]) -> InspectResult {
+    let Ok(plan) = CeremonyPlan::parse(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
+    let lines = vec![
+        format!("Plan to found `{}`", plan.name),
+        format!("  officers  {}", plan.officers.join(", ")),
+        format!("  quorum    {} of {}", plan.quorum, plan.officers.len()),
+        format!("            withstands {}", describe_stolen_key_tolerance(plan.quorum as usize, plan.officers.len())),
+        format!("  validity  {} days", plan.days),
+        format!("  wire      version {}", plan.wire_version.unwrap_or(WIRE_VERSION)),
+        format!("  desk      {}", plan.renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
+    ];
+    Ok(Some(("ceremony-plan", lines)))
+}
+
+pub(crate) fn inspect_step(bytes: &[u8]) -> InspectResult {
+    let Ok(step) = codec::decode::<SignedCeremonyStep>(bytes, STEP_BYTES_MAX) else { return Ok(None) };
+    let Ok(body) = step.decode_unverified() else { return Ok(None) };
+    let title = "Step of a ceremony (checked by the steps after it, and by `ceremony verify`)".to_owned();
+    Ok(Some(("ceremony-step", vec![title, format!("  {}", describe_step(&body))])))
+}
+
+/// Verifies a transcript and lists its steps.
+pub(crate) fn inspect_transcript(bytes: &[u8]) -> InspectResult {
+    let Ok(transcript) = Transcript::from_bytes(bytes) else { return Ok(None) };
+    let founded = transcript.verify()?;
+    let mut lines = vec![format!("Transcript of the founding of {}; every step verifies", founded.draft.consortium())];
+    lines.extend(transcript.decode_steps()?.iter().map(|step| format!("  {}", describe_step(step))));
+    Ok(Some(("ceremony-transcript", lines)))
 }
 
 #[cfg(test)]

@@ -7,9 +7,8 @@ use cresset_protocol::codec;
 use cresset_token::KeyStoreError;
 
 use super::plan::{CeremonyPlan, ISSUING, ROOT};
-use super::rounds::{CeremonyDraft, CeremonyKeys};
+use super::rounds::{CeremonyDraft, CeremonyKeys, Transcript};
 use super::step::{STEP_BYTES_MAX, SignedCeremonyStep, StepSigner};
-use super::transcript::Transcript;
 use crate::error::{CeremonyError, PkiError, Result};
 use crate::files;
 
@@ -91,7 +90,9 @@ impl CeremonyDirectory {
         }
 
         let is_own = match own_keys() {
-            Ok(keys) => self.read_step(&path)?.check_signature(role, &keys).is_ok(),
+            Ok(keys) => {
+                files::read_cbor::<SignedCeremonyStep>(&path, STEP_BYTES_MAX)?.check_signature(role, &keys).is_ok()
+            }
             Err(PkiError::Token(KeyStoreError::NotFound { .. })) => false,
             Err(error) => return Err(error),
         };
@@ -161,11 +162,7 @@ impl CeremonyDirectory {
         if !missing.is_empty() {
             return Err(CeremonyError::Missing { what: round.missing_output_phrase(), who: missing }.into());
         }
-        roles.iter().map(|role| self.read_step(&self.step_path(role, round))).collect()
-    }
-
-    fn read_step(&self, path: &Path) -> Result<SignedCeremonyStep> {
-        Ok(codec::decode(&files::read(path, STEP_BYTES_MAX)?, STEP_BYTES_MAX)?)
+        roles.iter().map(|role| files::read_cbor(&self.step_path(role, round), STEP_BYTES_MAX)).collect()
     }
 
     fn find_missing_roles(&self, roles: &[&str], round: CeremonyRound) -> Vec<String> {

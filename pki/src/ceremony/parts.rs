@@ -150,33 +150,25 @@ impl FoundingParts {
         }
 
         // The draft commits to the whole first round, so all of that must be present now.
-        let keys = self.verify_complete_key_round(plan)?;
-        let draft = CeremonyDraft::verify_draft_round(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
-        self.verify_signature_steps(&keys, &draft)?;
-
-        if let Some(expected) = consortium {
-            membership::check_consortium(expected, &draft.consortium())?;
-        }
-        Ok(())
-    }
-
-    /// Returns the verified keys of all officers and of the issuing CA. Fails if any is missing.
-    fn verify_complete_key_round(&self, plan: &CeremonyPlan) -> Result<CeremonyKeys> {
         let mut officer_steps = Vec::new();
         for role in &plan.officers {
             officer_steps.push(self.require_step(plan, CeremonyRound::Keys, role)?.clone());
         }
         let issuing_step = self.require_step(plan, CeremonyRound::Keys, ISSUING)?;
-        Ok(CeremonyKeys::verify_key_round(plan.clone(), &officer_steps, issuing_step)?)
-    }
+        let keys = CeremonyKeys::verify_key_round(plan.clone(), &officer_steps, issuing_step)?;
 
-    /// Verifies the signatures on the draft. Officers sign one after another, so some may still be missing.
-    fn verify_signature_steps(&self, keys: &CeremonyKeys, draft: &CeremonyDraft) -> Result<()> {
+        let draft = CeremonyDraft::verify_draft_round(&keys, self.require_step(plan, CeremonyRound::Draft, ROOT)?)?;
+
+        // Officers sign one after another, so some may still be missing.
         for officer in &keys.officers {
             if let Some(signature) = self.steps.get(&(CeremonyRound::Signature, officer.role.clone())) {
                 signature.decode_checking_role_and_predecessor(&officer.role, &draft.head)?;
                 signature.check_signature(&officer.role, &StepSigner::Officer(officer.keys.clone()))?;
             }
+        }
+
+        if let Some(expected) = consortium {
+            membership::check_consortium(expected, &draft.consortium())?;
         }
         Ok(())
     }

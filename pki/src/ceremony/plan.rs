@@ -102,14 +102,14 @@ impl CeremonyPlan {
                 Self::parse(&format!("{}\ndesk = {}\n", self.text.trim_end(), toml::Value::from(chosen.to_string())))
             }
             (Some(planned), Some(chosen)) if planned != chosen => {
-                Err(CeremonyError::Term { what: "desk (--desk names another)", value: planned.to_string() })
+                Err(invalid_value_error("desk (--desk names another)", planned))
             }
             _ => Ok(self.clone()),
         }
     }
 
     pub(super) fn new(file: &CeremonyPlanFile) -> Result<Self, CeremonyError> {
-        Self::parse(&toml::to_string(file).map_err(|_| CeremonyError::Term { what: "name", value: file.name.clone() })?)
+        Self::parse(&toml::to_string(file).map_err(|_| invalid_value_error("name", &file.name))?)
     }
 
     pub(super) fn text(&self) -> &str {

@@ -3,7 +3,7 @@
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, RosterDigest, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::digest::{consortium_id, roster_digest};
@@ -14,11 +14,13 @@ use cresset_protocol::membership::roster::{
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::signing::P384PublicKey;
 use cresset_protocol::suite::Suite;
+use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 
 use super::plan::{CeremonyPlan, ISSUING, ROOT};
-use super::step::{CeremonyAction, SignedCeremonyStep, StepSigner, TranscriptDigest, digest_after_round};
+use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner, TranscriptDigest, digest_after_round};
 use crate::certificate::{parse, public_key, verify_issuer_and_validity};
+use crate::clock;
 use crate::error::CeremonyError;
 
 /// Every officer and the issuing CA have made their keys.
@@ -48,7 +50,16 @@ impl CeremonyKeys {
         // Each step is signed with the keys that it announces, which proves that its author holds them.
         let mut officers = Vec::new();
         for (role, step) in plan.officers.iter().zip(officer_steps) {
-            officers.push(check_officer_step(role, step, &plan_digest)?);
+            let CeremonyAction::OfficerKeys(officer) =
+                step.decode_checking_role_and_predecessor(role, &plan_digest)?.act
+            else {
+                return Err(CeremonyError::Act(role.clone()));
+            };
+            if officer.role != *role {
+                return Err(CeremonyError::Role { expected: role.clone(), found: officer.role });
+            }
+            step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
+            officers.push(officer);
         }
 
         // The same holds for the CA's step, which must announce a CA key and nothing else.
@@ -80,7 +91,7 @@ impl CeremonyKeys {
             consortium: None,
             predecessors: Vec::new(),
             issued,
-            expires: UnixSeconds(issued.0.saturating_add(self.plan.days.saturating_mul(SECONDS_PER_DAY))),
+            expires: clock::add_days(issued, self.plan.days),
             officers: self.officers.clone(),
             quorum: self.plan.quorum,
             suites: vec![Suite::Hybrid2026],
@@ -93,23 +104,6 @@ impl CeremonyKeys {
             associates: Vec::new(),
         }
     }
-}
-
-/// Verifies the step in which the officer with `role` announces keys, and returns that officer.
-fn check_officer_step(
-    role: &str,
-    step: &SignedCeremonyStep,
-    plan_digest: &TranscriptDigest,
-) -> Result<Officer, CeremonyError> {
-    let CeremonyAction::OfficerKeys(officer) = step.decode_checking_role_and_predecessor(role, plan_digest)?.act else {
-        return Err(CeremonyError::Act(role.to_owned()));
-    };
-    if officer.role != role {
-        return Err(CeremonyError::Role { expected: role.to_owned(), found: officer.role });
-    }
-
-    step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
-    Ok(officer)
 }
 
 /// The root has certified the issuing CA and written a roster version 0 that matches the plan and keys.
@@ -172,10 +166,7 @@ pub(super) struct CompletedCeremony {
 
 impl CompletedCeremony {
     /// Checks the third round: officers' steps in ascending role.
-    pub(super) fn verify_signature_round(
-        draft: CeremonyDraft,
-        steps: &[SignedCeremonyStep],
-    ) -> Result<Self, CeremonyError> {
+    fn verify_signature_round(draft: CeremonyDraft, steps: &[SignedCeremonyStep]) -> Result<Self, CeremonyError> {
         let mut signatures = Vec::new();
         for (officer, step) in draft.body.officers.iter().zip(steps) {
             let role = &officer.role;
@@ -193,5 +184,53 @@ impl CompletedCeremony {
         let chain = RosterChain::found(&draft.consortium(), &signed, &Verifier)?;
         let round: Vec<&SignedCeremonyStep> = steps.iter().collect();
         Ok(Self { head: digest_after_round(&draft.head, &round), draft, chain })
+    }
+}
+
+/// Enough for 32 officers with two steps each.
+pub(crate) const TRANSCRIPT_BYTES_MAX: usize = 2 << 20;
+
+/// The plan and the signed steps. Whoever has them can repeat every check that the officers made.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(super) struct Transcript {
+    /// Text of the plan.
+    #[n(0)]
+    pub(super) plan: String,
+    /// Officers' keys, by ascending role.
+    #[n(1)]
+    pub(super) officers: Vec<SignedCeremonyStep>,
+    /// The issuing CA's key.
+    #[n(2)]
+    pub(super) issuing: SignedCeremonyStep,
+    /// The root's step, with the CA certificates and roster version 0.
+    #[n(3)]
+    pub(super) draft: SignedCeremonyStep,
+    /// Officers' signatures, by ascending role.
+    #[n(4)]
+    pub(super) signatures: Vec<SignedCeremonyStep>,
+}
+
+impl Transcript {
+    pub(super) fn from_bytes(bytes: &[u8]) -> Result<Self, CeremonyError> {
+        Ok(codec::decode(bytes, TRANSCRIPT_BYTES_MAX)?)
+    }
+
+    /// Verifies all three rounds.
+    pub(super) fn verify(&self) -> Result<CompletedCeremony, CeremonyError> {
+        // Nobody types the plan in a transcript, so an invalid one was changed.
+        let plan = CeremonyPlan::parse(&self.plan).map_err(|_| CeremonyError::NotAsPlanned)?;
+        let keys = CeremonyKeys::verify_key_round(plan, &self.officers, &self.issuing)?;
+        let draft = CeremonyDraft::verify_draft_round(&keys, &self.draft)?;
+        if self.signatures.len() != self.officers.len() {
+            return Err(CeremonyError::OtherOfficers);
+        }
+        CompletedCeremony::verify_signature_round(draft, &self.signatures)
+    }
+
+    /// What each step says, in the order of the rounds.
+    pub(super) fn decode_steps(&self) -> Result<Vec<StepBody>, CeremonyError> {
+        let ordered = self.officers.iter().chain([&self.issuing, &self.draft]).chain(&self.signatures);
+        ordered.map(SignedCeremonyStep::decode_unverified).collect()
     }
 }

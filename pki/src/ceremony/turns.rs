@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use cresset_crypto::random_bytes;
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::welcome::CertificateDer;
-use cresset_token::KeyName;
 
 use super::ID_FILE;
 use super::folder::{CeremonyDirectory, CeremonyRound};
@@ -15,8 +14,7 @@ use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner};
 use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::error::{CeremonyError, Result};
 use crate::keyholder::Keyholder;
-use crate::root_ml_dsa;
-use crate::{clock, files, officer};
+use crate::{clock, files, officer, root_ml_dsa};
 
 pub(super) fn create_officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     folder.plan.check_wire_version()?;
@@ -100,9 +98,7 @@ fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremony
 }
 
 fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep> {
-    Ok(step.attach_authority_signature(
-        holder.get_or_open_key_store()?.sign_p384(&KeyName::new(key)?, &step.signing_bytes())?,
-    ))
+    Ok(step.attach_authority_signature(holder.sign_p384(key, &step.signing_bytes())?))
 }
 
 #[cfg(test)]

@@ -1,12 +1,15 @@
 //! What the issuing service does for each request. Every method blocks.
 
-use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_protocol::membership::{RosterChain, RosterFile};
@@ -17,14 +20,11 @@ use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
-use super::rosters::RosterStore;
-use crate::certificate::{CertificateError, not_after, not_before, public_key, verify_issuer_and_validity};
-use crate::clock;
-use crate::crl;
+use crate::certificate::{not_after, not_before, public_key, verify_issuer_and_validity};
 use crate::error::{PkiError, Result};
-use crate::issue::{self, CertificateApplicant};
-use crate::issuing::IssuingAuthority;
+use crate::issuing::{self, CertificateApplicant, IssuingAuthority, read_issued_certificates};
 use crate::keyholder::Keyholder;
+use crate::{clock, crl, files, membership};
 
 /// Minimum interval between new certificates for a key. Repeated requests get the same certificate.
 const REISSUE_SECONDS: u64 = SECONDS_PER_DAY;
@@ -55,13 +55,13 @@ impl IssuingService {
             .refresh_and_load_authority()
             .inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA"))
             .ok();
-        let certificate = authority.as_ref().and_then(|authority| authority.certificate().to_der().ok());
+        let certificate = authority.as_ref().and_then(|authority| authority.certificate.to_der().ok());
         let digests: Vec<_> = chain.newest().iter().map(|roster| roster.digest().to_string()).collect();
         let status = json!({
             "consortium": chain.founding().consortium().to_string(),
             "roster_version": chain.current().version().0,
             "roster_digests": digests,
-            "welcome_from": if issue::is_chain_long(&chain) { chain.effective().version().0 } else { 0 },
+            "welcome_from": if issuing::is_chain_long(&chain) { chain.effective().version().0 } else { 0 },
             "issuing_certificate": certificate.map(|der| HEXLOWER.encode(&Sha256::digest(der))),
             "problem": find_issuing_problem(&chain, authority.as_ref(), clock::now()),
         });
@@ -93,7 +93,7 @@ impl IssuingService {
     pub(super) fn issue_welcome_bundle(&self, first: RosterVersion, request: &[u8]) -> Result<Vec<u8>> {
         let chain = self.rosters.refresh_and_get_chain();
         let (applicant, certificates) = self.authenticate_hub_and_issue_certificate(&chain, request)?;
-        Ok(issue::build_encrypted_welcome_bundle(&chain, first.., &applicant, certificates)?.to_bytes())
+        Ok(issuing::build_encrypted_welcome_bundle(&chain, first.., &applicant, certificates)?.to_bytes())
     }
 
     /// The revocation list in DER, re-issued first if it is due.
@@ -103,7 +103,7 @@ impl IssuingService {
             &self.rosters.refresh_and_get_chain(),
             clock::now(),
         )?;
-        Ok(list.to_der().map_err(CertificateError::from)?)
+        Ok(list.to_der()?)
     }
 
     /// Handles a hub's request for a TLS certificate, with no person involved. The request must be signed by a hub
@@ -144,10 +144,7 @@ impl IssuingService {
 
     /// Reads the CA's certificates for each request, so that new ones need no restart.
     fn refresh_and_load_authority(&self) -> Result<IssuingAuthority> {
-        crate::root::certificates::update_after_root_replacement(
-            &self.rosters.refresh_and_get_chain(),
-            &self.ceremony,
-        )?;
+        crate::root::update_after_root_replacement(&self.rosters.refresh_and_get_chain(), &self.ceremony)?;
         IssuingAuthority::open_with_holder(self.holder.clone(), &self.ceremony)
     }
 }
@@ -159,11 +156,14 @@ fn find_reusable_certificate(
     key: &P384PublicKey,
 ) -> Result<Option<Certificate>> {
     let is_reusable = |certificate: &Certificate| {
-        is_recently_issued(certificate)
+        clock::now().0.saturating_sub(not_before(certificate).0) < REISSUE_SECONDS
             && public_key(certificate).is_ok_and(|certified| certified == *key)
-            && verify_issuer_and_validity(certificate, authority.certificate(), clock::now()).is_ok()
+            && verify_issuer_and_validity(certificate, &authority.certificate, clock::now()).is_ok()
     };
-    Ok(authority.load_issued_certificates(hub)?.into_iter().filter(is_reusable).max_by_key(not_after))
+    Ok(read_issued_certificates(&authority.holder.directory, hub)?
+        .into_iter()
+        .filter(is_reusable)
+        .max_by_key(not_after))
 }
 
 /// Why no hub would get a certificate. Anybody can read this, so details stay in the log.
@@ -179,7 +179,7 @@ fn find_issuing_problem(
         Some("the roster has expired, and the officers must renew it")
     } else if not_after(&authority.root) < now {
         Some("the root certificate has expired, and the root must be replaced")
-    } else if not_after(authority.certificate()) < now {
+    } else if not_after(&authority.certificate) < now {
         Some("the issuing CA's certificate has expired, and the root must renew it")
     } else if crl::load_list(authority).is_err() {
         Some("its file issuing.crl is damaged or signed by another key")
@@ -188,6 +188,109 @@ fn find_issuing_problem(
     }
 }
 
-fn is_recently_issued(certificate: &Certificate) -> bool {
-    clock::now().0.saturating_sub(not_before(certificate).0) < REISSUE_SECONDS
+/// Modification time and size, to detect changes to a file. `None` if the file is missing.
+type FileState = Option<(SystemTime, u64)>;
+
+/// The service's roster chain. Files and hubs can only extend it, so a stale copy never brings a removed hub back.
+pub(super) struct RosterStore {
+    /// The issuing CA's own copy, which its other commands use too.
+    saved_path: PathBuf,
+    /// The file of `--roster`.
+    offered_path: PathBuf,
+    cache: Mutex<CachedChain>,
+}
+
+/// Cached because verifying the chain is expensive and anybody can send requests.
+struct CachedChain {
+    chain: Arc<RosterChain>,
+    files: [FileState; 2],
+    /// Whether the chain has versions that a restart would lose.
+    is_unsaved: bool,
+}
+
+impl RosterStore {
+    /// Verifies the chain from the consortium id. One of the two files must exist.
+    pub(super) fn open(consortium: &ConsortiumId, saved: PathBuf, offered: PathBuf) -> Result<Self> {
+        let chain =
+            Arc::new(membership::read_and_verify_chain(if saved.exists() { &saved } else { &offered }, consortium)?);
+        let files = [modified_time_and_size(&saved), None];
+        Ok(Self {
+            saved_path: saved,
+            offered_path: offered,
+            cache: Mutex::new(CachedChain { chain, files, is_unsaved: false }),
+        })
+    }
+
+    /// The newest chain.
+    fn refresh_and_get_chain(&self) -> Arc<RosterChain> {
+        self.lock_and_refresh().chain.clone()
+    }
+
+    /// Verifies and adds rosters, up to the first that is invalid.
+    fn verify_and_add_rosters(&self, rosters: &[SignedRoster]) -> Result<()> {
+        let mut cache = self.lock_and_refresh();
+        let outcome = cache.verify_and_extend(rosters);
+        cache.save_if_changed(&self.saved_path).and(outcome)
+    }
+
+    /// Locks the cached chain, extends it from any roster file that has changed, and saves it if it grew.
+    fn lock_and_refresh(&self) -> MutexGuard<'_, CachedChain> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_failed_before = cache.is_unsaved;
+        self.load_changed_files(&mut cache);
+
+        // Every request retries a failed write, but only the first failure is logged here.
+        if let Err(error) = cache.save_if_changed(&self.saved_path)
+            && !has_failed_before
+        {
+            tracing::warn!(%error, "cannot save the roster");
+        }
+        cache
+    }
+
+    /// Extends the chain from each roster file whose time or size has changed. An unusable file is only logged.
+    fn load_changed_files(&self, cache: &mut CachedChain) {
+        let mut states = cache.files;
+        for (path, known) in [&self.saved_path, &self.offered_path].into_iter().zip(&mut states) {
+            let state = modified_time_and_size(path);
+            let previous_state = std::mem::replace(known, state);
+            if state == previous_state || state.is_none() {
+                continue;
+            }
+
+            if let Err(error) =
+                membership::read_unverified_roster_file(path).and_then(|file| cache.verify_and_extend(&file.rosters))
+            {
+                tracing::warn!(%error, file = %path.display(), "cannot use the roster file");
+            }
+        }
+        cache.files = states;
+    }
+}
+
+impl CachedChain {
+    fn save_if_changed(&mut self, path: &Path) -> Result<()> {
+        if self.is_unsaved {
+            files::write(path, &self.chain.to_file().to_bytes())?;
+            self.is_unsaved = false;
+        }
+        Ok(())
+    }
+
+    fn verify_and_extend(&mut self, rosters: &[SignedRoster]) -> Result<()> {
+        let mut next = RosterChain::clone(&self.chain);
+        let outcome = rosters.iter().try_for_each(|roster| next.accept(roster, clock::now(), &Verifier).map(drop));
+        if next.iter().map(Arc::as_ptr).ne(self.chain.iter().map(Arc::as_ptr)) {
+            tracing::info!(version = next.current().version().0, "roster accepted");
+            // A removal must apply even if the disk is full.
+            self.chain = Arc::new(next);
+            self.is_unsaved = true;
+        }
+        Ok(outcome?)
+    }
+}
+
+fn modified_time_and_size(path: &Path) -> FileState {
+    let metadata = fs::metadata(path).ok()?;
+    Some((metadata.modified().ok()?, metadata.len()))
 }

@@ -1,7 +1,9 @@
 //! Appends a signed roster body to the chain.
 
+use std::path::PathBuf;
+
+use clap::Args;
 use cresset_crypto::Verifier;
-use cresset_protocol::codec;
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
 use cresset_protocol::membership::VerifiedRoster;
@@ -13,10 +15,30 @@ use cresset_protocol::membership::root_key::{EndorsementFile, ROOT_SIGNER};
 use cresset_protocol::membership::roster::SignedRoster;
 use serde_json::json;
 
-use super::arguments::{AssembleArguments, RescueFiles};
 use crate::error::{PkiError, Result};
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{clock, files, membership, packet};
+use crate::{clock, files, packet};
+
+#[derive(Args)]
+pub(crate) struct AssembleArguments {
+    /// The body that was signed.
+    body: PathBuf,
+    #[command(flatten)]
+    chain: ChainArguments,
+    /// An officer's signature or packet.
+    #[arg(long, value_name = "FILE", required = true, num_args = 1..)]
+    signature: Vec<PathBuf>,
+    /// The root key's endorsement, from `cresset-pki roster endorse`.
+    #[arg(long, value_name = "FILE", requires = "consent")]
+    endorsement: Option<PathBuf>,
+    /// A hub's consent, from `cresset roster consent`.
+    #[arg(long, value_name = "FILE", requires = "endorsement")]
+    consent: Vec<PathBuf>,
+    /// Where to write the new roster file.
+    #[arg(long, short, value_name = "FILE")]
+    out: PathBuf,
+}
 
 /// Joins a proposed roster with its signatures, verifies it as a hub would, and writes the extended chain.
 pub(super) fn assemble_signed_roster(arguments: &AssembleArguments) -> Result<CommandReport> {
@@ -25,10 +47,11 @@ pub(super) fn assemble_signed_roster(arguments: &AssembleArguments) -> Result<Co
     let mut signatures = packet::read_signatures(&arguments.signature, &body, &chain.effective())?;
 
     let mut rescue = None;
-    if let Some(path) = &arguments.rescue.endorsement {
-        let endorsement: EndorsementFile =
-            codec::decode(&files::read(path, STATEMENT_BYTES_MAX)?, STATEMENT_BYTES_MAX)?;
-        let consents = read_consents(&chain.effective(), &roster_digest(&body), &arguments.rescue)?;
+    if let Some(path) = &arguments.endorsement {
+        let endorsement: EndorsementFile = files::read_cbor(path, STATEMENT_BYTES_MAX)?;
+        let consents = arguments.consent.iter().map(|path| files::read_cbor(path, PROVEN_LEAF_BYTES_MAX));
+        let consents =
+            trim_consents_to_majority(consents.collect::<Result<_>>()?, &chain.effective(), &roster_digest(&body));
         rescue = Some(RescueProof { endorsement: endorsement.to_endorsement(), consents });
         signatures.extend(endorsement.to_roster_signature());
     }
@@ -46,18 +69,7 @@ pub(super) fn assemble_signed_roster(arguments: &AssembleArguments) -> Result<Co
     };
     files::write(&arguments.out, &chain.to_file().to_bytes())?;
 
-    Ok(report_assembled_roster(&newest, &signed, arguments, chain.has_unconfirmed_authority()))
-}
-
-/// Describes the roster that was assembled, and says what to do next.
-fn report_assembled_roster(
-    newest: &VerifiedRoster,
-    signed: &SignedRoster,
-    arguments: &AssembleArguments,
-    has_unconfirmed_authority: bool,
-) -> CommandReport {
-    let roles: Vec<_> =
-        signed.signatures.iter().map(|signature| signature.role.as_str()).filter(|role| *role != ROOT_SIGNER).collect();
+    let roles = super::show::signer_roles(&signed);
     let mut lines = vec![
         format!("Version {} is valid, signed by {}.", newest.version(), roles.join(", ")),
         format!("  digest {}", newest.digest()),
@@ -71,7 +83,7 @@ fn report_assembled_roster(
                 .to_owned(),
         );
     }
-    if has_unconfirmed_authority {
+    if chain.has_unconfirmed_authority() {
         lines.push(
             "Then sign one more version (`cresset-pki roster next --renew`): until then, the former keys can undo this one."
                 .to_owned(),
@@ -81,17 +93,7 @@ fn report_assembled_roster(
     let json = json!({
         "version": newest.version().0, "digest": newest.digest().to_string(), "signed_by": roles, "file": arguments.out,
     });
-    CommandReport::new(lines, json)
-}
-
-/// Reads the hubs' consents, which with the root's endorsement authorise a roster when too few officers are left.
-fn read_consents(previous: &VerifiedRoster, successor: &RosterDigest, files: &RescueFiles) -> Result<Vec<Consent>> {
-    let mut consents = Vec::new();
-    for path in &files.consent {
-        let consent: Consent = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
-        consents.push(consent);
-    }
-    Ok(trim_consents_to_majority(consents, previous, successor))
+    Ok(CommandReport::new(lines, json))
 }
 
 /// Keeps no more consents than the majority of hubs that is needed, one per log, so that the roster stays small.

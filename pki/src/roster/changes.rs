@@ -2,10 +2,12 @@
 //!
 //! Keys are shown as the first 16 hex digits of the SHA-256 of the SubjectPublicKeyInfo (P-384) or of the raw key.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use cresset_federation::{Partner, Partners};
 use cresset_protocol::codec;
+use cresset_protocol::ids::HubId;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::digest::p384_spki_digest;
@@ -17,7 +19,7 @@ use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use super::partners::format_end_time;
-use super::{extensions, recovery, withdrawal_warnings};
+use super::{extensions, recovery};
 use crate::clock;
 use crate::report::short_hex;
 use crate::request::post_quantum_key_storage_label;
@@ -31,9 +33,15 @@ type DisplayField = (&'static str, String);
 pub(crate) fn list_changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
     let old = before.body();
     let mut lines = diff_hubs(&old.hubs, &new.hubs);
-    lines.extend(diff_associates(&old.associates, &new.associates));
+    lines.extend(diff_entries("associate", &old.associates, &new.associates, |one| &one.name, format_associate_fields));
     lines.extend(diff_groups(&old.groups, &new.groups));
-    lines.extend(diff_officers(&old.officers, &new.officers));
+    lines.extend(diff_entries(
+        "officer",
+        &old.officers,
+        &new.officers,
+        |one| &one.role,
+        format_officer_key_fingerprints,
+    ));
     lines.extend(diff_partners(before, new, bytes));
     lines.extend(extensions::diff_extensions(before.extensions(), &RosterExtensions::of(bytes), new));
     lines.extend(
@@ -49,7 +57,7 @@ pub(crate) fn list_proposed_changes(chain: &RosterChain, new: &RosterBody, bytes
     let before = chain.effective();
     let partners = Partners::from_roster_body(bytes).unwrap_or_default();
     let mut lines = list_changes(&before, new, bytes);
-    lines.extend(withdrawal_warnings::list_replaced_hub_warnings(chain, &partners, new));
+    lines.extend(list_replaced_hub_warnings(chain, &partners, new));
 
     let listed = Partners::from_roster(&before).unwrap_or_default();
     let agreed = Partners::from_chain(chain).unwrap_or_default();
@@ -64,11 +72,6 @@ pub(crate) fn list_proposed_changes(chain: &RosterChain, new: &RosterBody, bytes
 /// The fingerprints of an officer's keys, as shown before signing.
 pub(crate) fn describe_officer_keys(officer: &Officer) -> Vec<String> {
     format_officer_key_fingerprints(officer).into_iter().map(|(what, value)| format!("{what}: {value}")).collect()
-}
-
-/// Whether a group's entry differs from before, even if it was only re-encrypted.
-pub(super) fn is_group_new_or_changed(old: &RosterBody, group: &GroupEntry) -> bool {
-    !old.groups.contains(group)
 }
 
 /// Describes a new entry with all its fields, or a changed entry with the fields that differ from `old_fields`.
@@ -144,33 +147,22 @@ fn diff_groups(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
     lines
 }
 
-fn diff_associates(old: &[Associate], new: &[Associate]) -> Vec<String> {
+/// Lists the added, changed and removed entries of one `kind`. Entries with the same `name` are compared by their `fields`.
+fn diff_entries<T: PartialEq>(
+    kind: &str,
+    old: &[T],
+    new: &[T],
+    name: fn(&T) -> &String,
+    fields: fn(&T) -> Vec<DisplayField>,
+) -> Vec<String> {
     let mut lines = Vec::new();
-    for associate in new.iter().filter(|associate| !old.contains(associate)) {
-        let old_fields = old.iter().find(|before| before.name == associate.name).map(format_associate_fields);
-        lines.extend(describe_entry_change(
-            &format!("associate {}", associate.name),
-            old_fields,
-            &format_associate_fields(associate),
-        ));
+    for entry in new.iter().filter(|entry| !old.contains(entry)) {
+        let old_fields = old.iter().find(|before| name(before) == name(entry)).map(fields);
+        lines.extend(describe_entry_change(&format!("{kind} {}", name(entry)), old_fields, &fields(entry)));
     }
-    let removed = old.iter().filter(|before| !new.iter().any(|associate| associate.name == before.name));
-    lines.extend(removed.map(|associate| format!("- associate {}", associate.name)));
-    lines
-}
 
-fn diff_officers(old: &[Officer], new: &[Officer]) -> Vec<String> {
-    let mut lines = Vec::new();
-    for officer in new.iter().filter(|officer| !old.contains(officer)) {
-        let old_fields = old.iter().find(|before| before.role == officer.role).map(format_officer_key_fingerprints);
-        lines.extend(describe_entry_change(
-            &format!("officer {}", officer.role),
-            old_fields,
-            &format_officer_key_fingerprints(officer),
-        ));
-    }
-    let removed = old.iter().filter(|before| !new.iter().any(|officer| officer.role == before.role));
-    lines.extend(removed.map(|officer| format!("- officer {}", officer.role)));
+    let removed = old.iter().filter(|before| !new.iter().any(|entry| name(entry) == name(before)));
+    lines.extend(removed.map(|entry| format!("- {kind} {}", name(entry))));
     lines
 }
 
@@ -188,36 +180,28 @@ fn diff_partners(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
 
     for partner in new.all() {
         let old_partner = old.find_by_name(&partner.name);
-        lines.extend(diff_partner(old_partner, partner, before.body(), body));
+
+        if old_partner != Some(partner) {
+            let old_fields = old_partner.map(|old| format_partner_fields(old, body));
+            lines.extend(describe_entry_change(
+                &format!("partner {}", partner.name),
+                old_fields,
+                &format_partner_fields(partner, body),
+            ));
+        }
+
+        // An unchanged partner can become invalid too, for example when its hub loses a role.
+        let old_fault = old_partner.and_then(|old| old.check(before.body()).err());
+        if let Err(fault) = partner.check(body)
+            && old_fault.as_ref() != Some(&fault)
+        {
+            lines.push(format!("! {fault}"));
+        }
     }
 
     let removed = old.all().iter().filter(|partner| new.find_by_name(&partner.name).is_none());
     lines.extend(removed.map(|partner| format!("- partner {}", partner.name)));
-    lines.extend(
-        old.all().iter().filter_map(|old_partner| withdrawal_warnings::withdrawal_warning(old_partner, &new, body)),
-    );
-    lines
-}
-
-/// Describes a new or changed partner, and warns if its entry has become invalid.
-fn diff_partner(old: Option<&Partner>, new: &Partner, old_body: &RosterBody, body: &RosterBody) -> Vec<String> {
-    let mut lines = Vec::new();
-    if old != Some(new) {
-        let old_fields = old.map(|old| format_partner_fields(old, body));
-        lines.extend(describe_entry_change(
-            &format!("partner {}", new.name),
-            old_fields,
-            &format_partner_fields(new, body),
-        ));
-    }
-
-    // An unchanged partner can become invalid too, for example when its hub loses a role.
-    let old_fault = old.and_then(|old| old.check(old_body).err());
-    if let Err(fault) = new.check(body)
-        && old_fault.as_ref() != Some(&fault)
-    {
-        lines.push(format!("! {fault}"));
-    }
+    lines.extend(old.all().iter().filter_map(|old_partner| withdrawal_warning(old_partner, &new, body)));
     lines
 }
 
@@ -365,4 +349,57 @@ fn p384_fingerprint(key: &P384PublicKey) -> String {
 
 fn key_fingerprint(bytes: &[u8]) -> String {
     short_hex(&Sha256::digest(bytes))
+}
+
+/// A warning if the change affects the withdrawal of objects already imported from `known` (specification 18.1).
+fn withdrawal_warning(known: &Partner, new: &Partners, body: &RosterBody) -> Option<String> {
+    let name = &known.name;
+    let Some(partner) = new.find_by_consortium(&known.consortium) else {
+        return Some(format!(
+            "! withdrawals stop: `{name}` cannot withdraw what was imported from it; `--until` stops only objects"
+        ));
+    };
+    if partner.hub == known.hub {
+        return None;
+    }
+    Some(match can_process_withdrawals(known.hub, partner, body) {
+        true => {
+            let old = find_hub_domain(known.hub, body);
+            format!("! only {old} can withdraw what it imported from `{name}`: keep it, its role and its transfers")
+        }
+        false => format_stopped_withdrawals_warning(known.hub, name, body),
+    })
+}
+
+/// Warnings about hubs that served a partner in an earlier version and could no longer process its withdrawals.
+fn list_replaced_hub_warnings(chain: &RosterChain, new: &Partners, body: &RosterBody) -> BTreeSet<String> {
+    let before = chain.effective();
+    let mut lines = BTreeSet::new();
+    let current = Partners::from_roster(&before).unwrap_or_default();
+    for earlier in chain.iter().filter_map(|roster| Partners::from_roster(roster).ok()) {
+        for Partner { consortium, hub, .. } in earlier.all() {
+            let Some(old_partner) = current.find_by_consortium(consortium) else { continue };
+            let Some(new_partner) = new.find_by_consortium(consortium) else { continue };
+            if old_partner.hub != *hub
+                && can_process_withdrawals(*hub, old_partner, before.body())
+                && !can_process_withdrawals(*hub, new_partner, body)
+            {
+                lines.insert(format_stopped_withdrawals_warning(*hub, &new_partner.name, body));
+            }
+        }
+    }
+    lines
+}
+
+fn can_process_withdrawals(hub: HubId, partner: &Partner, body: &RosterBody) -> bool {
+    Partner { hub, ..partner.clone() }.check(body).is_ok()
+}
+
+fn format_stopped_withdrawals_warning(hub: HubId, partner: &str, body: &RosterBody) -> String {
+    let old = find_hub_domain(hub, body);
+    format!("! withdrawals stop for what {old} imported from `{partner}`: that hub must stay active, with its role")
+}
+
+fn find_hub_domain(hub: HubId, body: &RosterBody) -> &str {
+    body.hubs.iter().find(|entry| entry.id == hub).map_or("its old hub", |entry| entry.domain.as_str())
 }

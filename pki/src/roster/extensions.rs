@@ -9,14 +9,13 @@ use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use sha2::{Digest, Sha256};
 
-use super::arguments::{NextArguments, PartnerChanges};
-use super::partners;
-use crate::error::{PkiError, Result};
+use super::partners::{self, PartnerChanges};
+use crate::error::Result;
 use crate::report::short_hex;
 use crate::{clock, root};
 
 /// Changes to the extension fields. `None` keeps a field as it is.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct ExtensionChanges {
     pub(crate) renewal: Option<CertificateRenewal>,
     /// Grants history from this time to the hubs that the version admits.
@@ -25,46 +24,16 @@ pub(crate) struct ExtensionChanges {
     pub(crate) history_groups: BTreeSet<GroupId>,
     /// Replaces the root. The encoded body then pins the new one.
     pub(crate) root: Option<HandoverFile>,
-}
-
-/// Encodes the next version with the current partners and extension fields. Encoding the body alone would drop them.
-pub(crate) fn encode_next_roster(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
-    encode_roster_with_extension_changes(chain, body, &ExtensionChanges::default())
-}
-
-/// Like [`encode_next_roster`], with `changes` applied.
-pub(crate) fn encode_roster_with_extension_changes(
-    chain: &RosterChain,
-    body: &RosterBody,
-    changes: &ExtensionChanges,
-) -> Result<Vec<u8>> {
-    encode_and_check_roster(chain, body, changes, &PartnerChanges::default())
-}
-
-/// Encodes the next version as the options of `roster next` ask.
-pub(super) fn encode_roster_from_options(
-    chain: &RosterChain,
-    body: &RosterBody,
-    arguments: &NextArguments,
-    history_groups: BTreeSet<GroupId>,
-) -> Result<Vec<u8>> {
-    let history_from = parse_history_date(&arguments.groups.history_from, body.issued)?;
-    if history_from.is_some() && find_new_hubs(&chain.effective(), body).is_empty() {
-        return Err(PkiError::Needs("--request for a new hub, to which `--history-from DATE` applies,"));
-    }
-    let root = arguments.new_root.as_deref().map(root::commands::read_handover).transpose()?;
-    let changes = ExtensionChanges { renewal: arguments.desk.clone(), history_from, history_groups, root };
-    encode_and_check_roster(chain, body, &changes, &arguments.partners)
+    pub(crate) partners: PartnerChanges,
 }
 
 /// Encodes the next version of the member list (roster) into the bytes that the officers will sign. Besides `body`,
 /// a roster has agreements with partner consortia and optional extension fields. Both are carried over from the
 /// version in force, with the given changes applied.
-fn encode_and_check_roster(
+pub(crate) fn encode_next_roster(
     chain: &RosterChain,
     body: &RosterBody,
     changes: &ExtensionChanges,
-    partner_changes: &PartnerChanges,
 ) -> Result<Vec<u8>> {
     let before = chain.effective();
     let mut fields = before.extensions().clone();
@@ -80,8 +49,12 @@ fn encode_and_check_roster(
     fields.root_ml_dsa = changes.root.as_ref().and_then(|handover| handover.ml_dsa_87.clone());
     fields.history_groups.clone_from(&changes.history_groups);
 
-    // Record how far back the hubs that join in this version may be given earlier data.
-    update_history_grants(&mut fields, &before, body, changes.history_from);
+    // Drop the grants of former members. Record how far back the hubs that join in this version may be given earlier data.
+    fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
+    if let Some(from) = changes.history_from {
+        fields.history.extend(find_new_hubs(&before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
+        fields.history.sort_by_key(|grant| grant.hub);
+    }
 
     // If the root CA is replaced, the body must name the new certificate.
     let mut body = body.clone();
@@ -90,39 +63,14 @@ fn encode_and_check_roster(
     }
 
     // Encode the body and partners, append the extensions, and check any change of root as the signers will.
-    let bytes = fields.append_to(&partners::encode_roster_with_partners(chain, &body, partner_changes)?)?;
-    root::review::check_proposed_root(chain, &body, &bytes)?;
+    let bytes = fields.append_to(&partners::encode_roster_with_partners(chain, &body, &changes.partners)?)?;
+    root::check_proposed_root(chain, &body, &bytes)?;
     Ok(bytes)
 }
 
-/// Drops the history grants of hubs that are no longer members, and grants new hubs the history since `from`.
-fn update_history_grants(
-    fields: &mut RosterExtensions,
-    before: &VerifiedRoster,
-    body: &RosterBody,
-    from: Option<UnixSeconds>,
-) {
-    fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
-    if let Some(from) = from {
-        fields.history.extend(find_new_hubs(before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
-        fields.history.sort_by_key(|grant| grant.hub);
-    }
-}
-
 /// The hubs that `body` lists for the first time.
-fn find_new_hubs(before: &VerifiedRoster, body: &RosterBody) -> Vec<HubId> {
+pub(super) fn find_new_hubs(before: &VerifiedRoster, body: &RosterBody) -> Vec<HubId> {
     body.hubs.iter().map(|hub| hub.id).filter(|id| before.hub(id).is_none()).collect()
-}
-
-/// Parses the value of `--history-from` that names no sharing group.
-fn parse_history_date(values: &[String], now: UnixSeconds) -> Result<Option<UnixSeconds>> {
-    let mut dates = values.iter().filter(|text| !text.contains('='));
-    let Some(text) = dates.next() else { return Ok(None) };
-    if let Some(second) = dates.next() {
-        return Err(PkiError::bad_value("second date for the history of new hubs", second));
-    }
-    let date = clock::parse_date(text).ok().filter(|date| *date <= now);
-    date.map(Some).ok_or_else(|| PkiError::bad_value("start of history (a past YYYY-MM-DD, or NAME=DATE)", text))
 }
 
 /// Lists every difference between the fields of two versions. `body` is the newer one.
@@ -134,7 +82,7 @@ pub(super) fn diff_extensions(old: &RosterExtensions, new: &RosterExtensions, bo
 
     // A handover and a group's history belong to one version, so they are always new.
     if let Some(handover) = &new.root {
-        lines.extend(root::review::describe_root_change(handover, body.issued));
+        lines.extend(root::describe_root_change(handover, body.issued));
     }
     for id in &new.history_groups {
         lines.push(format!(

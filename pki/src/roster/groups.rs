@@ -1,25 +1,67 @@
 //! Decrypts, edits and re-encrypts the sharing groups for the next roster version.
+//!
+//! The signing officer reviews changed groups decrypted, because a proposal's author could hide any hub in them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
-use cresset_crypto::group::{encrypt_group_document, open_group_document};
-use cresset_crypto::random_bytes;
+use clap::Args;
+use cresset_crypto::group::{GroupError, encrypt_group_document, open_group_document};
+use cresset_crypto::{EncryptionKeyPair, random_bytes};
 use cresset_protocol::ids::{GroupId, HubId, ObjectUuid};
 use cresset_protocol::membership::group::StanzaRecipient;
-use cresset_protocol::membership::roster::{CustodyRequirement, GroupDocument, RosterBody};
+use cresset_protocol::membership::roster::{CustodyRequirement, GroupDocument, GroupEntry, RosterBody};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 
-use super::arguments::{GroupChanges, GroupsArguments};
-use super::group_review::GroupDescription;
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
+use crate::keyholder::{self, Keyholder};
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
 use crate::request::split_name_value_option;
-use crate::{clock, encryption_key, membership, officer, rollback};
+use crate::{clock, officer};
 
 /// Decrypted group documents.
 type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
+
+#[derive(Default, Args)]
+#[command(next_help_heading = "Sharing groups")]
+pub(crate) struct GroupChanges {
+    /// Create a sharing group, or replace its members: NAME=HUB,HUB,...
+    #[arg(long, value_name = "NAME=HUBS")]
+    group: Vec<String>,
+    /// Give a sharing group that `--group` creates the UUID of a sharing group in MISP.
+    #[arg(long, value_name = "NAME=UUID")]
+    group_uuid: Vec<String>,
+    /// Rename a sharing group.
+    #[arg(long, value_name = "OLD=NEW")]
+    rename_group: Vec<String>,
+    /// Give new hubs the CLEAR and GREEN objects released since DATE. With NAME: give new members that group's objects.
+    #[arg(long, value_name = "[NAME=]DATE")]
+    pub(crate) history_from: Vec<String>,
+    /// Exclude hubs whose post-quantum keys are not on a token from a sharing group.
+    #[arg(long, value_name = "NAME")]
+    refuse_software_keys: Vec<String>,
+    /// Allow hubs with software post-quantum keys in a sharing group again.
+    #[arg(long, value_name = "NAME")]
+    accept_software_keys: Vec<String>,
+    /// Dissolve a sharing group.
+    #[arg(long, value_name = "NAME")]
+    dissolve: Vec<String>,
+    /// Dissolve all sharing groups, when no remaining officer can read them.
+    #[arg(long)]
+    pub(crate) dissolve_unread: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct GroupsArguments {
+    #[command(flatten)]
+    chain: ChainArguments,
+    /// Configuration of the officer's key store.
+    #[arg(long, value_name = "CONFIG")]
+    officer: PathBuf,
+}
 
 /// Lists the consortium's sharing groups, the named sets of hubs to which data can be limited, as text and as JSON.
 /// Their names and members are encrypted within the member list (roster), so this needs the key of an officer, one
@@ -30,7 +72,7 @@ pub(super) fn show_groups(arguments: &GroupsArguments) -> Result<CommandReport> 
     let holder = Keyholder::open(&arguments.officer)?;
 
     // Refuse a roster that is older than one which this officer has used before.
-    rollback::reject_rollback_and_record_version(&holder, &chain)?;
+    keyholder::reject_rollback_and_record_version(&holder, &chain)?;
     let documents = decrypt_groups(&roster, &holder)?;
 
     let mut lines = vec![format!("{} sharing groups in version {}", documents.len(), roster.version())];
@@ -82,7 +124,13 @@ pub(super) fn rebuild_groups(
     let granted = apply_group_history_grants(changes, &old_documents, &mut documents)?;
 
     // Whether members must keep their post-quantum keys in hardware.
-    change_custody_requirements(changes, &mut documents)?;
+    for name in &changes.refuse_software_keys {
+        find_group(&mut documents, name)?.demand = Some(CustodyRequirement::OnToken);
+    }
+    for name in &changes.accept_software_keys {
+        find_group(&mut documents, name)?.demand = None;
+    }
+
     for document in documents.values_mut() {
         bump_version_if_changed(chain, old_documents.get(&document.id), document)?;
     }
@@ -111,20 +159,13 @@ fn apply_group_history_grants(
 
     // A date without `NAME=` is for new hubs, not for a group.
     for text in changes.history_from.iter().filter(|text| text.contains('=')) {
-        granted.insert(set_history_start(documents, text)?);
+        let (name, date) = split_name_value_option(text, "beginning of a group's history (NAME=DATE)")?;
+        let from = clock::parse_date(date).map_err(|_| PkiError::bad_value("date", date))?;
+        let document = find_group(documents, name)?;
+        document.history_from = from;
+        granted.insert(document.id);
     }
     Ok(granted)
-}
-
-/// Sets which groups refuse hubs whose post-quantum keys are not on a token.
-fn change_custody_requirements(changes: &GroupChanges, documents: &mut GroupDocuments) -> Result<()> {
-    for name in &changes.refuse_software_keys {
-        find_group(documents, name)?.demand = Some(CustodyRequirement::OnToken);
-    }
-    for name in &changes.accept_software_keys {
-        find_group(documents, name)?.demand = None;
-    }
-    Ok(())
 }
 
 /// Applies an officer's command-line options to `documents`, the decrypted sharing groups (named sets of hubs):
@@ -142,7 +183,11 @@ fn create_edit_and_dissolve_groups(
         documents.remove(&id);
     }
     for text in &changes.rename_group {
-        rename_sharing_group(documents, text)?;
+        let (old, new) = split_name_value_option(text, "new name of a group (OLD=NEW)")?;
+        if documents.values().any(|document| document.name == new) {
+            return Err(PkiError::GroupExists(new.to_owned()));
+        }
+        new.clone_into(&mut find_group(documents, old)?.name);
     }
 
     remove_former_hubs(body, documents);
@@ -171,7 +216,7 @@ fn remove_former_hubs(body: &RosterBody, documents: &mut GroupDocuments) {
 
 fn decrypt_groups(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {
     officer::check_is_officer(holder, roster)?;
-    let pair = encryption_key::load_key_pair(holder)?;
+    let pair = keyholder::load_encryption_key(holder)?;
     let role = holder.role()?.to_owned();
     let recipient = StanzaRecipient::Officer(role.clone());
     let mut documents = GroupDocuments::new();
@@ -185,15 +230,6 @@ fn decrypt_groups(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDo
 fn find_group<'a>(documents: &'a mut GroupDocuments, name: &str) -> Result<&'a mut GroupDocument> {
     let found = documents.values_mut().find(|document| document.name == name);
     found.ok_or_else(|| PkiError::UnknownGroup(name.to_owned()))
-}
-
-fn rename_sharing_group(documents: &mut GroupDocuments, text: &str) -> Result<()> {
-    let (old, new) = split_name_value_option(text, "new name of a group (OLD=NEW)")?;
-    if documents.values().any(|document| document.name == new) {
-        return Err(PkiError::GroupExists(new.to_owned()));
-    }
-    new.clone_into(&mut find_group(documents, old)?.name);
-    Ok(())
 }
 
 /// Reads each `NAME=UUID`. An id is never used twice: content marked for an earlier group would reach the members of the new one.
@@ -241,14 +277,6 @@ fn create_group_or_replace_members(
     Ok(())
 }
 
-fn set_history_start(documents: &mut GroupDocuments, text: &str) -> Result<GroupId> {
-    let (name, date) = split_name_value_option(text, "beginning of a group's history (NAME=DATE)")?;
-    let from = clock::parse_date(date).map_err(|_| PkiError::bad_value("date", date))?;
-    let document = find_group(documents, name)?;
-    document.history_from = from;
-    Ok(document.id)
-}
-
 /// Gives a group document a new version and salt, unless it is identical in every predecessor roster.
 fn bump_version_if_changed(
     chain: &RosterChain,
@@ -264,4 +292,181 @@ fn bump_version_if_changed(
     document.version = highest.max(document.version).saturating_add(1);
     document.salt = random_bytes()?;
     Ok(())
+}
+
+/// What a changed group is now, and what it was before.
+pub(super) struct GroupChangeReview {
+    entry: GroupEntry,
+    content: GroupChangeContent,
+}
+
+enum GroupChangeContent {
+    /// Not encrypted to this officer, because the proposal removes them or replaces their key.
+    Closed,
+    Dissolved(Option<GroupDescription>),
+    Open {
+        now: GroupDescription,
+        before: Option<GroupDescription>,
+    },
+}
+
+/// A group document formatted for display.
+#[derive(PartialEq, Serialize)]
+pub(super) struct GroupDescription {
+    pub(super) name: String,
+    /// By country and domain, in ascending hub id.
+    pub(super) members: Vec<String>,
+    pub(super) history_from: String,
+    /// Where members must keep their post-quantum keys, for example "on tokens only".
+    #[serde(rename = "post_quantum_keys")]
+    pub(super) custody: &'static str,
+}
+
+/// Decrypts the sharing groups that a proposed member list, `body`, changes from `prev`, so that an officer can
+/// review them before signing. Who belongs to a group is encrypted, so the proposal's author could otherwise slip
+/// any hub into one. `role` and `pair` are the officer's name and key. Fails if the officer stays in office but
+/// cannot decrypt a group: the author has locked them out.
+pub(super) fn decrypt_changed_groups(
+    prev: &VerifiedRoster,
+    body: &RosterBody,
+    role: &str,
+    pair: &EncryptionKeyPair,
+) -> Result<Vec<GroupChangeReview>> {
+    let recipient = StanzaRecipient::Officer(role.to_owned());
+
+    // An officer whose key is being replaced counts as leaving.
+    let stays_in_office =
+        body.officers.iter().any(|officer| officer.role == role && officer.encryption == *pair.public());
+
+    // Sharing groups are encrypted to the officers of the proposed version, so one who leaves cannot read them.
+    let mut reviews = Vec::new();
+    for entry in body.groups.iter().filter(|entry| !prev.body().groups.contains(entry)) {
+        let content = if stays_in_office {
+            let document = open_group_document(body, &prev.consortium(), entry, &recipient, pair)?
+                .ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
+            document.check_members(body).map_err(GroupError::from)?;
+            let now = GroupDescription::from_document(body, &document);
+            GroupChangeContent::Open { now, before: decrypt_previous_group_description(prev, entry, &recipient, pair) }
+        } else {
+            GroupChangeContent::Closed
+        };
+        reviews.push(GroupChangeReview { entry: entry.clone(), content });
+    }
+
+    // Removed groups are not in the proposal, so the loop did not see them.
+    let dissolved = prev.body().groups.iter().filter(|old| !body.groups.iter().any(|group| group.id == old.id));
+
+    for old in dissolved {
+        let before = decrypt_previous_group_description(prev, old, &recipient, pair);
+        reviews.push(GroupChangeReview { entry: old.clone(), content: GroupChangeContent::Dissolved(before) });
+    }
+
+    Ok(reviews)
+}
+
+/// A group as it was in the previous roster. It is shown only for comparison, so a failure to decrypt it is ignored.
+fn decrypt_previous_group_description(
+    prev: &VerifiedRoster,
+    entry: &GroupEntry,
+    recipient: &StanzaRecipient,
+    pair: &EncryptionKeyPair,
+) -> Option<GroupDescription> {
+    let old_entry = prev.group(&entry.id)?;
+    let document = open_group_document(prev.body(), &prev.consortium(), old_entry, recipient, pair).ok()??;
+    Some(GroupDescription::from_document(prev.body(), &document))
+}
+
+impl GroupChangeReview {
+    /// Describes a change to a sharing group (a named set of hubs) for the officer who is about to sign the new
+    /// member list. A group's name and members are encrypted, so how much can be shown depends on what this officer
+    /// could decrypt.
+    pub(super) fn format_lines(&self) -> Vec<String> {
+        let id = &self.entry.id;
+        let version = self.entry.version;
+
+        match &self.content {
+            // The new version is not encrypted to this officer.
+            GroupChangeContent::Closed => {
+                vec![format!(
+                    "sharing group {id} version {version}: CLOSED to you, because this version removes you or replaces your key; ask a remaining officer"
+                )]
+            }
+
+            // The group is removed. Show who was in it, if its last version was readable.
+            GroupChangeContent::Dissolved(None) => vec![format!("sharing group {id}: dissolved; you cannot read it")],
+            GroupChangeContent::Dissolved(Some(before)) => {
+                vec![
+                    format!("sharing group `{}` ({id}): dissolved", before.name),
+                    format!("    members before: {}", before.members.join(", ")),
+                ]
+            }
+
+            // Only the ciphertext differs, as happens when groups are encrypted afresh for a new member list.
+            GroupChangeContent::Open { now, before } if before.as_ref() == Some(now) => {
+                vec![format!("sharing group `{}` ({id}): re-encrypted, same content", now.name)]
+            }
+
+            // The group is new or has really changed. Show its fields, compared with the old ones if there are any.
+            GroupChangeContent::Open { now, before } => {
+                let mut lines = vec![format!("sharing group `{}` ({id}) version {version}", now.name)];
+                lines.extend(now.format_fields(before.as_ref()));
+                lines
+            }
+        }
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let id = self.entry.id.to_string();
+        let version = self.entry.version;
+        match &self.content {
+            GroupChangeContent::Closed => json!({ "id": id, "version": version, "readable": false }),
+            GroupChangeContent::Dissolved(before) => {
+                json!({ "id": id, "dissolved": true, "before": before })
+            }
+            GroupChangeContent::Open { now, before } => json!({
+                "id": id, "version": version, "readable": true, "now": now,
+                "before": before,
+            }),
+        }
+    }
+}
+
+impl GroupDescription {
+    fn from_document(body: &RosterBody, document: &GroupDocument) -> Self {
+        let name = |id: &HubId| match body.hubs.iter().find(|hub| hub.id == *id) {
+            Some(hub) => format!("{} {}", hub.country, hub.domain),
+            None => format!("unknown hub {id}"),
+        };
+        Self {
+            name: document.name.clone(),
+            members: document.members.iter().map(name).collect(),
+            history_from: clock::format_time(document.history_from),
+            custody: match document.demand {
+                None => "on tokens or in software",
+                Some(CustodyRequirement::OnToken) => "on tokens only",
+            },
+        }
+    }
+
+    /// One line for each field, followed by its previous value if that differs.
+    fn format_fields(&self, before: Option<&Self>) -> Vec<String> {
+        let old_fields = before.unwrap_or(self).labelled_fields();
+        let mut lines = Vec::new();
+        for ((label, value), (_, old_value)) in self.labelled_fields().into_iter().zip(old_fields) {
+            lines.push(format!("    {label}: {value}"));
+            if old_value != value {
+                lines.push(format!("    {label} before: {old_value}"));
+            }
+        }
+        lines
+    }
+
+    fn labelled_fields(&self) -> [(&'static str, String); 4] {
+        [
+            ("name", self.name.clone()),
+            ("members", self.members.join(", ")),
+            ("history from", self.history_from.clone()),
+            ("post-quantum keys", self.custody.to_owned()),
+        ]
+    }
 }

@@ -1,7 +1,5 @@
 //! `inspect` output for officer offers, root endorsements, and hubs' consents and departures.
 
-use std::path::Path;
-
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
@@ -16,7 +14,7 @@ use crate::certificate::parse;
 use crate::clock;
 use crate::report::InspectResult;
 
-pub(crate) fn inspect_offer(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_offer(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = OfficerOffer::from_bytes(bytes) else { return Ok(None) };
     let Ok(body) = codec::decode::<OfferBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let OfferBody { consortium, officer, created } = parsed.check(&body.consortium, clock::now(), &Verifier)?;
@@ -29,7 +27,7 @@ pub(crate) fn inspect_offer(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("officer-offer", lines)))
 }
 
-pub(crate) fn inspect_endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_endorsement(bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<EndorsementFile>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     // A CA's ceremony step has the same outer structure, but no certificate in this field.
     if parse(&parsed.to_endorsement().root_certificate).is_err() {
@@ -42,7 +40,7 @@ pub(crate) fn inspect_endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
 /// Describes, for `cresset-pki inspect`, a file that holds one entry (leaf) of a hub's log with the proof that it
 /// is in that log. Hubs use such files to make two kinds of formal statement to the consortium's officers. Returns
 /// the kind and the lines to print, or `None` for any other file. The proof is not verified here.
-pub(crate) fn inspect_consent_or_departure(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_consent_or_departure(bytes: &[u8]) -> InspectResult {
     // Unwrap the file, its proof and the logged record. A failure only means that this is another kind of file.
     let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
     let Ok(proof) = ProofFile::parse(&parsed.proof) else { return Ok(None) };

@@ -1,39 +1,51 @@
 //! Roster versions: make, sign, assemble, show, compare, verify.
 
-mod arguments;
 mod assemble;
 mod changes;
-mod display;
 mod endorse;
 pub(crate) mod extensions;
-mod group_review;
 mod groups;
-mod history;
-mod hub_settings;
 mod hubs;
 pub(crate) mod inspect;
 mod next;
-mod officers;
 mod partners;
 pub(crate) mod recovery;
 mod show;
 mod sign;
-mod suspended;
-mod withdrawal_warnings;
 
 use std::path::Path;
 
-pub(crate) use arguments::{LIFE_DAYS, RosterCommand};
-pub(crate) use changes::describe_officer_keys;
-pub(crate) use display::describe_current_roster;
-pub(crate) use extensions::encode_next_roster;
-pub(crate) use next::{draft_next_version, encrypt_groups};
-pub(crate) use show::current_roster_to_json;
-pub(crate) use sign::check_and_print_proposal;
-pub(crate) use suspended::SuspendedHubs;
+use clap::Subcommand;
 
 use crate::error::Result;
 use crate::report::CommandReport;
+
+pub(crate) use self::next::{LIFE_DAYS, draft_next_version, encrypt_groups};
+pub(crate) use self::show::{SuspendedHubs, current_roster_to_json, describe_current_roster};
+pub(crate) use changes::describe_officer_keys;
+pub(crate) use sign::check_and_print_proposal;
+
+#[derive(Subcommand)]
+pub(crate) enum RosterCommand {
+    /// Propose the next version; writes an unsigned body.
+    Next(Box<next::NextArguments>),
+    /// Show what a proposal changes, and sign it.
+    Sign(sign::SignArguments),
+    /// Add a proposal and its signatures to the roster file.
+    Assemble(assemble::AssembleArguments),
+    /// Show the members, suspensions and expiry of the newest version.
+    Show(show::MembersArguments),
+    /// Verify every version of a roster file.
+    Verify(show::VerifyArguments),
+    /// Show the changes between two versions.
+    Diff(show::DiffArguments),
+    /// Show every version: when, by whom, and what it changed.
+    History(show::ShowArguments),
+    /// Show the sharing groups; needs an officer's key.
+    Groups(groups::GroupsArguments),
+    /// Sign a proposal with the root key, when too few officers are left.
+    Endorse(endorse::EndorseArguments),
+}
 
 /// `exchange` is the exchange folder of the working directory, if there is one.
 pub(crate) fn run_roster_command(command: &RosterCommand, exchange: Option<&Path>) -> Result<CommandReport> {
@@ -49,8 +61,8 @@ pub(crate) fn run_roster_command(command: &RosterCommand, exchange: Option<&Path
         RosterCommand::Assemble(arguments) => assemble::assemble_signed_roster(arguments),
         RosterCommand::Show(arguments) => show::show_current_roster(arguments, exchange),
         RosterCommand::Verify(arguments) => show::verify_and_report_chain(arguments),
-        RosterCommand::Diff(arguments) => history::diff(arguments),
-        RosterCommand::History(arguments) => history::show_history(arguments),
+        RosterCommand::Diff(arguments) => show::diff(arguments),
+        RosterCommand::History(arguments) => show::show_history(arguments),
         RosterCommand::Groups(arguments) => groups::show_groups(arguments),
         RosterCommand::Endorse(arguments) => endorse::review_and_endorse_roster(arguments),
     }

@@ -1,12 +1,12 @@
-//! Makes the unsigned body of the next version.
+//! `roster next`: makes the unsigned body of the next version.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use clap::Args;
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_protocol::codec;
-use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, GroupId, UnixSeconds};
 use cresset_protocol::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_BYTES_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::manifest::EndReason;
@@ -14,34 +14,36 @@ use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::membership::approval::Approval;
 use cresset_protocol::membership::departure::Departure;
 use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::extensions::CertificateRenewal;
+use cresset_protocol::membership::officer_offer::OfficerOffer;
 use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeafError};
 use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest};
-use cresset_protocol::membership::roster::{HubStatus, RosterBody, VersionRange};
+use cresset_protocol::membership::roster::{
+    Endpoint, HubEntry, HubStatus, Officer, RosterBody, VersionRange, WIRE_VERSION,
+};
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
-use super::arguments::{GroupChanges, NextArguments};
+use super::extensions::{ExtensionChanges, encode_next_roster, find_new_hubs};
+use super::groups::{self, GroupChanges};
 use super::hubs::find_member_id;
 use super::inspect::describe_destruction;
-use super::{changes, extensions, groups, hub_settings, officers, recovery};
-use crate::applicant::Applicant;
-use crate::clock;
+use super::partners::PartnerChanges;
+use super::{changes, recovery};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{files, membership, packet, policy};
+use crate::request::{Applicant, split_name_value_option};
+use crate::{clock, files, packet, policy, root};
 
 /// Drafts the next roster version with unchanged content, valid from now for `days`.
 pub(crate) fn draft_next_version(chain: &RosterChain, days: u64) -> RosterBody {
     let issued = clock::now();
-    RosterBody {
-        issued,
-        expires: UnixSeconds(issued.0.saturating_add(days.saturating_mul(SECONDS_PER_DAY))),
-        ..chain.draft()
-    }
+    RosterBody { issued, expires: clock::add_days(issued, days), ..chain.draft() }
 }
 
 /// Encrypts the sharing groups, unchanged, for the members of a new body.
@@ -71,7 +73,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
     body.drop_spent_keys(previous.body());
 
     // Encode the draft, and list its changes as the signers will see them.
-    let bytes = extensions::encode_roster_from_options(&chain, &body, arguments, history_groups)?;
+    let bytes = encode_roster_from_options(&chain, &body, arguments, history_groups)?;
     let mut changes = changes::list_proposed_changes(&chain, &body, &bytes);
     changes.extend(notes);
 
@@ -109,7 +111,7 @@ fn apply_options_to_roster_draft(
     set_status(body, &arguments.reinstate, HubStatus::Active)?;
     set_status(body, &arguments.remove, HubStatus::Removed)?;
     remove_associates(body, &arguments.remove_associate)?;
-    hub_settings::apply_changes(body, arguments)?;
+    apply_hub_settings(body, arguments)?;
 
     // Settings of the whole consortium: exceptions, common sharing rules, protocol version, and the officers.
     body.exceptions.extend(arguments.exception.iter().cloned());
@@ -119,7 +121,7 @@ fn apply_options_to_roster_draft(
     if let Some(version) = arguments.wire_version {
         body.versions = VersionRange { min: version, max: version };
     }
-    officers::apply_changes(body, &previous.consortium(), &arguments.officers)?;
+    apply_officer_changes(body, &previous.consortium(), &arguments.officers)?;
 
     Ok(notes)
 }
@@ -159,35 +161,63 @@ fn report_proposal(
     CommandReport::new(lines, json)
 }
 
+/// Encodes the next version as the options of `roster next` ask.
+fn encode_roster_from_options(
+    chain: &RosterChain,
+    body: &RosterBody,
+    arguments: &NextArguments,
+    history_groups: BTreeSet<GroupId>,
+) -> Result<Vec<u8>> {
+    let history_from = parse_history_date(&arguments.groups.history_from, body.issued)?;
+    if history_from.is_some() && find_new_hubs(&chain.effective(), body).is_empty() {
+        return Err(PkiError::Needs("--request for a new hub, to which `--history-from DATE` applies,"));
+    }
+    let root = arguments.new_root.as_deref().map(root::read_handover).transpose()?;
+    let changes = ExtensionChanges {
+        renewal: arguments.desk.clone(),
+        history_from,
+        history_groups,
+        root,
+        partners: arguments.partners.clone(),
+    };
+    encode_next_roster(chain, body, &changes)
+}
+
+/// Parses the value of `--history-from` that names no sharing group.
+fn parse_history_date(values: &[String], now: UnixSeconds) -> Result<Option<UnixSeconds>> {
+    let mut dates = values.iter().filter(|text| !text.contains('='));
+    let Some(text) = dates.next() else { return Ok(None) };
+    if let Some(second) = dates.next() {
+        return Err(PkiError::bad_value("second date for the history of new hubs", second));
+    }
+    let date = clock::parse_date(text).ok().filter(|date| *date <= now);
+    date.map(Some).ok_or_else(|| PkiError::bad_value("start of history (a past YYYY-MM-DD, or NAME=DATE)", text))
+}
+
 /// Adds each applicant of `--request` to the roster, if `--approval` holds a quorum of approvals for it.
 fn admit_applicants(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
-    let decisions = read_decisions(&arguments.approval)?;
+    let (from_files, from_packets) = read_decisions(&arguments.approval)?;
     let now = clock::now();
 
     let mut used_files = 0;
     for path in &arguments.request {
         let applicant = Applicant::load(path, &prev.consortium())?;
-        let mut approvals = verify_and_select_decisions(&decisions.from_files, &applicant, prev, now)?;
+        let mut approvals = verify_and_select_decisions(&from_files, &applicant, prev, now)?;
         used_files += approvals.len();
-        approvals.extend(verify_and_select_decisions(&decisions.from_packets, &applicant, prev, now)?);
+        approvals.extend(verify_and_select_decisions(&from_packets, &applicant, prev, now)?);
         applicant.admit_if_quorum_approved(&approvals, prev, body, now)?;
     }
 
     // A packet may hold decisions about other requests, but an unused file means that a request was forgotten.
-    if used_files < decisions.from_files.len() {
+    if used_files < from_files.len() {
         return Err(PkiError::Needs("the request that each approval refers to"));
     }
     body.hubs.sort_by_key(|hub| hub.id);
     Ok(())
 }
 
-/// The officers' decisions on requests to join, not yet verified.
-struct SuppliedDecisions {
-    from_files: Vec<Approval>,
-    from_packets: Vec<Approval>,
-}
-
-fn read_decisions(paths: &[PathBuf]) -> Result<SuppliedDecisions> {
+/// Returns the unverified decisions of single files, and those that only packets have.
+fn read_decisions(paths: &[PathBuf]) -> Result<(Vec<Approval>, Vec<Approval>)> {
     let mut from_files = Vec::new();
     let mut packet_parts = BTreeSet::new();
     for path in paths {
@@ -204,7 +234,7 @@ fn read_decisions(paths: &[PathBuf]) -> Result<SuppliedDecisions> {
     let mut from_packets =
         packet_parts.iter().map(|bytes| Approval::from_bytes(bytes)).collect::<Result<Vec<_>, _>>()?;
     from_packets.retain(|decision| !from_files.contains(decision));
-    Ok(SuppliedDecisions { from_files, from_packets })
+    Ok((from_files, from_packets))
 }
 
 /// Verifies all decisions, and returns those about this applicant.
@@ -258,7 +288,7 @@ const fn describe_end_reason(reason: EndReason) -> &'static str {
 fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for path in &arguments.left {
-        let departure: Departure = codec::decode(&files::read(path, PROVEN_LEAF_BYTES_MAX)?, PROVEN_LEAF_BYTES_MAX)?;
+        let departure: Departure = files::read_cbor(path, PROVEN_LEAF_BYTES_MAX)?;
         let checked = departure.departs(prev, &Verifier)?;
         let end = compute_key_period_end(body.issued, parse_checkpoint_time(&departure)?)?;
         for hub in body.hubs.iter_mut().filter(|hub| hub.id == checked.hub) {
@@ -339,4 +369,188 @@ fn remove_associates(body: &mut RosterBody, names: &[String]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Applies the options `--roles`, `--vetted`, `--endpoints` and `--jurisdiction` to `body`, the draft of the next
+/// member list. Each has the form `HUB=VALUE`, may be repeated, and replaces that hub's old value. The hub need not
+/// request these changes: the officers' signatures on the list are their only approval.
+fn apply_hub_settings(body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
+    for text in &arguments.roles {
+        let (hub, names) = parse_hub_option(body, text, "role list (HUB=ROLE,ROLE)")?;
+        hub.roles = names.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+    }
+
+    // The date is when the hub's next vetting is due.
+    for text in &arguments.vetted {
+        let expected = "vetting (HUB=YYYY-MM-DD)";
+        let (hub, date) = parse_hub_option(body, text, expected)?;
+        hub.vet_again = Some(clock::parse_date(date).map_err(|_| PkiError::bad_value(expected, text))?);
+    }
+
+    // The addresses at which other hubs reach it. An empty list removes them all.
+    for text in &arguments.endpoints {
+        let expected = "list of endpoints (HUB=HOST:PORT[@NETWORK],...)";
+        let (hub, list) = parse_hub_option(body, text, expected)?;
+        let endpoints = list.split(',').filter(|endpoint| !endpoint.is_empty()).map(str::parse::<Endpoint>);
+        hub.endpoints = endpoints.collect::<Result<_, _>>().map_err(|_| PkiError::bad_value(expected, text))?;
+    }
+
+    // The country whose law applies to the hub.
+    for text in &arguments.jurisdiction {
+        let expected = "jurisdiction (HUB=COUNTRY)";
+        let (hub, country) = parse_hub_option(body, text, expected)?;
+        hub.jurisdiction =
+            Country::parse(&country.to_ascii_uppercase()).map_err(|_| PkiError::bad_value(expected, text))?;
+    }
+
+    Ok(())
+}
+
+/// Splits `HUB=VALUE` into the hub's entry and the value. `what` describes the expected form in the error.
+fn parse_hub_option<'b, 't>(
+    body: &'b mut RosterBody,
+    text: &'t str,
+    what: &'static str,
+) -> Result<(&'b mut HubEntry, &'t str)> {
+    let (hub, value) = split_name_value_option(text, what)?;
+    let id = find_member_id(body, hub)?;
+    let entry = body.hubs.iter_mut().find(|entry| entry.id == id).ok_or_else(|| PkiError::bad_value(what, text))?;
+    Ok((entry, value))
+}
+
+/// Removes, replaces and adds officers. Like any change, this needs the previous version's quorum.
+fn apply_officer_changes(body: &mut RosterBody, consortium: &ConsortiumId, changes: &OfficerChanges) -> Result<()> {
+    for role in &changes.remove_officer {
+        let index = body.officers.iter().position(|officer| officer.role == *role);
+        body.officers.remove(index.ok_or_else(|| PkiError::NoSeat(role.clone()))?);
+    }
+
+    for path in &changes.replace_officer {
+        let offered = read_and_verify_offer(path, consortium)?;
+        let Some(officer) = body.officers.iter_mut().find(|officer| officer.role == offered.role) else {
+            return Err(PkiError::NoSeat(offered.role));
+        };
+        *officer = offered;
+    }
+
+    for path in &changes.add_officer {
+        let offered = read_and_verify_offer(path, consortium)?;
+        if body.officers.iter().any(|officer| officer.role == offered.role) {
+            return Err(PkiError::Seated(offered.role));
+        }
+        body.officers.push(offered);
+    }
+
+    body.officers.sort_by(|a, b| a.role.cmp(&b.role));
+    body.quorum = changes.quorum.unwrap_or(body.quorum);
+    Ok(())
+}
+
+fn read_and_verify_offer(path: &Path, consortium: &ConsortiumId) -> Result<Officer> {
+    let offer = OfficerOffer::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?)?;
+    Ok(offer.check(consortium, clock::now(), &Verifier)?.officer)
+}
+
+/// How long a new version is valid, unless the officers say otherwise.
+pub(crate) const LIFE_DAYS: u64 = 365;
+
+#[derive(Args)]
+pub(crate) struct NextArguments {
+    #[command(flatten)]
+    pub(crate) chain: ChainArguments,
+    /// Admit the hub or associate of this request; needs its approvals.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    pub(crate) request: Vec<PathBuf>,
+    /// An officer's approval or packet.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    pub(crate) approval: Vec<PathBuf>,
+    /// Accept a hub's request to start a new log that continues its old one.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) generation: Vec<PathBuf>,
+    /// Accept a hub's request for new keys (from `cresset hub renew`).
+    #[arg(long, value_name = "FILE")]
+    pub(crate) renewal: Vec<PathBuf>,
+    /// Replace the keys of a hub that has lost its token, at once (from `cresset hub recover --new-token`).
+    #[arg(long, value_name = "FILE")]
+    pub(crate) recovery: Vec<PathBuf>,
+    /// Time until new log keys take over (`72h`, `90m`). Every hub must have this version by then.
+    #[arg(long, value_name = "DURATION", default_value = "168h")]
+    pub(crate) changeover: jiff::SignedDuration,
+    /// Remove a hub permanently.
+    #[arg(long, value_name = "HUB")]
+    pub(crate) remove: Vec<String>,
+    /// Remove an associate (a member without a hub).
+    #[arg(long, value_name = "NAME")]
+    remove_associate: Vec<String>,
+    /// Record that a hub has left (the file from `cresset hub leave`).
+    #[arg(long, value_name = "FILE")]
+    pub(crate) left: Vec<PathBuf>,
+    /// Suspend a hub until it is reinstated.
+    #[arg(long, value_name = "HUB")]
+    pub(crate) suspend: Vec<String>,
+    /// End a suspension.
+    #[arg(long, value_name = "HUB")]
+    pub(crate) reinstate: Vec<String>,
+    /// Set a hub's roles: HUB=ROLE,ROLE
+    #[arg(long, value_name = "HUB=ROLES")]
+    pub(crate) roles: Vec<String>,
+    /// Replace all endpoints of a hub: `HUB=HOST:PORT[@NETWORK],...`
+    #[arg(long, value_name = "HUB=ENDPOINTS")]
+    pub(crate) endpoints: Vec<String>,
+    /// Change the jurisdiction that applies to a hub's relaying: HUB=COUNTRY
+    #[arg(long, value_name = "HUB=COUNTRY")]
+    pub(crate) jurisdiction: Vec<String>,
+    /// Note that a hub was vetted, and when it is to be vetted again: HUB=YYYY-MM-DD
+    #[arg(long, value_name = "HUB=DATE")]
+    pub(crate) vetted: Vec<String>,
+    /// Policy bundle to put in force at every hub: its file, or `none`.
+    #[arg(long, value_name = "BUNDLE")]
+    pub(crate) policy: Option<String>,
+    /// Allow a country more than one active hub: "CC: reason".
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) exception: Vec<String>,
+    /// Raise the wire version that every hub must support. Other hubs are cut off; check `cresset status` first.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(i64::from(WIRE_VERSION)..=i64::from(WIRE_VERSION)))]
+    pub(crate) wire_version: Option<u16>,
+    /// Where hubs renew their certificates: `HOST:PORT[@NETWORK]` of `cresset-pki desk`, or `manual`.
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) desk: Option<CertificateRenewal>,
+    /// Replace the root key: the file from `cresset-pki root hand-over`.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) new_root: Option<PathBuf>,
+    /// Extend the validity of the roster, with no other change.
+    #[arg(long)]
+    pub(crate) renew: bool,
+    /// Days for which the version is valid.
+    #[arg(long, default_value_t = LIFE_DAYS)]
+    pub(crate) days: u64,
+    /// Configuration of an officer's key store; needed if sharing groups exist.
+    #[arg(long, value_name = "CONFIG")]
+    pub(crate) officer: Option<PathBuf>,
+    /// Where to write the unsigned body.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+    #[command(flatten)]
+    pub(crate) groups: GroupChanges,
+    #[command(flatten)]
+    pub(crate) officers: OfficerChanges,
+    #[command(flatten)]
+    pub(crate) partners: PartnerChanges,
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Officers")]
+pub(crate) struct OfficerChanges {
+    /// Add an officer: the file from `cresset-pki officer offer`.
+    #[arg(long, value_name = "FILE")]
+    add_officer: Vec<PathBuf>,
+    /// Replace an officer's keys with those in this file from `cresset-pki officer offer`.
+    #[arg(long, value_name = "FILE")]
+    replace_officer: Vec<PathBuf>,
+    /// Remove an officer.
+    #[arg(long, value_name = "ROLE")]
+    remove_officer: Vec<String>,
+    /// Number of officers who must sign later versions [default: unchanged].
+    #[arg(long)]
+    pub(crate) quorum: Option<u32>,
 }

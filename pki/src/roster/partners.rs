@@ -2,21 +2,46 @@
 
 use std::path::Path;
 
+use clap::Args;
 use cresset_federation::{Partner, PartnerLinkKind, Partners, PartnersError};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, HubId, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::object::marking::Tlp;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use super::arguments::PartnerChanges;
 use super::hubs::find_member_id;
-use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::request::split_name_value_option;
-use crate::{files, membership};
+use crate::{clock, files, membership};
+
+#[derive(Clone, Default, Args)]
+#[command(next_help_heading = "Partners")]
+pub(crate) struct PartnerChanges {
+    /// Add another consortium as a partner, by the id that its `roster show` prints. It needs the next four options.
+    #[arg(long, value_name = "NAME=ID")]
+    partner: Vec<String>,
+    /// Our hub that exchanges files with a partner. Without the role `bridge`, it is the isolated end of an air gap.
+    #[arg(long, value_name = "NAME=HUB")]
+    partner_hub: Vec<String>,
+    /// The agreement with a partner. The roster lists its SHA-256.
+    #[arg(long, value_name = "NAME=FILE")]
+    agreement: Vec<String>,
+    /// Strictest TLP label that may be transferred: clear, green or amber; over an air gap also amber+strict.
+    #[arg(long, value_name = "NAME=TLP")]
+    ceiling: Vec<String>,
+    /// Last day (UTC) on which objects are transferred. Withdrawals continue afterwards.
+    #[arg(long, value_name = "NAME=DATE")]
+    until: Vec<String>,
+    /// Accept files from only this hub of a partner: its hub id, or `any`.
+    #[arg(long, value_name = "NAME=ID")]
+    partner_sender: Vec<String>,
+    /// Remove a partner. Withdrawals are no longer transferred, and imported objects stay. To stop only objects, set `--until`.
+    #[arg(long, value_name = "NAME")]
+    remove_partner: Vec<String>,
+}
 
 /// Encodes the next version after applying `changes` to the partners.
 pub(super) fn encode_roster_with_partners(
@@ -59,72 +84,35 @@ fn build_partner(
     body: &RosterBody,
     changes: &PartnerChanges,
 ) -> Result<Partner> {
-    let mut terms = PartnerTerms::parse(name, body, changes)?;
-    let is_moved = terms.consortium.is_some() || terms.our_end.is_some();
-    if let Some(existing) = existing {
-        terms.fill_omitted_terms_from(existing);
+    let consortium = parse_partner_option(name, &changes.partner, membership::parse_or_read_consortium_id)?;
+    let our_end = parse_partner_option(name, &changes.partner_hub, |text| resolve_hub_and_link(body, text))?;
+    let agreement = parse_partner_option(name, &changes.agreement, |path| files::hash_evidence(Path::new(path)))?;
+    let ceiling = parse_partner_option(name, &changes.ceiling, parse_ceiling)?;
+    let until = parse_partner_option(name, &changes.until, parse_date_as_exclusive_end)?;
+    let sender = parse_partner_option(name, &changes.partner_sender, parse_sender)?;
+    let is_moved = consortium.is_some() || our_end.is_some();
+
+    let missing = |option| PkiError::PartnerTerm { name: name.to_owned(), option };
+    let consortium = consortium.or(existing.map(|old| old.consortium)).ok_or_else(|| missing("--partner"))?;
+    let (hub, mut link) =
+        our_end.or(existing.map(|old| (old.hub, old.link))).ok_or_else(|| missing("--partner-hub"))?;
+    let agreement = agreement.or(existing.map(|old| old.agreement)).ok_or_else(|| missing("--agreement"))?;
+    let ceiling = ceiling.or(existing.map(|old| old.ceiling)).ok_or_else(|| missing("--ceiling"))?;
+    let until = until.or(existing.map(|old| old.until)).ok_or_else(|| missing("--until"))?;
+    // For a new partner, omitting the sender means the same as `any`.
+    let sender = sender.unwrap_or(existing.and_then(|old| old.sender));
+
+    // A bridge stays a bridge, even if the officers forgot to give its new hub the role `bridge`.
+    if existing.is_some_and(|old| old.link == PartnerLinkKind::Bridge) {
+        link = PartnerLinkKind::Bridge;
     }
-    let partner = terms.into_partner(name)?;
+    let partner = Partner { name: name.to_owned(), consortium, hub, link, agreement, ceiling, until, sender };
 
     // Check the hub only if hub or consortium changes, so that officers can still end the agreement of a suspended hub.
     if is_moved {
         partner.check(body)?;
     }
     Ok(partner)
-}
-
-/// The fields of a [`Partner`], as far as they are known.
-struct PartnerTerms {
-    consortium: Option<ConsortiumId>,
-    our_end: Option<(HubId, PartnerLinkKind)>,
-    agreement: Option<[u8; 32]>,
-    ceiling: Option<Tlp>,
-    until: Option<UnixSeconds>,
-    /// `Some(None)` allows any sender.
-    sender: Option<Option<HubId>>,
-}
-
-impl PartnerTerms {
-    /// Reads the options that name this partner.
-    fn parse(name: &str, body: &RosterBody, changes: &PartnerChanges) -> Result<Self> {
-        Ok(Self {
-            consortium: parse_partner_option(name, &changes.partner, membership::parse_or_read_consortium_id)?,
-            our_end: parse_partner_option(name, &changes.partner_hub, |text| resolve_hub_and_link(body, text))?,
-            agreement: parse_partner_option(name, &changes.agreement, |path| files::hash_evidence(Path::new(path)))?,
-            ceiling: parse_partner_option(name, &changes.ceiling, parse_ceiling)?,
-            until: parse_partner_option(name, &changes.until, parse_date_as_exclusive_end)?,
-            sender: parse_partner_option(name, &changes.partner_sender, parse_sender)?,
-        })
-    }
-
-    /// Takes omitted values from the partner's current entry.
-    fn fill_omitted_terms_from(&mut self, existing: &Partner) {
-        self.consortium.get_or_insert(existing.consortium);
-        self.agreement.get_or_insert(existing.agreement);
-        self.ceiling.get_or_insert(existing.ceiling);
-        self.until.get_or_insert(existing.until);
-        self.sender.get_or_insert(existing.sender);
-
-        // A bridge stays a bridge, even if the officers forgot to give its new hub the role `bridge`.
-        let (_, link) = self.our_end.get_or_insert((existing.hub, existing.link));
-        if existing.link == PartnerLinkKind::Bridge {
-            *link = PartnerLinkKind::Bridge;
-        }
-    }
-
-    /// Builds the entry, or names the first required option that is missing.
-    fn into_partner(self, name: &str) -> Result<Partner> {
-        let missing = |option| Err(PkiError::PartnerTerm { name: name.to_owned(), option });
-        let Some(consortium) = self.consortium else { return missing("--partner") };
-        let Some((hub, link)) = self.our_end else { return missing("--partner-hub") };
-        let Some(agreement) = self.agreement else { return missing("--agreement") };
-        let Some(ceiling) = self.ceiling else { return missing("--ceiling") };
-        let Some(until) = self.until else { return missing("--until") };
-
-        // Omitting the sender means the same as `any`.
-        let sender = self.sender.flatten();
-        Ok(Partner { name: name.to_owned(), consortium, hub, link, agreement, ceiling, until, sender })
-    }
 }
 
 /// Parses this partner's value from a repeated `NAME=VALUE` option.
@@ -150,7 +138,7 @@ fn parse_ceiling(text: &str) -> Result<Tlp> {
 /// Parses a date, and returns the first second after that day.
 fn parse_date_as_exclusive_end(text: &str) -> Result<UnixSeconds> {
     let bad = |_| PkiError::bad_value("last day of an agreement (YYYY-MM-DD)", text);
-    clock::parse_date(text).map(|start| UnixSeconds(start.0.saturating_add(SECONDS_PER_DAY))).map_err(bad)
+    clock::parse_date(text).map(|start| clock::add_days(start, 1)).map_err(bad)
 }
 
 fn parse_sender(text: &str) -> Result<Option<HubId>> {

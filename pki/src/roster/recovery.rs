@@ -1,7 +1,6 @@
 //! Gives a member new keys without a signature of its old ones, and tells every signer so.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::UnixSeconds;
@@ -145,7 +144,7 @@ fn describe_last_signature(domain: &str, last_signed: Option<UnixSeconds>, propo
 }
 
 /// Describes a recovery request for `cresset-pki inspect`.
-pub(crate) fn inspect_request(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_request(bytes: &[u8]) -> InspectResult {
     let Ok(request) = RecoveryRequest::from_bytes(bytes) else { return Ok(None) };
     let body = request.body();
     let lines = vec![

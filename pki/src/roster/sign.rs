@@ -1,5 +1,8 @@
 //! One officer signs the body of the next version.
 
+use std::path::PathBuf;
+
+use clap::Args;
 use cresset_protocol::codec;
 use cresset_protocol::ids::RosterDigest;
 use cresset_protocol::membership::digest::roster_digest;
@@ -9,13 +12,36 @@ use cresset_protocol::membership::verify::passed_changeover;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
-use super::arguments::SignArguments;
-use super::group_review::{self, GroupChangeReview};
+use super::groups::{self, GroupChangeReview};
 use super::{changes, recovery};
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
+use crate::keyholder::{self, Keyholder};
+use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use crate::{clock, consent, encryption_key, files, membership, officer, packet, rollback};
+use crate::{clock, consent, files, officer, packet};
+
+#[derive(Args)]
+pub(crate) struct SignArguments {
+    /// The proposal: an unsigned body, or a packet that holds one.
+    body: PathBuf,
+    #[command(flatten)]
+    chain: ChainArguments,
+    /// Configuration of the officer's key store.
+    #[arg(long, value_name = "CONFIG")]
+    officer: PathBuf,
+    /// Too few officers are left: sign as an officer of the proposed version.
+    #[arg(long)]
+    rescue: bool,
+    /// The digest that the operator of a hub with a new token read to you. With --yes, each takeover needs one.
+    #[arg(long, value_name = "HEX")]
+    recovery_digest: Vec<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Where to write the signature [default: beside the body].
+    #[arg(long, short, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
 
 /// A proposal as it was shown to the officer.
 pub(crate) struct ReviewedProposal {
@@ -39,9 +65,9 @@ pub(crate) fn check_and_print_proposal(
 
     // Our rosters must not be older than those used before, and the proposal must be a valid successor, including
     // any change of root CA.
-    rollback::reject_rollback_and_record_version(holder, chain)?;
+    keyholder::reject_rollback_and_record_version(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
-    crate::root::review::check_proposed_root(chain, &body, bytes)?;
+    crate::root::check_proposed_root(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
 
     // Normally the present officers sign. In a rescue, too few of them still can, so all the proposed ones must.
@@ -50,7 +76,11 @@ pub(crate) fn check_and_print_proposal(
 
     // Sharing groups are encrypted, so their changes are decrypted and listed separately.
     let changes = changes::list_proposed_changes(chain, &body, bytes);
-    let groups = decrypt_groups_if_changed(holder, &prev, &body)?;
+    let groups = if body.groups == prev.body().groups {
+        Vec::new()
+    } else {
+        groups::decrypt_changed_groups(&prev, &body, holder.role()?, &keyholder::load_encryption_key(holder)?)?
+    };
     print_proposal(&body, digest, &changes);
     for line in groups.iter().flat_map(GroupChangeReview::format_lines) {
         eprintln!("  {line}");
@@ -95,7 +125,13 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
 
     // Signing is recorded in a journal, which refuses a second, different roster of the same version.
     let signature = officer::record_and_sign_roster(&holder, &chain.effective().consortium(), body.version, digest)
-        .map_err(|error| if arguments.rescue { map_double_signing_error(error) } else { error })?;
+        .map_err(|error| match error {
+            // The usual advice, to make the next version, does not work in a rescue.
+            PkiError::SecondDigest { version, signed } if arguments.rescue => {
+                PkiError::SignedBeforeRescue { version, signed }
+            }
+            other => other,
+        })?;
 
     // By default, write next to the proposal, with the officer's role in the name so that the files do not collide.
     let out = match &arguments.out {
@@ -113,30 +149,9 @@ pub(super) fn review_and_sign_proposal(arguments: &SignArguments) -> Result<Comm
     Ok(CommandReport::new(vec![line, format!("  written to {}", out.display())], json))
 }
 
-/// An officer who has signed another roster is usually advised to make the next version. That does not work in a
-/// rescue (the emergency replacement of the officers), so this gives an error with other advice.
-fn map_double_signing_error(error: PkiError) -> PkiError {
-    match error {
-        PkiError::SecondDigest { version, signed } => PkiError::SignedBeforeRescue { version, signed },
-        other => other,
-    }
-}
-
 /// Shows on stderr what is about to be signed.
 pub(super) fn print_proposal(body: &RosterBody, digest: RosterDigest, changes: &[String]) {
     eprintln!("Version {} of `{}`, digest {digest}", body.version, body.name);
     eprintln!("  issued {}, expires {}", clock::format_time(body.issued), clock::format_time(body.expires));
     changes.iter().for_each(|change| eprintln!("  {change}"));
-}
-
-/// Decrypts the changed groups. Unwraps the encryption key only if a group has changed.
-fn decrypt_groups_if_changed(
-    holder: &Keyholder,
-    prev: &VerifiedRoster,
-    body: &RosterBody,
-) -> Result<Vec<GroupChangeReview>> {
-    if body.groups == prev.body().groups {
-        return Ok(Vec::new());
-    }
-    group_review::decrypt_changed_groups(prev, body, holder.role()?, &encryption_key::load_key_pair(holder)?)
 }

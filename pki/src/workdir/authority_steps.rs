@@ -1,22 +1,21 @@
-//! The CAs' part of `cresset-pki continue`: certificates for hubs, and the renewal of the issuing CA.
+//! The CAs' part of `init` and `continue`: certificates for hubs, the renewal of the issuing CA, and a new root.
 
-use std::path::{Path, PathBuf};
-
+use cresset_protocol::membership::root_handover::CaCertificates;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::signing::P384PublicKey;
 use cresset_token::KeyName;
 use cresset_token::csr::certificate_request;
 
 use super::Workdir;
-use super::outcome::StepOutcome;
 use super::state::ConsortiumState;
+use super::tasks::{OLD_ROOT, StepOutcome};
 use crate::authority::{AuthorityKey, ISSUING_KEY};
 use crate::ceremony::ISSUING;
 use crate::certificate::{not_after, parse, parse_requested_key, public_key};
 use crate::error::{PkiError, Result};
 use crate::issuing::IssuingAuthority;
 use crate::keyholder::Keyholder;
-use crate::{clock, consent, crl, files, issue, issuing_renewal};
+use crate::{clock, consent, crl, issuing_renewal, root};
 
 /// Checks that a new consortium has certified this holder's key. The officers compare only their own keys.
 pub(super) fn check_holder_key_certified(holder: &Keyholder, state: &ConsortiumState) -> Result<Option<String>> {
@@ -41,7 +40,12 @@ pub(super) fn issue_due_certificates(
     outcome: &mut StepOutcome,
 ) -> Result<()> {
     // The CA's own certificate expires too. If it is due, leave a request for the holder of the root CA.
-    request_own_certificate_if_due(workdir, &holder, state, outcome)?;
+    if state.certificates.is_issuing_renewal_due() && state.certificates.issuing_request.is_none() {
+        let request = certificate_request(holder.get_or_open_key_store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
+        state.certificates.issuing_request = Some(request);
+        state.save(workdir)?;
+        outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
+    }
 
     // Find the hubs in the member list that wait for a certificate, each with the key to certify.
     let roster = state.roster();
@@ -63,26 +67,7 @@ pub(super) fn issue_due_certificates(
     Ok(())
 }
 
-/// Requests the issuing CA's next certificate, which only the root can issue, unless a request is already open.
-fn request_own_certificate_if_due(
-    workdir: &Workdir,
-    holder: &Keyholder,
-    state: &mut ConsortiumState,
-    outcome: &mut StepOutcome,
-) -> Result<()> {
-    if !state.certificates.is_issuing_renewal_due() || state.certificates.issuing_request.is_some() {
-        return Ok(());
-    }
-
-    let request = certificate_request(holder.get_or_open_key_store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
-    state.certificates.issuing_request = Some(request);
-    state.save(workdir)?;
-    outcome.done.push("Requested the issuing CA's next certificate from the root.".to_owned());
-    Ok(())
-}
-
-/// Issues a certificate for one hub's TLS `key`, and writes the welcome file from which the hub installs it. Tells
-/// the user through `outcome` what was done. A revoked key gets a warning there instead of a certificate.
+/// Issues a certificate for one hub's TLS `key`; the packet then carries it to the hub. A revoked key gets a warning instead.
 fn issue_hub_certificate(
     authority: &IssuingAuthority,
     state: &mut ConsortiumState,
@@ -102,12 +87,10 @@ fn issue_hub_certificate(
     }
 
     let roster = state.roster();
-    let certificates = authority.issue_hub_certificate_chain(&state.chain, &hub.id, key)?;
+    let [leaf, ..] = authority.issue_hub_certificate_chain(&state.chain, &hub.id, key)?;
 
     // The chain begins with the hub's own certificate. Remember it, so that the hub no longer counts as waiting.
-    let [leaf, ..] = &certificates;
-    state.certificates.keep_newest_hub_certificate(parse(leaf)?, &roster);
-    write_welcome_file(state, hub, certificates)?;
+    state.certificates.keep_newest_hub_certificate(parse(&leaf)?, &roster);
 
     outcome.done.push(format!("Issued a certificate for {domain}."));
 
@@ -120,18 +103,6 @@ fn issue_hub_certificate(
     };
     outcome.add_packet_recipient(domain, command);
     Ok(())
-}
-
-/// Writes a welcome file beside the hub's request, if that is in the exchange folder. Hubs before release 0.4 read no packets.
-fn write_welcome_file(state: &ConsortiumState, hub: &HubEntry, certificates: [Vec<u8>; 3]) -> Result<()> {
-    let Some(request) = state.pending.admitted.iter().find(|request| request.body.hub == hub.id) else { return Ok(()) };
-    let Some(path) = &request.path else { return Ok(()) };
-    let Some(first_key) = request.body.encryption_keys.first() else { return Ok(()) };
-
-    let rosters = state.chain.to_file();
-    let welcome =
-        issue::encrypt_welcome_bundle(state.roster().consortium(), hub.id, &first_key.key, certificates, rosters)?;
-    files::write(&welcome_path(path), &welcome.to_bytes())
 }
 
 /// Certifies the issuing CA's current key again, if it has asked and the root's holder agrees.
@@ -154,8 +125,61 @@ pub(super) fn renew_issuing_certificate(
     Ok(())
 }
 
-fn welcome_path(request: &Path) -> PathBuf {
-    // Replacing any other extension could give two hubs the same file name.
-    let is_usual = request.extension().is_some_and(|extension| extension == "request");
-    if is_usual { request.with_extension("welcome") } else { request.with_added_extension("welcome") }
+/// Offers the holder's key as the next root, unless it is the current one. Creates the key on an empty token.
+pub(super) fn offer_new_root(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
+    let old = state.certificates.to_ca_certificates()?;
+    let own_key = root::find_root_key(holder)?;
+    if own_key == Some(root::parse_certificate_key(&old.root)?) {
+        return Ok(());
+    }
+
+    // A repeated command reuses its earlier offer, which the old root may have answered already.
+    let is_own = |offer: &&CaCertificates| root::parse_certificate_key(&offer.root).ok() == own_key;
+    let earlier = state.new_root.candidates().find(is_own).cloned();
+    let new = match earlier {
+        Some(earlier) => earlier,
+        None => {
+            // Rival offers in the same packet could push this one over the reader's limit.
+            let new = root::create_offer(holder, &state.chain, &old)?;
+            state.new_root.offers = vec![new.clone()];
+            new
+        }
+    };
+
+    outcome.done.push(
+        "Your packet offers a new root. Read its key to the old root's holder and the officers by telephone:"
+            .to_owned(),
+    );
+    outcome.done.extend(root::describe_ca_keys(&new));
+
+    // An offer that has become a handover no longer needs the old root.
+    if state.new_root.offers.contains(&new) {
+        outcome.add_keyholder_as_recipient(OLD_ROOT);
+    }
+    Ok(())
+}
+
+/// Signs the handover to the offer that the holder confirms. Does nothing unless the holder has the current root key.
+pub(super) fn confirm_and_sign_handover(
+    holder: &Keyholder,
+    state: &mut ConsortiumState,
+    outcome: &mut StepOutcome,
+) -> Result<()> {
+    if state.new_root.offers.is_empty() {
+        return Ok(());
+    }
+    let old = state.certificates.to_ca_certificates()?;
+    if root::find_root_key(holder)? != Some(root::parse_certificate_key(&old.root)?) {
+        return Ok(());
+    }
+
+    let is_confirmed = |new: &CaCertificates| {
+        eprintln!("Offer of a new root, which anybody can write\n{}", root::describe_ca_keys(new).join("\n"));
+        consent::ask_yes_no(root::HANDOVER_QUESTION)
+    };
+    let Some(at) = state.new_root.offers.iter().position(is_confirmed) else { return Ok(()) };
+    let new = state.new_root.offers.remove(at);
+    state.new_root.handovers = vec![root::sign_handover(holder, &state.chain, old, new)?];
+    outcome.done.push("Signed the handover. Keep your token: the officers have yet to decide.".to_owned());
+    Ok(())
 }

@@ -5,14 +5,13 @@ use std::path::Path;
 
 use cresset_cli::FileKind;
 use cresset_cli::deadlines::DeadlineKind;
-use cresset_protocol::ids::{SECONDS_PER_DAY, SpkiDigest, UnixSeconds};
+use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::root_handover::CaCertificates;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
-use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Encode, EncodePem};
@@ -21,12 +20,11 @@ use super::Workdir;
 use super::inbox::Inbox;
 use crate::ceremony::ISSUING_FILE;
 use crate::certificate::{
-    CertificateError, check_request, not_after, parse, parse_pem, public_key, verify_issuer_and_validity,
+    check_request, is_roster_root, not_after, parse, parse_pem, public_key, verify_issuer_and_validity,
 };
-use crate::clock;
 use crate::error::{PkiError, Result};
-use crate::files;
-use crate::issuing::{self, PEM_BYTES_MAX};
+use crate::files::{self, PEM_BYTES_MAX};
+use crate::{clock, issuing};
 
 /// How many days before expiry the issuing CA renews a hub's certificate.
 pub(super) const HUB_RENEWAL_DAYS: u64 = 30;
@@ -55,35 +53,25 @@ impl KnownCertificates {
         let issuing = root.and_then(|root| find_newest_issuing_certificate(&offered, root));
         let mut known = Self { root: root.cloned(), issuing: issuing.cloned(), ..Self::default() };
 
-        known.add_hub_certificates(&offered, issuing, roster)?;
-        if let Some(issuing) = issuing
-            && known.is_issuing_renewal_due()
-        {
-            known.issuing_request = find_issuing_request(inbox, issuing)?;
-        }
-        Ok(known)
-    }
-
-    /// Adds the offered certificates that `issuing` signed, and those in this directory's register.
-    fn add_hub_certificates(
-        &mut self,
-        offered: &[Certificate],
-        issuing: Option<&Certificate>,
-        roster: &VerifiedRoster,
-    ) -> Result<()> {
         if let Some(issuing) = issuing {
             for certificate in offered.iter().filter(|certificate| was_issued_by(certificate, issuing)) {
-                self.keep_newest_hub_certificate(certificate.clone(), roster);
+                known.keep_newest_hub_certificate(certificate.clone(), roster);
             }
         }
 
         // Only the issuing CA's directory has a register.
         for hub in roster.active_hubs() {
             for certificate in issuing::read_issued_certificates(Path::new("."), &hub.id)? {
-                self.keep_newest_hub_certificate(certificate, roster);
+                known.keep_newest_hub_certificate(certificate, roster);
             }
         }
-        Ok(())
+
+        if let Some(issuing) = issuing
+            && known.is_issuing_renewal_due()
+        {
+            known.issuing_request = find_issuing_request(inbox, issuing)?;
+        }
+        Ok(known)
     }
 
     /// Keeps a trusted certificate if the roster lists its key, and no later one is known for that key.
@@ -109,8 +97,7 @@ impl KnownCertificates {
         let (Some(root), Some(issuing)) = (&self.root, &self.issuing) else {
             return Err(PkiError::Needs("the issuing CA's packet, with root.pem and issuing.pem,"));
         };
-        let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
-        Ok(CaCertificates { root: der(root)?, issuing: der(issuing)? })
+        Ok(CaCertificates { root: root.to_der()?, issuing: issuing.to_der()? })
     }
 
     pub(super) fn is_issuing_renewal_due(&self) -> bool {
@@ -148,10 +135,6 @@ fn collect_unverified_certificates(workdir: &Workdir, inbox: &Inbox, chain: &Ros
     offered
 }
 
-fn is_roster_root(certificate: &Certificate, roster: &VerifiedRoster) -> bool {
-    certificate.to_der().is_ok_and(|der| <[u8; 32]>::from(Sha256::digest(der)) == roster.body().root_certificate)
-}
-
 /// Of the certificates that `root` has issued to others, the one that expires last.
 fn find_newest_issuing_certificate<'a>(offered: &'a [Certificate], root: &Certificate) -> Option<&'a Certificate> {
     let issued_by_root = offered.iter().filter(|certificate| {
@@ -163,11 +146,11 @@ fn find_newest_issuing_certificate<'a>(offered: &'a [Certificate], root: &Certif
 
 /// Whether `end` has passed, or is less than `days` away.
 pub(super) fn expires_within_days(end: UnixSeconds, days: u64) -> bool {
-    end.0 < clock::now().0.saturating_add(days * SECONDS_PER_DAY)
+    end < clock::add_days(clock::now(), days)
 }
 
 pub(super) fn encode_pem(certificate: &Certificate) -> Result<Vec<u8>> {
-    Ok(certificate.to_pem(LineEnding::LF).map_err(CertificateError::from)?.into_bytes())
+    Ok(certificate.to_pem(LineEnding::LF)?.into_bytes())
 }
 
 /// Checks the signature at a time when both were valid, so that an expired certificate is still known.

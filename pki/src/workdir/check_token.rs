@@ -9,13 +9,11 @@ use super::inbox::Inbox;
 use super::token_checks::compute_next_check;
 use super::{HOLDER_FILE, Workdir, online};
 use crate::ceremony::{ISSUING, ROOT};
-use crate::certificate::CertificateError;
 use crate::error::{PacketError, PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::root_ml_dsa;
 use crate::token_check::TokenCheck;
-use crate::{clock, files};
+use crate::{clock, files, root_ml_dsa};
 
 /// Succeeds only if the signature verifies under the keys that the newest known roster has for the holder.
 pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> {
@@ -44,7 +42,7 @@ pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> 
     if role == ROOT
         && let Some(certificate) = &state.certificates.root
     {
-        let certificate = certificate.to_der().map_err(CertificateError::from)?;
+        let certificate = certificate.to_der()?;
         root_ml_dsa::sign_if_hybrid(&holder, &certificate, &check.signing_bytes(&roster.consortium()))?;
     }
 

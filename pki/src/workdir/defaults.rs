@@ -9,7 +9,7 @@ use cresset_protocol::membership::RosterChain;
 use super::{HOLDER_FILE, Workdir, online};
 use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
 use crate::error::{PkiError, Result};
-use crate::journal::SigningJournal;
+use crate::officer::SigningJournal;
 
 /// Commands that get no defaults: their options select the key holder, or they must work even if the saved roster is damaged.
 const WITHOUT_DEFAULTS: [&str; 5] = ["init", "continue", "inspect", "ceremony found", "ceremony keys"];

@@ -14,15 +14,6 @@ use crate::ceremony::ISSUING;
 use crate::certificate::{not_after, parse_and_verify_crl};
 use crate::{clock, crl, files};
 
-/// One row of the list of dates.
-pub(super) fn format_deadline(deadline: &Deadline, now: UnixSeconds) -> String {
-    let when = match deadline.at.checked_sub(now.0) {
-        Some(left) => format!("in {} days", left / SECONDS_PER_DAY),
-        None => "OVERDUE".to_owned(),
-    };
-    format!("  {}  {when:<12}  {}", clock::format_date(UnixSeconds(deadline.at)), deadline.describe_subject())
-}
-
 /// Lists every date by which something in the consortium must be renewed, earliest first, so that the people who
 /// run it can be warned in time. This covers the member list (roster), the members' keys and periodic vetting, the
 /// certificates, the revocation list and the offline tokens, as far as this user's files show them.

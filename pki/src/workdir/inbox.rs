@@ -12,7 +12,7 @@ use super::Workdir;
 use crate::ceremony::FoundingParts;
 use crate::certificate::parse_requested_key;
 use crate::error::{PacketError, PkiError, Result};
-use crate::root::review::{parse_handover, parse_offer};
+use crate::root::{parse_handover, parse_offer};
 use crate::{files, packet};
 
 /// In the exchange folder, files of these kinds count only under their usual names, and are read by those names.

@@ -11,22 +11,22 @@ use toml::{Table, Value};
 
 use super::inbox::Inbox;
 use super::merge::MergedInput;
-use super::open_items::PendingOffer;
-use super::outcome::StepOutcome;
+use super::pending::PendingOffer;
 use super::state::ConsortiumState;
-use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, root_steps, steps};
+use super::tasks::StepOutcome;
+use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, authority_steps, steps};
 use crate::ceremony::{FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
-use crate::journal::SigningJournal;
 use crate::keyholder::Keyholder;
+use crate::officer::{self, SigningJournal};
 use crate::report::CommandReport;
 use crate::token::{self, NewToken};
-use crate::{consent, files, offer, officer, roster};
+use crate::{consent, files, offer, roster};
 
 /// Wrapped ML-DSA keys, for a token that has no ML-DSA.
 const SOFTWARE_KEYS: &str = "software-keys";
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct InitArguments {
     /// The packet that you were given, or plan.toml if you are the first in a founding.
     #[arg(value_name = "FILE")]
@@ -69,7 +69,14 @@ pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandRep
     create_exchange_folder(&workdir.exchange)?;
 
     // Check the given files, and settle how hubs will renew certificates, before the key device is touched.
-    let mut input = read_and_verify_input(arguments, &workdir)?;
+    let inbox = Inbox::read(&workdir, &arguments.files)?;
+    let mut input = MergedInput::verify_and_merge_inbox(&workdir, inbox, arguments.consortium.as_deref())?;
+
+    let joins_founding = !arguments.files.is_empty() && input.state.is_none();
+    if joins_founding && input.founding.excludes_role(&workdir.role) {
+        return Err(PkiError::bad_value("role in this founding plan", &workdir.role));
+    }
+
     configure_certificate_renewal_method(arguments, &mut input.founding)?;
 
     // Set up the keys, and do this role's part of the founding if one is under way.
@@ -85,7 +92,7 @@ pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandRep
         match workdir.role.as_str() {
             // An issuing CA makes no offer. It only needs a certificate from the root.
             ISSUING => {}
-            ROOT => root_steps::offer_new_root(&holder, &mut state, &mut outcome)?,
+            ROOT => authority_steps::offer_new_root(&holder, &mut state, &mut outcome)?,
             _ => create_and_offer_officer_keys(&holder, &mut state, &mut outcome.done)?,
         }
         state.save(&workdir)?;
@@ -105,18 +112,6 @@ fn check_role(role: &str) -> Result<()> {
         return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
     }
     Ok(())
-}
-
-/// Reads and verifies the holder's input, and rejects a named founding plan that lacks the holder's role.
-fn read_and_verify_input(arguments: &InitArguments, workdir: &Workdir) -> Result<MergedInput> {
-    let inbox = Inbox::read(workdir, &arguments.files)?;
-    let input = MergedInput::verify_and_merge_inbox(workdir, inbox, arguments.consortium.as_deref())?;
-
-    let joins_founding = !arguments.files.is_empty() && input.state.is_none();
-    if joins_founding && input.founding.excludes_role(&workdir.role) {
-        return Err(PkiError::bad_value("role in this founding plan", &workdir.role));
-    }
-    Ok(input)
 }
 
 /// Writes into the founding plan where hubs renew their certificates: from `--desk`, or else by asking.

@@ -143,7 +143,13 @@ fn merge_roster_chains(
     let mut accepted = Vec::new();
     let mut other_consortium = None;
     for source in std::mem::take(&mut inbox.sources) {
-        match merge_source_rosters(&mut chain, &source, id) {
+        let length = match source.packet.rosters() {
+            Some(rosters) => extend_chain(&mut chain, rosters, id).map(Some),
+            // Founding steps without a roster were written before the first one.
+            None => Ok(source.has_part_of_kinds(&FOUNDING_KINDS).then_some(0)),
+        };
+
+        match length {
             Ok(length) => accepted.push((source, length)),
 
             // Either the new id or this file in the shared folder is wrong. Decide after the loop.
@@ -163,28 +169,12 @@ fn merge_roster_chains(
         return Err(error);
     }
 
-    inbox.sources = mark_outdated_sources(accepted, chain.as_ref());
+    let longest = chain.as_ref().map_or(0, |chain| chain.iter().count());
+    for (source, length) in accepted {
+        inbox.sources.push(Source { is_outdated: length.is_some_and(|length| length < longest), ..source });
+    }
+
     Ok(chain)
-}
-
-/// Extends `chain` from one source. Returns how many rosters its writer knew, if it shows that.
-fn merge_source_rosters(chain: &mut Option<RosterChain>, source: &Source, id: &ConsortiumId) -> Result<Option<usize>> {
-    match source.packet.rosters() {
-        Some(rosters) => Ok(Some(extend_chain(chain, rosters, id)?)),
-        // Founding steps without a roster were written before the first one.
-        None if source.has_part_of_kinds(&FOUNDING_KINDS) => Ok(Some(0)),
-        None => Ok(None),
-    }
-}
-
-/// Marks the sources whose writers knew fewer rosters than `chain` has.
-fn mark_outdated_sources(sources: Vec<(Source, Option<usize>)>, chain: Option<&RosterChain>) -> Vec<Source> {
-    let longest = chain.map_or(0, |chain| chain.iter().count());
-    let mut marked = Vec::new();
-    for (source, length) in sources {
-        marked.push(Source { is_outdated: length.is_some_and(|length| length < longest), ..source });
-    }
-    marked
 }
 
 /// Replaces `chain` if the encoded chain continues it, and returns the number of encoded rosters.

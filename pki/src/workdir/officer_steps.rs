@@ -1,7 +1,6 @@
 //! An officer's part of `cresset-pki continue`: approving requests, proposing and signing. Each signature needs confirmation.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use cresset_protocol::ids::{PolicyDigest, RosterDigest};
 use cresset_protocol::membership::VerifiedRoster;
@@ -9,16 +8,16 @@ use cresset_protocol::membership::recovery::is_takeover;
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use data_encoding::HEXLOWER;
 
-use super::open_items::{PendingJoinRequest, PendingRosterProposal};
+use super::pending::{PendingJoinRequest, PendingRosterProposal};
 use super::state::ConsortiumState;
 use super::tasks::format_quorum_progress;
 use super::{Workdir, proposal};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::short_hex;
-use crate::request::OfficerDecision;
-use crate::review::EvidenceDocument;
-use crate::{consent, files, officer, policy, request, review, roster};
+use crate::request::{self, OfficerDecision};
+use crate::review::{self, EvidenceDocument};
+use crate::{consent, files, officer, policy, roster};
 
 pub(super) struct OfficerSteps<'a> {
     pub(super) workdir: &'a Workdir,
@@ -77,49 +76,34 @@ impl OfficerSteps<'_> {
 
         // By index, because saving after each approval borrows the whole state.
         for index in 0..self.state.pending.requests.len() {
-            self.review_and_approve_request(index, role, &roster, evidence)?;
-        }
-        Ok(())
-    }
+            let Some(pending) = self.state.pending.requests.get_mut(index) else { continue };
 
-    /// Walks the officer named `role` through one pending request to join the consortium, the one at `index`.
-    /// Prints the results of the automatic checks, and if they pass and the officer agrees, signs and saves an
-    /// approval. `evidence` holds the applicant's supporting documents. Declining signs nothing, and leaves the
-    /// request open.
-    fn review_and_approve_request(
-        &mut self,
-        index: usize,
-        role: &str,
-        roster: &VerifiedRoster,
-        evidence: &[EvidenceDocument],
-    ) -> Result<()> {
-        let Some(pending) = self.state.pending.requests.get_mut(index) else { return Ok(()) };
+            // Skip a request that is settled, by one rejection or by enough approvals, or that this officer has approved.
+            let is_decided = pending.rejection().is_some() || pending.is_approved(&roster);
+            if is_decided || pending.approver_roles().contains(role) {
+                continue;
+            }
 
-        // Skip a request that is settled, by one rejection or by enough approvals, or that this officer has approved.
-        let is_decided = pending.rejection().is_some() || pending.is_approved(roster);
-        if is_decided || pending.approver_roles().contains(role) {
-            return Ok(());
-        }
+            let review = review::review_request(&pending.bytes, &roster, evidence)?;
+            review.lines.iter().for_each(|line| eprintln!("{line}"));
 
-        let review = review::review_request(&pending.bytes, roster, evidence)?;
-        review.lines.iter().for_each(|line| eprintln!("{line}"));
+            // Anybody can write a request. Only the digest, read out by the applicant, shows whose it is.
+            let name = pending.applicant.display_name();
+            if !review.is_fit {
+                self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
+            } else if consent::ask_yes_no(&format!("Did {name} read you this digest, and do you approve?")) {
+                let approval = request::sign_decision(
+                    self.holder,
+                    &self.state.chain,
+                    &pending.applicant,
+                    OfficerDecision::approval(),
+                )?;
 
-        // Anybody can write a request. Only the digest, read out by the applicant, shows whose it is.
-        let name = pending.applicant.display_name();
-        if !review.is_fit {
-            self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
-        } else if consent::ask_yes_no(&format!("Did {name} read you this digest, and do you approve?")) {
-            let approval = request::sign_decision(
-                self.holder,
-                &self.state.chain,
-                &pending.applicant,
-                OfficerDecision::approval(),
-            )?;
-
-            // Save at once, so that the approval survives if a later step fails.
-            pending.decisions.push(approval);
-            self.done.push(format!("Approved {name}."));
-            self.state.save(self.workdir)?;
+                // Save at once, so that the approval survives if a later step fails.
+                pending.decisions.push(approval);
+                self.done.push(format!("Approved {name}."));
+                self.state.save(self.workdir)?;
+            }
         }
         Ok(())
     }
@@ -204,7 +188,12 @@ impl OfficerSteps<'_> {
                 // signed proposal until its version is taken, so a bad one would block all others.
                 Err(PkiError::Group(_) | PkiError::NotAnOfficer { .. }) => {
                     // Say it now, before the officer is asked to sign, and again in the final summary.
-                    let line = describe_invalid_group(proposal, &self.state.roster());
+                    let signers = format_quorum_progress("signed", &proposal.signer_roles(), &self.state.roster());
+                    let line = format!(
+                        "Not signed: proposal {} ({signers}) has a sharing group that is invalid or not encrypted to you. \
+         Tell the other officers; `cresset-pki roster next` proposes another.",
+                        proposal.digest
+                    );
                     eprintln!("{line}");
                     self.done.push(line);
                 }
@@ -261,7 +250,7 @@ impl OfficerSteps<'_> {
     /// Shows the text of a policy, which the roster names only by its digest.
     fn show_policy(&self, digest: PolicyDigest) -> Result<()> {
         if let Some(bundle) = self.state.pending.policies.get(&digest)
-            && let Some((_, lines)) = policy::inspect(Path::new(""), bundle)?
+            && let Some((_, lines)) = policy::inspect(bundle)?
         {
             lines.iter().for_each(|line| eprintln!("  {line}"));
         } else {
@@ -269,16 +258,6 @@ impl OfficerSteps<'_> {
         }
         Ok(())
     }
-}
-
-/// Tells the officer why a proposal with an invalid or unreadable sharing group is not offered for signing.
-fn describe_invalid_group(proposal: &PendingRosterProposal, roster: &VerifiedRoster) -> String {
-    let signers = format_quorum_progress("signed", &proposal.signer_roles(), roster);
-    format!(
-        "Not signed: proposal {} ({signers}) has a sharing group that is invalid or not encrypted to you. \
-         Tell the other officers; `cresset-pki roster next` proposes another.",
-        proposal.digest
-    )
 }
 
 fn has_new_keys(current: &HubEntry, proposed: &HubEntry) -> bool {

@@ -5,17 +5,17 @@ use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use super::Workdir;
 use super::inbox::{Inbox, Origin, Source};
 use super::merge::MergedInput;
-use super::outcome::{ANY_HUB, StepOutcome};
-use super::state::{ConsortiumState, load_saved_packet};
+use super::state::load_saved_packet;
+use super::tasks::{ANY_HUB, StepOutcome};
 use crate::error::{PacketError, Result};
-use crate::hubs::connect::ConnectArguments;
+use crate::files;
+use crate::hubs::{self, ConnectArguments};
 use crate::report::CommandReport;
-use crate::{files, hubs};
 
 /// `cresset-pki connect`.
 pub(crate) fn run_connect_command(arguments: &ConnectArguments) -> Result<CommandReport> {
     Workdir::find_or_fail()?;
-    hubs::connect::configure_hub_connection(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
+    hubs::configure_hub_connection(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
 }
 
 /// Like [`MergedInput::verify_and_merge_inbox`], with what the hubs carry added to the inbox.
@@ -69,22 +69,17 @@ pub(super) fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Resul
     posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
     outcome.warnings.append(&mut posted.warnings);
     if !posted.accepted_by.is_empty() {
-        mark_recipients_as_reached(workdir, &state, &posted.accepted_by.join(", "), outcome);
+        let addresses = posted.accepted_by.join(", ");
+        if outcome.remove_packet_recipient(ANY_HUB) {
+            outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
+        }
+
+        // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
+        let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
+        if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_packet_recipient(&officer.role)) {
+            let file = files::quote_path(&workdir.packet_path());
+            outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
+        }
     }
     Ok(())
-}
-
-/// Takes those whom the hubs at `addresses` reach off the list of who must be given the file.
-fn mark_recipients_as_reached(workdir: &Workdir, state: &ConsortiumState, addresses: &str, outcome: &mut StepOutcome) {
-    let roster = state.roster();
-    if outcome.remove_packet_recipient(ANY_HUB) {
-        outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
-    }
-
-    // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
-    let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
-    if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_packet_recipient(&officer.role)) {
-        let file = files::quote_path(&workdir.packet_path());
-        outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
-    }
 }

@@ -1,37 +1,36 @@
-//! Finds the open work among a key holder's input. Every signature is verified against the roster.
+//! Finds the requests, offers and proposals that wait in a key holder's input. Every signature is verified against the
+//! roster.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use cresset_crypto::Verifier;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, PolicyDigest, UnixSeconds};
+use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::{
     ENROLMENT_BYTES_MAX, ENROLMENT_SECONDS_MAX, HUBS_MAX, OFFICERS_MAX, ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX,
 };
-use cresset_protocol::membership::approval::{Approval, ApprovalBody};
+use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
 use cresset_protocol::membership::associate::AssociateRequest;
-use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest};
+use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
 use cresset_protocol::membership::packet::{Packet, PartKind};
-use cresset_protocol::membership::recovery::RecoveryRequest;
-use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
-use cresset_protocol::membership::roster::{HubEntry, RosterBody, RosterSignature};
+use cresset_protocol::membership::recovery::{CheckedRecovery, RecoveryRequest};
+use cresset_protocol::membership::renewal::{CheckedRenewal, RenewalBody, RenewalRequest};
+use cresset_protocol::membership::roster::{HubEntry, Officer, RosterBody, RosterSignature};
 use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
 
 use super::inbox::{Inbox, Origin, Source, sanitise_error};
-use super::open_items::{
-    AdmittedHubRequest, PendingJoinRequest, PendingOffer, PendingRecovery, PendingRenewal, PendingRosterProposal,
-};
-use crate::applicant::{self, Applicant};
 use crate::error::{PacketError, PkiError, Result};
 use crate::report::short_hex;
+use crate::request::{self, Applicant};
 use crate::roster::recovery;
-use crate::{clock, files};
+use crate::{clock, files, packet};
 
 /// Maximum number of competing proposals to consider. Normally there is one.
 const PROPOSALS_MAX: usize = 8;
@@ -160,17 +159,18 @@ impl PendingParts {
         } else {
             let body: EnrolmentBody = codec::decode(&EnrolmentRequest::from_bytes(bytes)?.body, ENROLMENT_BYTES_MAX)?;
             if let Some(hub) = roster.hub(&body.hub) {
-                self.keep_admitted_hub_request(source, bytes, body, hub, &roster);
+                // Keep the request with which an active hub joined, because the issuing CA takes the key to certify from it.
+                let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
+                let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
+                if is_listed && is_new && request::check_hub_request(bytes, &roster.consortium(), clock::now()).is_ok()
+                {
+                    self.admitted.push(AdmittedHubRequest { bytes: bytes.to_vec(), body });
+                }
                 return Ok(());
             }
         }
-        self.add_open_request(source, bytes, &roster)
-    }
-
-    /// Verifies the request of an applicant that is not a member yet, and keeps one copy of it.
-    fn add_open_request(&mut self, source: &Source, bytes: &[u8], roster: &VerifiedRoster) -> Result<()> {
         let applicant = Applicant::parse_and_check(bytes, &roster.consortium())?;
-        applicant.check_can_join_roster(roster)?;
+        applicant.check_can_join_roster(&roster)?;
 
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
             check_item_count_below_limit(&self.requests, REQUESTS_MAX, "requests to join")?;
@@ -182,26 +182,6 @@ impl PendingParts {
             });
         }
         Ok(())
-    }
-
-    /// Keeps the request with which an active hub joined, because the issuing CA takes the key to certify from it.
-    fn keep_admitted_hub_request(
-        &mut self,
-        source: &Source,
-        bytes: &[u8],
-        body: EnrolmentBody,
-        hub: &HubEntry,
-        roster: &VerifiedRoster,
-    ) {
-        let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
-        let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
-        if is_listed && is_new && applicant::check_hub_request(bytes, &roster.consortium(), clock::now()).is_ok() {
-            self.admitted.push(AdmittedHubRequest {
-                path: source.path_if_loose_exchange_file(),
-                bytes: bytes.to_vec(),
-                body,
-            });
-        }
     }
 
     fn add_renewal(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
@@ -322,7 +302,7 @@ impl PendingParts {
         }
         check_item_count_below_limit(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
         let body = chain.check_unsigned(bytes, clock::now())?;
-        crate::root::review::check_proposed_root(chain, &body, bytes)?;
+        crate::root::check_proposed_root(chain, &body, bytes)?;
         self.proposals.push(PendingRosterProposal { bytes: bytes.to_vec(), body, digest, signatures: BTreeMap::new() });
         Ok(())
     }
@@ -392,4 +372,127 @@ fn asks_for_new_keys(body: &RenewalBody, hub: &HubEntry) -> bool {
         || body.log.as_ref().is_some_and(|next| !log_keys().any(|period| period.keys == next.keys))
         || body.next_authentication_key.is_some()
         || !body.encryption_keys.is_empty()
+}
+
+pub(super) struct PendingJoinRequest {
+    /// Its file in the exchange folder, if it has one.
+    pub(super) path: Option<PathBuf>,
+    pub(super) bytes: Vec<u8>,
+    pub(super) applicant: Applicant,
+    pub(super) decisions: Vec<(ApprovalBody, Approval)>,
+}
+
+pub(super) struct PendingRosterProposal {
+    pub(super) bytes: Vec<u8>,
+    pub(super) body: RosterBody,
+    pub(super) digest: RosterDigest,
+    /// The signatures so far, keyed by officer role.
+    pub(super) signatures: BTreeMap<String, RosterSignature>,
+}
+
+pub(super) struct AdmittedHubRequest {
+    pub(super) bytes: Vec<u8>,
+    pub(super) body: EnrolmentBody,
+}
+
+pub(super) struct PendingRenewal {
+    /// Its file in the exchange folder, if it has one.
+    pub(super) path: Option<PathBuf>,
+    pub(super) bytes: Vec<u8>,
+    pub(super) digest: [u8; 32],
+    pub(super) domain: String,
+    pub(super) body: RenewalBody,
+    has_recovery_key: bool,
+    /// Present if it asks for keys that the roster does not list yet.
+    pub(super) new_keys: Option<CheckedRenewal>,
+}
+
+/// The request of a member that has lost its token.
+pub(super) struct PendingRecovery {
+    /// Its file in the exchange folder, if it has one.
+    pub(super) path: Option<PathBuf>,
+    pub(super) request: RecoveryRequest,
+    pub(super) domain: String,
+    /// Present until the roster lists its keys. From then on it asks for a certificate.
+    pub(super) new_keys: Option<CheckedRecovery>,
+}
+
+/// The keys of a new officer.
+pub(super) struct PendingOffer {
+    pub(super) bytes: Vec<u8>,
+    pub(super) officer: Officer,
+}
+
+impl PendingJoinRequest {
+    pub(super) fn approver_roles(&self) -> BTreeSet<&str> {
+        let approvals = self.decisions.iter().filter(|(body, _)| body.verdict == ApprovalVerdict::Approve);
+        approvals.map(|(body, _)| body.role.as_str()).collect()
+    }
+
+    /// Returns an officer's rejection, if any. A single one blocks the request.
+    pub(super) fn rejection(&self) -> Option<&ApprovalBody> {
+        self.decisions.iter().map(|(body, _)| body).find(|body| body.verdict == ApprovalVerdict::Reject)
+    }
+
+    /// Whether a quorum has approved and nobody has rejected.
+    pub(super) fn is_approved(&self, roster: &VerifiedRoster) -> bool {
+        self.rejection().is_none() && self.approver_roles().len() >= roster.body().quorum as usize
+    }
+
+    /// Adds the applicant to a body, after the same checks as `roster next` makes.
+    pub(super) fn admit(&self, roster: &VerifiedRoster, body: &mut RosterBody) -> Result<()> {
+        let decisions: Vec<_> = self.decisions.iter().map(|(_, decision)| decision.clone()).collect();
+        self.applicant.clone().admit_if_quorum_approved(&decisions, roster, body, clock::now())?;
+        body.hubs.sort_by_key(|hub| hub.id);
+        Ok(())
+    }
+}
+
+impl PendingRosterProposal {
+    /// Adds the signature if it is an officer's over this body, and returns whether it is.
+    pub(super) fn add_signature_if_valid(&mut self, signature: &RosterSignature, roster: &VerifiedRoster) -> bool {
+        let message = roster_signing_bytes(&roster.consortium(), self.body.version, &self.digest);
+        let is_valid = packet::is_signed_by_officer(&message, signature, roster);
+        if is_valid {
+            self.signatures.insert(signature.role.clone(), signature.clone());
+        }
+        is_valid
+    }
+
+    pub(super) fn signer_roles(&self) -> BTreeSet<&str> {
+        self.signatures.keys().map(String::as_str).collect()
+    }
+
+    pub(super) fn has_quorum(&self, roster: &VerifiedRoster) -> bool {
+        self.signatures.len() >= roster.body().quorum as usize
+    }
+}
+
+impl PendingRenewal {
+    fn is_certificate_only(&self) -> bool {
+        let body = &self.body;
+        body.next_tls_key.is_none()
+            && body.log.is_none()
+            && body.next_authentication_key.is_none()
+            && body.encryption_keys.is_empty()
+            && !self.has_recovery_key
+    }
+
+    /// Whether applying this request to `current` gives exactly the keys of `proposed`, apart from those that are spent at `issued`.
+    pub(super) fn matches_key_change(&self, current: &HubEntry, proposed: &HubEntry, issued: UnixSeconds) -> bool {
+        if self.body.hub != current.id {
+            return false;
+        }
+        let Some(keys) = &self.new_keys else { return false };
+        let Some(period) = proposed.logs.last().and_then(|log| log.keys.last()) else { return false };
+
+        let mut expected = current.clone();
+        keys.apply(&mut expected, period.from);
+        expected.tls_keys == proposed.tls_keys
+            && expected.authentication_key == proposed.authentication_key
+            && proposed.encryption_keys.ends_with(expected.list_unspent_keys(issued))
+            && proposed.encryption_keys.iter().all(|key| expected.encryption_keys.contains(key))
+            && expected.recovery_key == proposed.recovery_key
+            && expected.logs == proposed.logs
+    }
 }

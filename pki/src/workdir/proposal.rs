@@ -9,16 +9,15 @@ use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::roster::{Officer, RosterBody};
 use data_encoding::HEXLOWER;
 
-use super::open_items::PendingRosterProposal;
+use super::pending::PendingRosterProposal;
 use super::state::ConsortiumState;
-use crate::clock;
 use crate::error::Result;
 use crate::keyholder::Keyholder;
-use crate::roster::extensions::{ExtensionChanges, encode_roster_with_extension_changes};
-use crate::{consent, root, roster};
+use crate::roster::extensions::{ExtensionChanges, encode_next_roster};
+use crate::{clock, consent, root, roster};
 
 /// Time until new log keys take over; the default of `roster next --changeover`.
-const CHANGEOVER_SECONDS: u64 = 7 * SECONDS_PER_DAY;
+const CHANGEOVER_DAYS: u64 = 7;
 
 /// Drafts the next roster (the signed member list) from the requests that wait, and asks the officer to confirm
 /// each request for new keys. Returns the unsigned proposal, or `None` if nothing calls for one. Hubs that it
@@ -52,7 +51,7 @@ pub(super) fn draft_proposal(
     // Encode the draft, and check that it may follow the current version.
     let history_from = compute_history_start(&current, builder.body.issued, history_days);
     let extensions = ExtensionChanges { root, history_from, ..Default::default() };
-    let bytes = encode_roster_with_extension_changes(chain, &builder.body, &extensions)?;
+    let bytes = encode_next_roster(chain, &builder.body, &extensions)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     Ok(Some(PendingRosterProposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
 }
@@ -110,7 +109,7 @@ impl ProposalBuilder<'_> {
 
     /// Applies the newest request for new keys that the officer confirms, for each hub that is not among `confirmed_hubs` yet.
     fn confirm_and_renew_hub_keys(&mut self, mut confirmed_hubs: BTreeSet<HubId>) -> Result<()> {
-        let changeover = UnixSeconds(self.body.issued.0.saturating_add(CHANGEOVER_SECONDS));
+        let changeover = clock::add_days(self.body.issued, CHANGEOVER_DAYS);
         for renewal in &self.state.pending.renewals {
             let hub = renewal.body.hub;
             let Some(keys) = &renewal.new_keys else { continue };
@@ -185,7 +184,7 @@ impl ProposalBuilder<'_> {
     fn apply_draft_change_if_valid(&mut self, name: &str, mut changed: RosterBody) -> Result<()> {
         let chain = &self.state.chain;
         roster::encrypt_groups(chain, &mut changed, self.holder)?;
-        match chain.check_unsigned(&roster::encode_next_roster(chain, &changed)?, clock::now()) {
+        match chain.check_unsigned(&encode_next_roster(chain, &changed, &ExtensionChanges::default())?, clock::now()) {
             Ok(_) => {
                 self.body = changed;
                 self.is_changed = true;
@@ -213,10 +212,7 @@ fn confirm_recovery(domain: &str, digest: &[u8]) -> bool {
 /// Shows each handover to a new root, and returns the first that the officer confirms.
 fn confirm_handover(state: &ConsortiumState) -> Option<HandoverFile> {
     for handover in &state.new_root.handovers {
-        eprintln!(
-            "The root hands over to a new root\n{}",
-            root::review::describe_ca_keys(&handover.terms.new).join("\n")
-        );
+        eprintln!("The root hands over to a new root\n{}", root::describe_ca_keys(&handover.terms.new).join("\n"));
         if consent::ask_yes_no("Did the holder of the new root read you this key?") {
             return Some(handover.clone());
         }

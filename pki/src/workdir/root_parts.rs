@@ -2,7 +2,6 @@
 
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
-use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::root_handover::CaCertificates;
@@ -10,12 +9,11 @@ use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::verify::RosterError;
 
 use super::certificates::KnownCertificates;
-use super::inbox::{Inbox, Origin, Source, sanitise_error};
-use crate::certificate::parse;
-use crate::clock;
+use super::inbox::{Inbox, Origin, sanitise_error};
+use crate::certificate::{not_before, parse};
 use crate::error::{PkiError, Result};
-use crate::files;
-use crate::root::review::{check_offer, is_retired_root_key, parse_certificate_key, parse_handover, parse_offer};
+use crate::root::{check_offer, is_retired_root_key, parse_certificate_key, parse_handover, parse_offer};
+use crate::{clock, files};
 
 /// How long packets carry an offer that the old root has not answered.
 const OFFER_DAYS: u64 = 30;
@@ -44,9 +42,19 @@ impl RootReplacement {
 
         // Handovers come first, so that an offer which one of them answers is not listed as open.
         for kind in [PartKind::ROOT_HANDOVER, PartKind::ROOT_OFFER] {
-            for (source, bytes) in list_command_line_parts_first(inbox, kind) {
-                if let Err(error) = replacement.add_valid_offer_or_handover(bytes, chain, known) {
-                    warnings.extend(format_ignored_root_argument_warning(source, &error));
+            // Only a limited number is kept, and parts saved earlier must not crowd out those that the user named.
+            let mut parts: Vec<_> = inbox.parts(kind).collect();
+            parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
+
+            for (source, bytes) in parts {
+                if let Err(error) = replacement.add_valid_offer_or_handover(bytes, chain, known)
+                    && source.origin == Origin::Argument
+                {
+                    warnings.push(format!(
+                        "ignored the new root in {}: {}",
+                        files::quote_path(&source.path),
+                        sanitise_error(&error)
+                    ));
                 }
             }
         }
@@ -113,8 +121,7 @@ impl RootReplacement {
             return Ok(());
         }
 
-        let created = parse(&offer.root)?.tbs_certificate().validity().not_before.to_unix_duration().as_secs();
-        if created.saturating_add(OFFER_DAYS * SECONDS_PER_DAY) < clock::now().0 {
+        if clock::add_days(not_before(&parse(&offer.root)?), OFFER_DAYS) < clock::now() {
             return Err(PkiError::RootOfferExpired);
         }
         if self.offers.len() == OFFERS_MAX {
@@ -123,20 +130,4 @@ impl RootReplacement {
         self.offers.push(offer);
         Ok(())
     }
-}
-
-/// Lists the parts of one kind, those from files named on the command line first. Only a limited number is kept, and
-/// documents saved earlier must not crowd those out.
-fn list_command_line_parts_first(inbox: &Inbox, kind: PartKind) -> Vec<(&Source, &[u8])> {
-    let mut parts: Vec<_> = inbox.parts(kind).collect();
-    parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
-    parts
-}
-
-/// A warning about an invalid offer or handover, but only if the user named its file.
-fn format_ignored_root_argument_warning(source: &Source, error: &PkiError) -> Option<String> {
-    if source.origin != Origin::Argument {
-        return None;
-    }
-    Some(format!("ignored the new root in {}: {}", files::quote_path(&source.path), sanitise_error(error)))
 }

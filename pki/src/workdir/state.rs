@@ -11,7 +11,7 @@ use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
-use cresset_protocol::signing::{EncryptionPublicKey, P384PublicKey};
+use cresset_protocol::signing::P384PublicKey;
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
@@ -23,10 +23,9 @@ use super::root_parts::RootReplacement;
 use super::token_checks::TokenChecks;
 use crate::authority::HUB_DAYS;
 use crate::ceremony::{FoundingParts, ISSUING, ISSUING_FILE, ROOT_FILE};
-use crate::certificate::{CertificateError, not_after, public_key, verify_issuer_and_validity};
-use crate::clock;
+use crate::certificate::{not_after, public_key, verify_issuer_and_validity};
 use crate::error::Result;
-use crate::{files, issue, packet};
+use crate::{clock, files, issuing, packet};
 
 /// How many days before expiry `continue` proposes to renew the roster.
 const ROSTER_RENEWAL_DAYS: u64 = DeadlineKind::Roster.advance_warning_days();
@@ -142,27 +141,16 @@ impl ConsortiumState {
             let key_id = encryption_key_id(&key.key);
             let welcome = match reusable.iter().find(|welcome| welcome.hub == hub.id && welcome.key == key_id) {
                 Some(welcome) => welcome.clone(),
-                None => self.encrypt_welcome(hub, &key.key, [leaf, issuing, root])?,
+                None => {
+                    // The packet carries all rosters, so the welcome needs only the first.
+                    let founding = RosterFile { rosters: vec![self.chain.founding().signed().clone()] };
+                    let certificates = [leaf.to_der()?, issuing.to_der()?, root.to_der()?];
+                    issuing::encrypt_welcome_bundle(roster.consortium(), hub.id, &key.key, certificates, founding)?
+                }
             };
             packet.insert(PartKind::WELCOME, welcome.to_bytes());
         }
         Ok(())
-    }
-
-    /// Encrypts a hub's certificate chain, leaf first, to its `key`.
-    fn encrypt_welcome(
-        &self,
-        hub: &HubEntry,
-        key: &EncryptionPublicKey,
-        chain: [&Certificate; 3],
-    ) -> Result<WelcomeBundle> {
-        // The packet carries all versions of the member list (roster), so the welcome needs only the first.
-        let founding = RosterFile { rosters: vec![self.chain.founding().signed().clone()] };
-
-        let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
-        let [leaf, issuing, root] = chain;
-        let certificates = [der(leaf)?, der(issuing)?, der(root)?];
-        issue::encrypt_welcome_bundle(self.roster().consortium(), hub.id, key, certificates, founding)
     }
 
     /// The certificate that the hub should use. During a change of keys, its request says which of the two that is.

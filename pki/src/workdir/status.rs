@@ -3,17 +3,16 @@
 use std::path::Path;
 
 use cresset_cli::deadlines::Deadline;
-use cresset_protocol::ids::UnixSeconds;
-use serde_json::{Value, json};
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use serde_json::json;
 
 use super::inbox::Inbox;
-use super::state::ConsortiumState;
 use super::tasks::TaskOverview;
 use super::{Workdir, expiry, online};
+use crate::clock;
 use crate::error::Result;
 use crate::report::CommandReport;
-use crate::roster::SuspendedHubs;
-use crate::{clock, roster};
+use crate::roster::{self, SuspendedHubs};
 
 /// Expiry dates shown in text output. Due dates are always shown, and `--json` lists all.
 const DATES_SHOWN: usize = 12;
@@ -31,52 +30,35 @@ pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
     let overview = TaskOverview::from_input(&workdir, &input)?;
 
     // Before the founding there is no roster, and only the tasks are shown.
-    let status = match &input.state {
-        Some(state) => {
-            super::save_chain(&state.chain)?;
-            load_consortium_status(&workdir, state, now)?
-        }
-        None => ConsortiumStatus::default(),
-    };
-
     let mut lines = vec![format!("You are `{}`.", workdir.role)];
-    lines.extend(status.lines);
+    let mut roster = None;
+    let mut deadlines = Vec::new();
+    let mut unknown_certificates = Vec::new();
+    if let Some(state) = &input.state {
+        super::save_chain(&state.chain)?;
+
+        // Temporary suspensions are not in the roster. Look for their files in both folders.
+        let suspended = SuspendedHubs::load_suspensions(&state.chain, &[], &[&workdir.exchange, Path::new(".")])?;
+        lines.extend(roster::describe_current_roster(&state.chain, &suspended, now));
+        roster = Some(roster::current_roster_to_json(&state.chain, &suspended, now));
+
+        deadlines = expiry::collect_deadlines(&workdir, state);
+        unknown_certificates = expiry::list_unknown_certificates(state);
+        lines.extend(format_expiry_dates(&deadlines, &unknown_certificates, now));
+    }
+
     lines.extend(overview.format_lines());
     lines.push(overview.format_next_step());
+
+    let expiry: Vec<_> = deadlines
+        .iter()
+        .map(|date| json!({ "what": date.describe_subject(), "at": date.at, "due": date.is_due(now) }))
+        .collect();
     let json = json!({
-        "role": workdir.role, "roster": status.roster, "expiry": status.deadlines, "waiting": overview.waiting,
-        "warnings": overview.warnings, "next": overview.next, "expiry_unknown": status.unknown_certificates,
+        "role": workdir.role, "roster": roster, "expiry": expiry, "waiting": overview.waiting,
+        "warnings": overview.warnings, "next": overview.next, "expiry_unknown": unknown_certificates,
     });
     Ok(CommandReport::new(lines, json))
-}
-
-/// The members and expiry dates of a consortium, as text and as the values for JSON.
-#[derive(Default)]
-struct ConsortiumStatus {
-    lines: Vec<String>,
-    roster: Option<Value>,
-    deadlines: Vec<Value>,
-    /// The certificates whose dates this user does not know.
-    unknown_certificates: Vec<String>,
-}
-
-/// Describes the members, with their suspensions, and what expires when.
-fn load_consortium_status(workdir: &Workdir, state: &ConsortiumState, now: UnixSeconds) -> Result<ConsortiumStatus> {
-    // Temporary suspensions are not in the roster. Look for their files in both folders.
-    let suspended = SuspendedHubs::load_suspensions(&state.chain, &[], &[&workdir.exchange, Path::new(".")])?;
-    let mut lines = roster::describe_current_roster(&state.chain, &suspended, now);
-    let roster = Some(roster::current_roster_to_json(&state.chain, &suspended, now));
-
-    let deadlines = expiry::collect_deadlines(workdir, state);
-    let unknown_certificates = expiry::list_unknown_certificates(state);
-    lines.extend(format_expiry_dates(&deadlines, &unknown_certificates, now));
-
-    let deadlines = deadlines.iter().map(|deadline| deadline_to_json(deadline, now)).collect();
-    Ok(ConsortiumStatus { lines, roster, deadlines, unknown_certificates })
-}
-
-fn deadline_to_json(deadline: &Deadline, now: UnixSeconds) -> Value {
-    json!({ "what": deadline.describe_subject(), "at": deadline.at, "due": deadline.is_due(now) })
 }
 
 /// Lists the earliest deadlines and all that are due, and then the certificates whose dates are `unknown`.
@@ -85,7 +67,7 @@ fn format_expiry_dates(deadlines: &[Deadline], unknown: &[String], now: UnixSeco
     let mut omitted = 0;
     for (index, deadline) in deadlines.iter().enumerate() {
         if index < DATES_SHOWN || deadline.is_due(now) {
-            lines.push(expiry::format_deadline(deadline, now));
+            lines.push(format_deadline(deadline, now));
         } else {
             omitted += 1;
         }
@@ -99,4 +81,13 @@ fn format_expiry_dates(deadlines: &[Deadline], unknown: &[String], now: UnixSeco
         lines.push("  The issuing CA's packet has the unknown dates.".to_owned());
     }
     lines
+}
+
+/// One row of the list of dates.
+fn format_deadline(deadline: &Deadline, now: UnixSeconds) -> String {
+    let when = match deadline.at.checked_sub(now.0) {
+        Some(left) => format!("in {} days", left / SECONDS_PER_DAY),
+        None => "OVERDUE".to_owned(),
+    };
+    format!("  {}  {when:<12}  {}", clock::format_date(UnixSeconds(deadline.at)), deadline.describe_subject())
 }

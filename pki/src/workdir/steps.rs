@@ -4,25 +4,23 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::SignedRoster;
 
 use super::inbox::Inbox;
 use super::merge::MergedInput;
 use super::officer_steps::OfficerSteps;
-use super::outcome::{ANY_HUB, StepOutcome};
 use super::state::ConsortiumState;
-use super::tasks::TaskOverview;
-use super::{HOLDER_FILE, Workdir, authority_steps, online, root_steps};
+use super::tasks::{ANY_HUB, StepOutcome, TaskOverview};
+use super::{HOLDER_FILE, Workdir, authority_steps, online};
 use crate::ceremony::{self, FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
+use crate::keyholder::{self, Keyholder};
 use crate::report::CommandReport;
 use crate::review::EvidenceDocument;
-use crate::{clock, files, rollback};
+use crate::{clock, files};
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct ContinueArguments {
     /// Packets or requests that you were given. Files in the exchange folder are always read.
     #[arg(value_name = "FILE")]
@@ -52,7 +50,12 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
     let mut outcome = StepOutcome::default();
 
     // If the issuing CA is given a consortium id, first check that this consortium has certified its key.
-    check_consortium_certified_key(arguments, &workdir, &holder, &input, &mut outcome)?;
+    if workdir.role == ISSUING
+        && arguments.consortium.is_some()
+        && let Some(state) = &input.state
+    {
+        outcome.done.extend(authority_steps::check_holder_key_certified(&holder, state)?);
+    }
 
     // Store the input, and advance the founding ceremony if it is under way. The rest needs a founded consortium.
     if let Some(mut state) = store_input_and_run_founding(&workdir, &holder, input, &mut outcome)? {
@@ -79,23 +82,6 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
     Ok(outcome.into_report(&workdir.packet_path()))
 }
 
-/// Before the issuing CA saves a consortium id, checks that this consortium has certified its key.
-fn check_consortium_certified_key(
-    arguments: &ContinueArguments,
-    workdir: &Workdir,
-    holder: &Keyholder,
-    input: &MergedInput,
-    outcome: &mut StepOutcome,
-) -> Result<()> {
-    if workdir.role == ISSUING
-        && arguments.consortium.is_some()
-        && let Some(state) = &input.state
-    {
-        outcome.done.extend(authority_steps::check_holder_key_certified(holder, state)?);
-    }
-    Ok(())
-}
-
 /// Runs the steps of the issuing CA or of the root. Does nothing for an officer.
 fn run_certificate_authority_steps(
     workdir: &Workdir,
@@ -106,7 +92,7 @@ fn run_certificate_authority_steps(
     match workdir.role.as_str() {
         ISSUING => authority_steps::issue_due_certificates(workdir, holder, state, outcome)?,
         ROOT => {
-            root_steps::confirm_and_sign_handover(&holder, state, outcome)?;
+            authority_steps::confirm_and_sign_handover(&holder, state, outcome)?;
             // A handover renews the issuing CA's certificate too.
             if state.new_root.handovers.is_empty() {
                 authority_steps::renew_issuing_certificate(&holder, state, outcome)?;
@@ -128,27 +114,12 @@ pub(super) fn store_input_and_run_founding(
         && workdir.role == ISSUING
     {
         // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
-        rollback::reject_rollback_and_record_version(holder, &state.chain)?;
+        keyholder::reject_rollback_and_record_version(holder, &state.chain)?;
     }
 
     input.store(workdir)?;
     outcome.warnings.append(&mut input.warnings);
-    advance_founding(workdir, holder, &mut input, outcome)?;
 
-    match &input.state {
-        Some(state) => state.save(workdir)?,
-        None => save_founding_packet(workdir)?,
-    }
-    Ok(input.state)
-}
-
-/// Runs the holder's due steps of the founding ceremony. If that founds the consortium, reloads `input`.
-fn advance_founding(
-    workdir: &Workdir,
-    holder: &Keyholder,
-    input: &mut MergedInput,
-    outcome: &mut StepOutcome,
-) -> Result<()> {
     // Whoever has confirmed a consortium id takes part in no other founding.
     if super::load_consortium_id()?.is_none() {
         outcome.done.extend(ceremony::run_due_steps(&workdir.exchange, &workdir.role, holder)?);
@@ -159,29 +130,24 @@ fn advance_founding(
         && ceremony::finish_if_complete(&workdir.exchange, &id)?
         && input.state.is_none()
     {
-        report_founding(workdir, &id, outcome);
-        *input = MergedInput::load(workdir)?;
+        let summary = files::quote_path(&workdir.exchange.join("summary.txt"));
+        outcome.done.push(format!("Founded consortium {id}. Print {summary}, and have everybody sign it by hand."));
+        if workdir.role != ISSUING {
+            outcome.add_packet_recipient(ISSUING, "cresset-pki continue PACKET --consortium ID");
+        }
+        input = MergedInput::load(workdir)?;
     }
 
-    Ok(())
-}
-
-/// Says that the consortium is founded, and that the issuing CA needs the packet.
-fn report_founding(workdir: &Workdir, id: &ConsortiumId, outcome: &mut StepOutcome) {
-    let summary = files::quote_path(&workdir.exchange.join("summary.txt"));
-    outcome.done.push(format!("Founded consortium {id}. Print {summary}, and have everybody sign it by hand."));
-    if workdir.role != ISSUING {
-        outcome.add_packet_recipient(ISSUING, "cresset-pki continue PACKET --consortium ID");
+    match &input.state {
+        Some(state) => state.save(workdir)?,
+        None => {
+            let packet = FoundingParts::read(&workdir.exchange)?.to_packet();
+            if packet.parts().next().is_some() {
+                files::write_if_changed(&workdir.packet_path(), &packet.to_bytes())?;
+            }
+        }
     }
-}
-
-/// Writes the plan and steps of an unfinished founding as the holder's packet, if there are any.
-fn save_founding_packet(workdir: &Workdir) -> Result<()> {
-    let packet = FoundingParts::read(&workdir.exchange)?.to_packet();
-    if packet.parts().next().is_some() {
-        files::write_if_changed(&workdir.packet_path(), &packet.to_bytes())?;
-    }
-    Ok(())
+    Ok(input.state)
 }
 
 /// Completes the outcome with what still waits, and with the key holders who need the packet for it.

@@ -8,13 +8,15 @@ use cresset_protocol::limits::ENROLMENT_SECONDS_MAX;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::HubEntry;
 use serde::Serialize;
+use serde_json::json;
 
 use super::merge::MergedInput;
-use super::open_items::{PendingJoinRequest, PendingRosterProposal};
+use super::pending::PendingJoinRequest;
 use super::state::ConsortiumState;
 use super::{Workdir, expiry};
 use crate::ceremony::{self, CeremonyProgress, ISSUING, NO_RENEWAL_WARNING, ROOT};
 use crate::error::Result;
+use crate::report::CommandReport;
 use crate::{clock, files};
 
 /// Tells the root in force from its successor, which has the same role.
@@ -48,7 +50,10 @@ impl TaskOverview {
             Some(state) => {
                 overview.add_officer_tasks(workdir, state);
                 overview.add_certificate_tasks(workdir, state);
-                overview.add_expiry_warnings(workdir, state);
+                if state.roster().extensions().renewal.is_none() {
+                    overview.warnings.push(NO_RENEWAL_WARNING.to_owned());
+                }
+                overview.warnings.extend(expiry::collect_warnings(workdir, state));
             }
             None => overview.add_founding_task(workdir)?,
         }
@@ -201,7 +206,18 @@ impl TaskOverview {
         let uncommitted = list_officers_except(roster, &committed);
 
         for proposal in proposals {
-            self.add_proposal_task(proposal, roster, &uncommitted);
+            // Rivals have the same version number, so add the first 16 digits of the digest.
+            let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
+            let what = format!("{title}: {}", format_quorum_progress("signed", &proposal.signer_roles(), roster));
+
+            // With a quorum, any officer can assemble it. Until then, it waits for those who may still sign.
+            let roles = if proposal.has_quorum(roster) {
+                list_officers_except(roster, &BTreeSet::new())
+            } else {
+                uncommitted.clone()
+            };
+            let command = if roles.is_empty() { None } else { Some(CONTINUE) };
+            self.add_task(what, roles, command);
         }
 
         // The first proposal has the most signatures, so if it cannot reach a quorum, none can.
@@ -211,22 +227,6 @@ impl TaskOverview {
             self.warnings
                 .push("no proposal can reach a quorum; see the signing journal in docs/guides/pki.md".to_owned());
         }
-    }
-
-    /// Adds the task of completing one proposal. The `uncommitted` officers have not signed any proposal yet.
-    fn add_proposal_task(&mut self, proposal: &PendingRosterProposal, roster: &VerifiedRoster, uncommitted: &[String]) {
-        // Rivals have the same version number, so add the first 16 digits of the digest.
-        let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
-        let what = format!("{title}: {}", format_quorum_progress("signed", &proposal.signer_roles(), roster));
-
-        // With a quorum, any officer can assemble it. Until then, it waits for those who may still sign.
-        let roles = if proposal.has_quorum(roster) {
-            list_officers_except(roster, &BTreeSet::new())
-        } else {
-            uncommitted.to_vec()
-        };
-        let command = if roles.is_empty() { None } else { Some(CONTINUE) };
-        self.add_task(what, roles, command);
     }
 
     /// An officer for the first task that only others can advance. Prefers one whose keys are not being replaced.
@@ -245,7 +245,17 @@ impl TaskOverview {
         if !state.new_root.offers.is_empty() {
             self.add_task("a new root is offered".to_owned(), vec![OLD_ROOT.to_owned()], Some(CONTINUE));
         }
-        self.add_issuing_renewal_task(workdir, state);
+
+        if state.certificates.issuing_request.is_some() {
+            let what = "the issuing CA asks for its next certificate".to_owned();
+            self.add_task(what, vec![ROOT.to_owned()], Some(CONTINUE));
+            if is_issuing {
+                self.reader = Some(ROOT.to_owned());
+            }
+        } else if state.certificates.is_issuing_renewal_due() {
+            let what = "the issuing CA's certificate is due for renewal".to_owned();
+            self.add_task(what, issuing.clone(), Some(CONTINUE));
+        }
 
         // Remind the issuing CA of its service until the first hub has joined.
         if let Some(desk) = desk
@@ -258,20 +268,6 @@ impl TaskOverview {
         }
 
         self.add_hub_certificate_tasks(workdir, state);
-    }
-
-    /// Adds the next step in renewing the issuing CA's certificate: its request, or the root's answer.
-    fn add_issuing_renewal_task(&mut self, workdir: &Workdir, state: &ConsortiumState) {
-        if state.certificates.issuing_request.is_some() {
-            let what = "the issuing CA asks for its next certificate".to_owned();
-            self.add_task(what, vec![ROOT.to_owned()], Some(CONTINUE));
-            if workdir.role == ISSUING {
-                self.reader = Some(ROOT.to_owned());
-            }
-        } else if state.certificates.is_issuing_renewal_due() {
-            let what = "the issuing CA's certificate is due for renewal".to_owned();
-            self.add_task(what, vec![ISSUING.to_owned()], Some(CONTINUE));
-        }
     }
 
     /// Adds a to-do item for each active hub that needs a TLS certificate from the issuing CA. Only the holder of
@@ -303,13 +299,6 @@ impl TaskOverview {
                 ));
             }
         }
-    }
-
-    fn add_expiry_warnings(&mut self, workdir: &Workdir, state: &ConsortiumState) {
-        if state.roster().extensions().renewal.is_none() {
-            self.warnings.push(NO_RENEWAL_WARNING.to_owned());
-        }
-        self.warnings.extend(expiry::collect_warnings(workdir, state));
     }
 
     fn add_join_request_task(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
@@ -358,4 +347,70 @@ pub(super) fn format_quorum_progress(verb: &str, roles: &BTreeSet<&str>, roster:
 fn list_officers_except(roster: &VerifiedRoster, roles: &BTreeSet<&str>) -> Vec<String> {
     let officers = roster.body().officers.iter().map(|officer| officer.role.clone());
     officers.filter(|role| !roles.contains(role.as_str())).collect()
+}
+
+/// The reader who imports a new roster.
+pub(super) const ANY_HUB: &str = "any hub";
+
+/// What `init` or `continue` has done.
+#[derive(Default)]
+pub(super) struct StepOutcome {
+    pub(super) done: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// Who needs the packet, in order.
+    pub(super) readers: Vec<PacketReader>,
+    /// What still waits.
+    pub(super) overview: TaskOverview,
+}
+
+pub(super) struct PacketReader {
+    name: String,
+    command: String,
+}
+
+impl StepOutcome {
+    pub(super) fn add_packet_recipient(&mut self, name: &str, command: &str) {
+        if self.readers.iter().all(|reader| reader.name != name) {
+            self.readers.push(PacketReader { name: name.to_owned(), command: command.to_owned() });
+        }
+    }
+
+    /// Returns whether there was such a reader.
+    pub(super) fn remove_packet_recipient(&mut self, name: &str) -> bool {
+        let before = self.readers.len();
+        self.readers.retain(|reader| reader.name != name);
+        self.readers.len() < before
+    }
+
+    /// Adds a key holder who continues with the packet.
+    pub(super) fn add_keyholder_as_recipient(&mut self, role: &str) {
+        self.add_packet_recipient(role, "cresset-pki continue PACKET");
+    }
+
+    pub(super) fn into_report(self, packet: &Path) -> CommandReport {
+        let Self { done, mut warnings, readers, mut overview } = self;
+        overview.warnings.retain(|warning| !warnings.contains(warning));
+        warnings.append(&mut overview.warnings);
+        overview.warnings = warnings;
+
+        let names: Vec<_> = readers.iter().map(|reader| &reader.name).collect();
+        let json = json!({
+            "done": done, "waiting": overview.waiting, "warnings": overview.warnings, "next": overview.next,
+            "packet": packet.exists().then_some(packet), "readers": names,
+        });
+
+        let mut lines = [done, overview.format_lines()].concat();
+
+        // Consecutive readers who run the same command share a line.
+        for group in readers.chunk_by(|a, b| a.command == b.command) {
+            let names: Vec<_> = group.iter().map(|reader| reader.name.as_str()).collect();
+            let command = group.first().map_or("", |reader| reader.command.as_str());
+            lines.push(format!("Next: give {} to {}: `{command}`", files::quote_path(packet), names.join(", ")));
+        }
+
+        if readers.is_empty() || overview.next.is_some() {
+            lines.push(overview.format_next_step());
+        }
+        CommandReport::new(lines, json)
+    }
 }

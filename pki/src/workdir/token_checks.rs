@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::roster::Officer;
@@ -17,7 +17,7 @@ use crate::certificate::not_before;
 use crate::clock;
 use crate::token_check::TokenCheck;
 
-const CHECK_INTERVAL_SECONDS: u64 = 365 * SECONDS_PER_DAY;
+const CHECK_INTERVAL_DAYS: u64 = 365;
 
 /// The newest valid check of each role.
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl TokenChecks {
 }
 
 pub(super) fn compute_next_check(last_seen: UnixSeconds) -> UnixSeconds {
-    UnixSeconds(last_seen.0.saturating_add(CHECK_INTERVAL_SECONDS))
+    clock::add_days(last_seen, CHECK_INTERVAL_DAYS)
 }
 
 /// The time of the last version that the officer's present keys signed, or else of the one that first listed them.

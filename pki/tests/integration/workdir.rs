@@ -95,7 +95,8 @@ fn two_hubs_are_admitted_with_one_file_per_person_and_step() {
     consortium.run_as("issuing", &format!("continue --consortium {}", "ab".repeat(32)), "", 9);
     consortium.run_as("issuing", &format!("continue --consortium {}", consortium.id()), "", 0);
     let new: Vec<_> = public_files(&consortium).into_iter().filter(|name| !before.contains(name)).collect();
-    assert_eq!(new, ["AT.welcome", "EE.welcome"]);
+    assert_eq!(new, [""; 0]);
+    assert_eq!(consortium.run("inspect public/issuing.packet", 0).matches("Welcome bundle").count(), 2);
     assert!(!agree(&consortium, "issuing").contains("Issued"), "one certificate for one request");
     let issuing = status(&consortium, "issuing");
     says(issuing["expiry"][0]["what"].as_str().unwrap(), "certificate of");

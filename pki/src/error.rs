@@ -1,8 +1,5 @@
 //! Errors, with their hints and the exit codes shared by all Cresset programs.
 
-mod ceremony;
-mod packet;
-
 use std::path::PathBuf;
 
 use cresset_crypto::group::GroupError;
@@ -32,8 +29,6 @@ use cresset_protocol::membership::verify::RosterError;
 use cresset_token::KeyStoreError;
 use thiserror::Error;
 
-pub(crate) use self::ceremony::CeremonyError;
-pub(crate) use self::packet::PacketError;
 use crate::certificate::CertificateError;
 
 const FAILURE: u8 = 1;
@@ -320,143 +315,222 @@ impl PkiError {
 
     /// Advice on what to do next, which is printed below the error message.
     pub(crate) fn hint(&self) -> Option<&'static str> {
-        match self {
+        let hint = match self {
             // Nested errors bring their own advice.
-            Self::Ceremony(error) => error.hint(),
-            Self::Packet(error) => Some(error.hint()),
-            Self::UnusableFile { source, .. } => source.hint(),
-            _ => self.setup_hint().or_else(|| self.signing_hint()).or_else(|| self.input_hint()),
-        }
-    }
+            Self::Ceremony(error) => return error.hint(),
+            Self::Packet(error) => error.hint(),
+            Self::UnusableFile { source, .. } => return source.hint(),
 
-    /// Returns the advice to print below an error in the user's setup: their key device (token), their connection
-    /// to a hub, or the working directory in which this tool keeps their files. Returns `None` for any other error.
-    fn setup_hint(&self) -> Option<&'static str> {
-        match self {
             // Reaching the token or a hub.
             Self::Token(KeyStoreError::PinRefused) => {
-                Some("run the command again with the right PIN; this counted as one failed login")
+                "run the command again with the right PIN; this counted as one failed login"
             }
-            Self::Token(KeyStoreError::NotFound { .. }) => {
-                Some("the key store has no such key; is this the right token?")
-            }
+            Self::Token(KeyStoreError::NotFound { .. }) => "the key store has no such key; is this the right token?",
             Self::Token(KeyStoreError::Module { .. } | KeyStoreError::NoToken { .. }) => {
-                Some("`cresset-pki token doctor --module FILE --no-login` lists the module's tokens")
+                "`cresset-pki token doctor --module FILE --no-login` lists the module's tokens"
             }
             Self::Hub { .. } => {
-                Some("ask the hub's operator for the address of its HTTPS API, its certificate (--ca) and your key")
+                "ask the hub's operator for the address of its HTTPS API, its certificate (--ca) and your key"
             }
 
             // The working directory and its files.
-            Self::NoWorkdir => Some("change to your working directory, or create one with `cresset-pki init`"),
+            Self::NoWorkdir => "change to your working directory, or create one with `cresset-pki init`",
             Self::NoSavedRoster => {
-                Some("get the packet of an officer or of the issuing CA, and run `cresset-pki continue PACKET` first")
+                "get the packet of an officer or of the issuing CA, and run `cresset-pki continue PACKET` first"
             }
 
             // The consortium id is what exchanged files are verified against, so it must arrive by another way.
-            Self::IdFromExchange => {
-                Some("ask an officer to read it to you: `cresset-pki ceremony id` shows the digits")
-            }
-            Self::ForeignWorkdir => Some("if you created this directory yourself: chmod 600 cresset-pki.toml"),
-            Self::OtherWorkdir(_) => Some("each role in each consortium needs its own directory"),
+            Self::IdFromExchange => "ask an officer to read it to you: `cresset-pki ceremony id` shows the digits",
+            Self::ForeignWorkdir => "if you created this directory yourself: chmod 600 cresset-pki.toml",
+            Self::OtherWorkdir(_) => "each role in each consortium needs its own directory",
             Self::UnusableRoster { .. } => {
-                Some("get the file again from an officer; until then, `--roster FILE` names another one")
+                "get the file again from an officer; until then, `--roster FILE` names another one"
             }
 
             // Twins are two different member lists (rosters) with the same version number.
-            Self::SignedTwins { .. } => Some("keep all files and tell the other officers: somebody signed twice"),
-            Self::WrongKind { .. } => Some("`cresset-pki inspect FILE` shows what a file contains"),
-            _ => None,
-        }
-    }
+            Self::SignedTwins { .. } => "keep all files and tell the other officers: somebody signed twice",
+            Self::WrongKind { .. } => "`cresset-pki inspect FILE` shows what a file contains",
 
-    /// Returns the advice to print below an error in signing or verifying a roster, or `None` for any other error.
-    /// The roster is the consortium's member list. Each version needs the signatures of a quorum of officers, and
-    /// there must never be two different rosters (twins) of one version.
-    fn signing_hint(&self) -> Option<&'static str> {
-        match self {
-            Self::NotConfirmed => Some("answer `yes` at a terminal; in a script, pass --yes"),
+            Self::NotConfirmed => "answer `yes` at a terminal; in a script, pass --yes",
             Self::TakeoverNotConfirmed(_) => {
-                Some("call the hub's operator, and pass the digest that they read to you as --recovery-digest")
+                "call the hub's operator, and pass the digest that they read to you as --recovery-digest"
             }
             Self::OtherRecoveryDigest(_) => {
-                Some("check all 64 digits; if they are what the hub's operator read out, warn the other officers")
+                "check all 64 digits; if they are what the hub's operator read out, warn the other officers"
             }
-            Self::OthersSuspension { .. } => Some("a quorum can replace that officer's keys"),
+            Self::OthersSuspension { .. } => "a quorum can replace that officer's keys",
             Self::Approval(ApprovalError::Quorum { .. }) => {
-                Some("in a working directory, `cresset-pki status` shows whose approval is missing")
+                "in a working directory, `cresset-pki status` shows whose approval is missing"
             }
 
             // The officer was stopped from signing a twin. A rescue is the emergency procedure for a lost quorum.
             Self::SecondDigest { .. } => {
-                Some("two rosters of one version would split the consortium; make the next version instead")
+                "two rosters of one version would split the consortium; make the next version instead"
             }
-            Self::SecondDraft { .. } => Some(
-                "let the others complete that version, run `cresset-pki continue PACKET` with the last signer's packet, then repeat this command",
-            ),
-            Self::RecoveryNotListed(_) => Some(
-                "a quorum of officers must sign it first; if they have, run `cresset-pki continue PACKET` with the last signer's packet",
-            ),
+            Self::SecondDraft { .. } => {
+                "let the others complete that version, run `cresset-pki continue PACKET` with the last signer's packet, then repeat this command"
+            }
+            Self::RecoveryNotListed(_) => {
+                "a quorum of officers must sign it first; if they have, run `cresset-pki continue PACKET` with the last signer's packet"
+            }
             Self::SignedBeforeRescue { .. } => {
-                Some("a rescue cannot use another version number; see docs/guides/lose-a-token.md")
+                "a rescue cannot use another version number; see docs/guides/lose-a-token.md"
             }
 
             // The roster contradicts one that this user saw earlier, so either could be forged.
-            Self::OtherHistory { .. } => Some(
-                "compare both digests with hubs and officers over a second channel; only if this roster is right, move the named file away",
-            ),
-            Self::Roster(RosterError::RescueNeeded) => Some(
-                "the resolving version needs approval by the hubs, the root key and the new officers: see docs/guides/lose-a-token.md",
-            ),
-            Self::NotListed(_) => {
-                Some("first put the hub into the roster: `cresset-pki roster next`, `sign`, `assemble`")
+            Self::OtherHistory { .. } => {
+                "compare both digests with hubs and officers over a second channel; only if this roster is right, move the named file away"
             }
-            Self::OtherConsortium { .. } => Some("compare the consortium id over a second channel before you go on"),
+            Self::Roster(RosterError::RescueNeeded) => {
+                "the resolving version needs approval by the hubs, the root key and the new officers: see docs/guides/lose-a-token.md"
+            }
+            Self::NotListed(_) => "first put the hub into the roster: `cresset-pki roster next`, `sign`, `assemble`",
+            Self::OtherConsortium { .. } => "compare the consortium id over a second channel before you go on",
             Self::Roster(RosterError::Fault(RosterBodyError::Quorum { .. })) => {
-                Some("set another quorum with `--quorum`: more than half of the officers")
+                "set another quorum with `--quorum`: more than half of the officers"
             }
-            Self::Roster(RosterError::UnresolvedTwin(_)) => Some(
-                "`cresset-pki roster next` proposes the version that resolves the conflicting rosters; sign and assemble it first",
-            ),
-            _ => None,
-        }
-    }
+            Self::Roster(RosterError::UnresolvedTwin(_)) => {
+                "`cresset-pki roster next` proposes the version that resolves the conflicting rosters; sign and assemble it first"
+            }
 
-    /// Returns the advice to print below an error about an option or file that is unsuitable or out of date, or
-    /// `None` for any other error. The readers are mostly officers, who maintain the consortium's member list
-    /// (roster).
-    fn input_hint(&self) -> Option<&'static str> {
-        match self {
-            Self::NoBackups { .. } => Some(
-                "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined",
-            ),
+            Self::NoBackups { .. } => {
+                "ask for a bundle from another hub that keeps this hub's backups; you can open those made since you joined"
+            }
 
             // A ceiling is the strictest confidentiality label that may be sent to a partner consortium.
-            Self::Partners(PartnersError::Ceiling { .. }) => Some("set a lower ceiling with `--ceiling`"),
-            Self::LogEndsInFuture { .. } => Some("correct this machine's clock; if it is right, wait until that time"),
-            Self::Seated(_) => Some("use `--replace-officer` to change an officer's keys"),
+            Self::Partners(PartnersError::Ceiling { .. }) => "set a lower ceiling with `--ceiling`",
+            Self::LogEndsInFuture { .. } => "correct this machine's clock; if it is right, wait until that time",
+            Self::Seated(_) => "use `--replace-officer` to change an officer's keys",
             Self::Group(GroupError::Fault(GroupDocumentError::RefusedMember(_))) => {
-                Some("omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`")
+                "omit the hub from `--group NAME=HUBS`, or allow such hubs with `--accept-software-keys NAME`"
             }
 
             // The user's roster is out of date. A packet is the file in which officers pass rosters around.
-            Self::OldChain { .. } => Some("get the newest roster from any hub or officer"),
-            Self::RosterExpired(_) => Some(
-                "get the newest packet from an officer; if there is none, their `cresset-pki continue` renews the roster",
-            ),
+            Self::OldChain { .. } => "get the newest roster from any hub or officer",
+            Self::RosterExpired(_) => {
+                "get the newest packet from an officer; if there is none, their `cresset-pki continue` renews the roster"
+            }
 
             // The path or the keys are already in use.
-            Self::Exists { .. } => Some("choose a new path; nothing is overwritten"),
-            Self::InOffice { .. } => Some("use a separate token and directory for each consortium"),
+            Self::Exists { .. } => "choose a new path; nothing is overwritten",
+            Self::InOffice { .. } => "use a separate token and directory for each consortium",
 
             // A hub's request to join or to renew its keys is no longer current.
             Self::Enrolment(EnrolmentError::Expired)
             | Self::Renewal(RenewalError::Overtaken)
-            | Self::Recovery(RecoveryRequestError::Keys(RenewalError::Age)) => Some("ask the hub for a new request"),
-            Self::NotRegistered(_) => Some(
-                "pass the certificate file instead of its serial number, so that the issuing service stops certifying its key",
+            | Self::Recovery(RecoveryRequestError::Keys(RenewalError::Age)) => "ask the hub for a new request",
+            Self::NotRegistered(_) => {
+                "pass the certificate file instead of its serial number, so that the issuing service stops certifying its key"
+            }
+            _ => return None,
+        };
+
+        Some(hint)
+    }
+}
+
+impl From<x509_cert::der::Error> for PkiError {
+    fn from(error: x509_cert::der::Error) -> Self {
+        Self::Certificate(error.into())
+    }
+}
+
+#[derive(Debug, Error)]
+pub(crate) enum CeremonyError {
+    #[error("invalid plan.toml")]
+    Plan(#[source] Box<toml::de::Error>),
+    #[error("invalid {what} in the plan: `{value}`")]
+    Term { what: &'static str, value: String },
+    #[error("the officers given are not those of the plan")]
+    OtherOfficers,
+    #[error("{what} missing from: {}", who.join(", "))]
+    Missing { what: &'static str, who: Vec<String> },
+    #[error("the file for `{expected}` holds a step of `{found}`")]
+    Role { expected: String, found: String },
+    #[error("the step of `{0}` is based on a different plan or different earlier steps")]
+    OtherBefore(String),
+    #[error("the step of `{0}` is of the wrong kind for this round")]
+    Act(String),
+    #[error("the signature on the step of `{0}` does not verify")]
+    Signature(String),
+    #[error("the folder has a step of `{0}` that was not made with your keys")]
+    NotYours(String),
+    #[error("a step contains invalid text")]
+    Text,
+    #[error("the certificate of the issuing CA is not for the key that the issuing CA made")]
+    OtherIssuingKey,
+    #[error("version 0 of the roster does not match the plan and the keys")]
+    NotAsPlanned,
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error(transparent)]
+    Fault(#[from] RosterBodyError),
+    #[error(transparent)]
+    Roster(#[from] RosterError),
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+}
+
+impl CeremonyError {
+    pub(crate) fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::Plan(_) | Self::Term { .. } | Self::OtherOfficers => Some(
+                "name, officers (roles such as `officer-1`), quorum and days: agree on them again before any key is made",
+            ),
+            Self::Missing { .. } => Some("`cresset-pki ceremony status DIRECTORY` says whose turn it is"),
+            Self::OtherBefore(_) => {
+                Some("somebody used different files: compare them, delete the step and have it repeated")
+            }
+            Self::NotYours(_) => Some(
+                "somebody else did your step: tell all others, delete the file and any packet with it, and repeat the command",
+            ),
+            Self::Signature(_) | Self::Role { .. } | Self::Act(_) | Self::OtherIssuingKey | Self::NotAsPlanned => Some(
+                "a file was changed, or somebody is cheating: keep the files, and start again with everybody present",
             ),
             _ => None,
+        }
+    }
+}
+
+/// Why a packet, or a file that stands in for one, cannot be used.
+#[derive(Debug, Error)]
+pub(crate) enum PacketError {
+    #[error("the packet is damaged or incomplete")]
+    Damaged(#[source] CodecError),
+    #[error("it is {0}, not a packet or a part of one")]
+    WrongKind(&'static str),
+    #[error("the consortium id is missing")]
+    NoConsortium,
+    #[error("the signed roster is missing")]
+    NoRoster,
+    #[error("the founding plan is missing")]
+    NoPlan,
+    #[error("the request that `{role}` decided on is missing (digest {digest})")]
+    NoRequest { role: String, digest: String },
+    #[error("the proposal that `{0}` signed is missing, or the signature is damaged")]
+    NoProposal(String),
+    #[error("it belongs to a founding with a different plan")]
+    OtherPlan,
+    #[error("its founding step of `{0}` differs from the one that you have")]
+    OtherStep(String),
+    #[error("the packet has {0} open proposals; this command needs exactly one")]
+    ProposalCount(usize),
+}
+
+impl PacketError {
+    pub(crate) fn hint(&self) -> &'static str {
+        match self {
+            Self::Damaged(_) => "ask the sender for the file again",
+            Self::WrongKind(_) => "`cresset-pki inspect FILE` shows what a file contains; acts go after --evidence",
+            Self::NoConsortium => "ask an officer to read it to you, and repeat the command with --consortium ID",
+            Self::NoRoster => "also pass the packet of the officer who signed last, or that of the issuing CA",
+            Self::NoPlan | Self::NoRequest { .. } | Self::NoProposal(_) => {
+                "also pass that file, or ask the sender for the packet that `cresset-pki continue` writes"
+            }
+            Self::OtherPlan | Self::OtherStep(_) => {
+                "compare your files with the sender's by telephone; `cresset-pki inspect FILE` shows them"
+            }
+            Self::ProposalCount(_) => "`cresset-pki continue PACKET` shows what is open",
         }
     }
 }
