@@ -29,7 +29,7 @@ async fn export(node: &TestNode, request: ExportRequest) -> (ExportResponse, Opt
     let request = ExportRequest { directory: directory.path().display().to_string(), ..request };
     let answer = node.control.export.export_bundle(request).await.unwrap();
     let title = |line: &str| serde_json::from_str::<Value>(line).unwrap()["title"].as_str().unwrap().to_owned();
-    let file = std::fs::read_to_string(directory.path().join(titles::PATH)).ok();
+    let file = std::fs::read_to_string(directory.path().join(bundle::PATH)).ok();
     (answer, file.map(|text| text.lines().map(title).collect()))
 }
 
