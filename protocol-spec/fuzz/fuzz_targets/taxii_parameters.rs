@@ -23,7 +23,6 @@ use time::UnixMicros;
 mod read {
     pub mod document;
     pub mod filter;
-    mod properties;
     mod upgrade;
 }
 

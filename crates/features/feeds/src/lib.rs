@@ -23,9 +23,10 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus, WaitingObject};
-pub use self::editions::config::ListSourceConfig;
 use self::editions::connector::ListConnector;
+
+pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus, WaitingObject};
+pub use self::editions::connector::ListSourceConfig;
 
 /// A block list's pass over all objects records its progress after this many.
 const PASS_STEP: usize = 4_096;

@@ -12,7 +12,6 @@ mod consumers;
 mod intake;
 mod page;
 mod release;
-mod schedule;
 mod spool;
 #[cfg(test)]
 mod tests;

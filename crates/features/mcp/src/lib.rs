@@ -5,11 +5,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod arguments;
-mod cases;
-mod error;
 mod gateway;
-mod response;
-mod server;
 #[cfg(test)]
 mod tests;
 mod tools;

@@ -18,8 +18,8 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
+use super::gateway::RESULT_BYTES_MAX;
 use crate::McpGateway;
-use crate::response::RESULT_BYTES_MAX;
 
 const ORIGIN: &str = "https://chat.cert.example";
 const SHARED: &str = "lure.heron-mail.org";

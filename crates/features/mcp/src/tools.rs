@@ -1,12 +1,15 @@
 //! The descriptions and implementations of the MCP tools.
 
+use cresset_alerts::AlertService;
+use cresset_alerts::cases::{CaseFilter, TimelineEntry};
 use cresset_analysis::lookup::{self, LookupRequest};
 use cresset_analysis::profile::{ProfileRequest, build_profile};
 use cresset_analysis::related::find_related;
 use cresset_analysis::search::{CONDITIONS_MAX, SearchRequest, search};
 use cresset_analysis::{AnalysisError, ObjectRow, QueryError};
-use cresset_gateway::GatewayContext;
+use cresset_gateway::{GatewayContext, HttpError};
 use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use rmcp::model::{self, JsonObject, ToolAnnotations};
 use serde_json::{Value, json};
@@ -37,7 +40,7 @@ pub(crate) struct McpTool<S = GatewayContext, E = AnalysisError> {
     pub(crate) title: &'static str,
     pub(crate) description: &'static str,
     pub(crate) parameters: &'static [ToolParameter],
-    pub(crate) run: fn(&S, &Reader<'_>, &ToolArguments) -> Result<Option<Value>, E>,
+    run: fn(&S, &Reader<'_>, &ToolArguments) -> Result<Option<Value>, E>,
 }
 
 const FILTER: ToolParameterType = Texts(CONDITIONS_MAX);
@@ -238,4 +241,134 @@ fn find_related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments
     let Some(mut found) = find_related(context, reader, &uuid)? else { return Ok(None) };
     found.related.truncate(limit_or_default(arguments));
     Ok(Some(json!(found)))
+}
+
+const CASES_LISTED: usize = 20;
+const CASES_MAX: u64 = 100;
+/// Approximate size of the entries on one page. Escaping can triple it, which still fits in a result.
+const PAGE_BYTES: usize = 16 << 10;
+
+const NEXT_PAGE: ToolParameter = optional_parameter("cursor", Text, "The `next` of the previous result.");
+
+type CaseToolResult = Result<Option<Value>, McpToolError>;
+
+pub(crate) static CASE_TOOLS: [McpTool<AlertService, McpToolError>; 3] = [
+    McpTool {
+        name: "list_cases",
+        title: "List joint cases",
+        description: "Lists the joint cases in which this hub works with other hubs, the most recently changed first.",
+        parameters: &[
+            optional_parameter("state", Choice(&["open", "all"]), "Whether to list closed cases too; all by default."),
+            optional_parameter("limit", Count(CASES_MAX), "Cases to list; 20 by default."),
+        ],
+        run: list_cases,
+    },
+    McpTool {
+        name: "read_case",
+        title: "Read a joint case",
+        description: "Reads a joint case: its description, and a time line of the objects, notes, requests and answers that hubs \
+            have added, oldest first. Each entry has its own TLP label and hub. If `next` is not null, there are more entries.",
+        parameters: &[required_parameter("uuid", Text, "The `id` of a case."), NEXT_PAGE],
+        run: read_case,
+    },
+    McpTool {
+        name: "read_notes",
+        title: "Read the notes on an object",
+        description: "Reads the notes that hubs have added to an object, oldest first. They may correct or dispute it. If `next` is \
+            not null, there are more.",
+        parameters: &[required_parameter("uuid", Text, "The `uuid` of an object, from another tool's result."), NEXT_PAGE],
+        run: read_notes,
+    },
+];
+
+fn list_cases(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
+    let open = arguments.get_text("state").is_some_and(|state| state == "open");
+    let filter = CaseFilter { open, limit: arguments.get_count("limit").unwrap_or(CASES_LISTED) };
+    Ok(Some(json!(alerts.list_cases(reader, &filter)?)))
+}
+
+fn read_case(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
+    let Some(mut detail) = alerts.read_case(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
+    let next = retain_requested_page(&mut detail.timeline, arguments)?;
+    Ok(Some(add_next_cursor(json!(detail), next)))
+}
+
+fn read_notes(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
+    let Some(mut list) = alerts.list_notes(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
+    let next = retain_requested_page(&mut list.notes, arguments)?;
+    Ok(Some(add_next_cursor(json!(list), next)))
+}
+
+fn parse_uuid_argument(arguments: &ToolArguments) -> Result<ObjectUuid, QueryError> {
+    let text = arguments.get_text("uuid").unwrap_or_default();
+    ObjectUuid::parse_hyphenated(&text.trim().to_lowercase())
+        .map_err(|_| QueryError::unexpected_value("uuid", &text, "a UUID"))
+}
+
+/// Keeps the entries of the page that the cursor names, and returns the cursor of the next one.
+fn retain_requested_page(
+    entries: &mut Vec<TimelineEntry>,
+    arguments: &ToolArguments,
+) -> Result<Option<String>, QueryError> {
+    let start = parse_page_start(arguments, entries.len())?;
+    entries.drain(..start);
+
+    let Some(end) = find_page_end(entries) else { return Ok(None) };
+    entries.truncate(end);
+    Ok(Some((start + end).to_string()))
+}
+
+/// Returns the index of the entry that the `cursor` argument names, or 0 without one.
+fn parse_page_start(arguments: &ToolArguments, entry_count: usize) -> Result<usize, QueryError> {
+    let Some(cursor) = arguments.get_text("cursor") else { return Ok(0) };
+    match cursor.parse::<usize>() {
+        Ok(index) if index <= entry_count => Ok(index),
+        _ => Err(QueryError::new("cursor", "it names no entry; start again without it")),
+    }
+}
+
+/// Returns the index of the first entry that finds the page full, or `None` if all fit.
+fn find_page_end(entries: &[TimelineEntry]) -> Option<usize> {
+    let mut bytes = 0;
+    for (index, entry) in entries.iter().enumerate() {
+        if bytes >= PAGE_BYTES {
+            return Some(index);
+        }
+        bytes += json!(entry).to_string().len();
+    }
+    None
+}
+
+fn add_next_cursor(mut result: Value, next: Option<String>) -> Value {
+    if let Some(fields) = result.as_object_mut() {
+        fields.insert("next".into(), next.into());
+    }
+    result
+}
+
+pub(crate) enum McpToolError {
+    /// The model can correct its call.
+    Query(QueryError),
+    Failed(HttpError),
+}
+
+impl From<QueryError> for McpToolError {
+    fn from(error: QueryError) -> Self {
+        Self::Query(error)
+    }
+}
+
+impl From<AnalysisError> for McpToolError {
+    fn from(error: AnalysisError) -> Self {
+        match error {
+            AnalysisError::Query(error) => Self::Query(error),
+            error => Self::Failed(error.into()),
+        }
+    }
+}
+
+impl From<ServiceError> for McpToolError {
+    fn from(error: ServiceError) -> Self {
+        Self::Failed(error.into())
+    }
 }

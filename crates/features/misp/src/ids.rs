@@ -1,11 +1,14 @@
-//! MISP's numeric ids. The store maps them to UUIDs, which keeps them unique.
+//! How MISP names things: numeric ids, which the store maps to UUIDs to keep them unique, and organisations for hubs
+//! and accounts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use cresset_gateway::HubInfo;
+use cresset_gateway::accounts::Account;
 use cresset_gateway::storage::IdRegistry;
 use cresset_hub::access::{Memo, ReadGrant, Reader};
-use cresset_interop::misp::server::{EventName, Numbering, candidate_number};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_interop::misp::server::{EventName, Numbering, Organisation, candidate_number, portable_uuid};
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::PathStep;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -94,4 +97,22 @@ impl NumericIds {
 
 pub(crate) fn parse_json_uuid(value: Option<&Value>) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(value?.as_str()?).ok()
+}
+
+pub(crate) fn host_organisation(hub: &HubInfo) -> Organisation {
+    Organisation { uuid: hub_uuid(&hub.id()), name: hub.name() }
+}
+
+/// A member hub as a MISP organisation; `None` if it is not in the roster.
+pub(crate) fn member_organisation(hub: &HubInfo, id: &HubId) -> Option<Organisation> {
+    Some(Organisation { uuid: hub_uuid(id), name: hub.hub_display_name(id)? })
+}
+
+pub(crate) fn account_organisation(account: &Account) -> Organisation {
+    Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() }
+}
+
+/// The UUID of a hub in MISP. A hub's id is a hash, which MISP mostly rejects as a UUID.
+pub fn hub_uuid(hub: &HubId) -> ObjectUuid {
+    portable_uuid(&ObjectUuid(hub.0))
 }

@@ -19,12 +19,10 @@ mod feature;
 mod gateway;
 mod ids;
 mod local_tags;
-mod organisations;
 mod pushed_clusters;
 pub mod reader;
 mod result_keys;
-mod taxonomies;
 
+pub use self::ids::hub_uuid;
 pub use copies::ServerCopy;
 pub use gateway::{MispGateway, MispOpenError, UPLOADS_MAX};
-pub use organisations::hub_uuid;

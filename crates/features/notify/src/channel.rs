@@ -14,10 +14,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{ChannelConfig, NotificationTopic};
+use crate::config::{ChannelConfig, NotificationTopic, SubscriptionChange};
 use crate::outbox::Outbox;
 use crate::sources::ChannelSources;
-use crate::subscription::SubscriptionChange;
 
 const LAST_SUCCESS: &str = "last-success";
 /// Seconds before rejected entries are retried, chosen to suit greylisting.

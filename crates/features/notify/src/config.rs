@@ -1,4 +1,7 @@
-//! The `[[notify]]` sections of the configuration.
+//! The `[[notify]]` sections of the configuration, and the subscriptions with which operators override them at run
+//! time.
+//!
+//! Destinations and ceilings can only be set in the configuration.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,10 +12,11 @@ use cresset_gateway::outbound::is_loopback;
 use cresset_gateway::outbound_section;
 use cresset_hub::access::AccountId;
 use cresset_hub::duration;
+use cresset_hub::error::ServiceError;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::object::marking::Tlp;
 use lettre::message::Mailbox;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use thiserror::Error;
 use url::{Host, Url};
 
@@ -217,7 +221,7 @@ impl ChannelConfig {
     ///
     /// A channel is one `[[notify]]` section: a mail or webhook destination, and the kinds of event (topics) that
     /// it gets. Its ceiling is the strictest label whose content it may carry.
-    pub(crate) fn validate_name_ceiling_and_subscription(&self) -> Result<(), ConfigError> {
+    fn validate_name_ceiling_and_subscription(&self) -> Result<(), ConfigError> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         let is_valid_name = is_plain && (1..=NAME_BYTES_MAX).contains(&self.name.len());
         self.require_valid_setting(
@@ -404,6 +408,32 @@ impl ChannelConfig {
     fn parse_mailbox(&self, key: &'static str, text: &str) -> Result<Mailbox, ConfigError> {
         text.parse().map_err(|_| self.setting_error(key, format!("invalid address `{}`", text.escape_debug())))
     }
+
+    pub(crate) fn subscription(&self) -> Subscription {
+        Subscription {
+            topics: self.subscribe.clone(),
+            severity: self.severity,
+            sectors: self.sectors.clone(),
+            watch: self.watch.clone(),
+        }
+    }
+
+    /// The same destination and ceiling with another subscription.
+    pub(crate) fn with_subscription(&self, subscription: Subscription) -> Result<Self, ConfigError> {
+        if !self.subscription().has_only_internal_topics() || !subscription.has_only_internal_topics() {
+            return Err(self.setting_error(
+                "subscribe",
+                "topics that go outside your organisation can be set only in the configuration file",
+            ));
+        }
+        let Subscription { topics, severity, sectors, watch } = subscription;
+        if watch.iter().map(String::len).sum::<usize>() > WATCHED_BYTES_MAX {
+            return Err(self.setting_error("watch", format!("at most {} MiB of values", WATCHED_BYTES_MAX >> 20)));
+        }
+        let changed = Self { subscribe: topics, severity, sectors, watch, ..self.clone() };
+        changed.validate_name_ceiling_and_subscription()?;
+        Ok(changed)
+    }
 }
 
 impl fmt::Debug for ChannelConfig {
@@ -435,4 +465,67 @@ fn default_topics() -> BTreeSet<NotificationTopic> {
 
 const fn default_ceiling() -> Tlp {
     Tlp::Green
+}
+
+/// Maximum total size of an override's watched values, which are stored in one row.
+const WATCHED_BYTES_MAX: usize = 4 << 20;
+
+/// The settings `subscribe`, `severity`, `sectors` and `watch` of a channel.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscription {
+    /// The topics to report.
+    pub topics: BTreeSet<NotificationTopic>,
+    /// The lowest severity of alerts.
+    pub severity: Option<Severity>,
+    /// If not empty, alerts that list sectors must include one of these.
+    pub sectors: Vec<String>,
+    /// Values to look for in arriving objects.
+    pub watch: Vec<String>,
+}
+
+/// Who replaced the configured subscription, and when.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SubscriptionChange {
+    /// The pseudonym of the account.
+    pub account: String,
+    /// In POSIX seconds.
+    pub at: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SubscriptionOverride {
+    pub(crate) subscription: Subscription,
+    pub(crate) change: SubscriptionChange,
+}
+
+/// Why a subscription was not changed.
+#[derive(Debug, Error)]
+pub enum SubscribeError {
+    /// The subscription is invalid, or may only be set in the configuration file.
+    #[error(transparent)]
+    Invalid(#[from] ConfigError),
+    /// There is no such channel, or the change cannot be stored.
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+}
+
+impl NotificationTopic {
+    /// The topics that can be toggled at run time. The others send data outside the hub's organisation.
+    pub const ADJUSTABLE: [Self; 8] = [
+        Self::Alerts,
+        Self::Overdue,
+        Self::Requests,
+        Self::Cases,
+        Self::Watch,
+        Self::Reviews,
+        Self::Expiry,
+        Self::Peers,
+    ];
+}
+
+impl Subscription {
+    /// Whether all its topics stay within the hub's organisation.
+    pub fn has_only_internal_topics(&self) -> bool {
+        self.topics.iter().all(|topic| NotificationTopic::ADJUSTABLE.contains(topic))
+    }
 }

@@ -4,8 +4,8 @@ use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 
+use crate::config::SubscriptionOverride;
 use crate::slot::ChannelSlot;
-use crate::subscription::SubscriptionOverride;
 use crate::{NotificationTopic, Notifier, SubscribeError};
 
 impl GatewayData for Notifier {

@@ -13,7 +13,6 @@ mod channel;
 mod collect;
 pub mod commands;
 mod compose;
-mod conditions;
 mod config;
 mod control;
 mod destination;
@@ -27,15 +26,15 @@ mod sender;
 mod service;
 mod slot;
 mod sources;
-mod subscription;
 #[cfg(test)]
 mod tests;
 mod transport;
 
+pub use self::config::{
+    ChannelConfig, ConfigError, NotificationTopic, SubscribeError, Subscription, SubscriptionChange, validate,
+};
+pub use self::sources::{ConditionSource, HubCondition};
 pub use channel::ChannelStatus;
-pub use conditions::{ConditionSource, HubCondition};
-pub use config::{ChannelConfig, ConfigError, NotificationTopic, validate};
 pub use passing::ReachStatus;
 pub use service::Notifier;
-pub use subscription::{SubscribeError, Subscription, SubscriptionChange};
 pub use transport::check_key_and_certificate_files;

@@ -14,12 +14,10 @@ use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
 use crate::channel::ChannelStatus;
-use crate::conditions::ConditionSource;
-use crate::config::ChannelConfig;
+use crate::config::{ChannelConfig, SubscribeError, Subscription, SubscriptionChange, SubscriptionOverride};
 use crate::sender;
 use crate::slot::ChannelSlot;
-use crate::sources::ChannelSourcesFactory;
-use crate::subscription::{SubscribeError, Subscription, SubscriptionChange, SubscriptionOverride};
+use crate::sources::{ChannelSourcesFactory, ConditionSource};
 
 /// How often overdue alerts and the hub's conditions are checked.
 const STATE_PERIOD: Duration = Duration::from_secs(10);

@@ -8,9 +8,8 @@ use cresset_provenance::StoreError;
 use parking_lot::{Mutex, RwLock};
 
 use crate::channel::Channel;
-use crate::config::ChannelConfig;
+use crate::config::{ChannelConfig, SubscribeError, SubscriptionOverride};
 use crate::sources::ChannelSourcesFactory;
-use crate::subscription::{SubscribeError, SubscriptionOverride};
 
 pub(crate) struct ChannelSlot {
     /// The settings from the configuration file, without overrides.

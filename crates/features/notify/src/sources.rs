@@ -18,8 +18,7 @@ use cresset_interop::topic::Topic;
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::conditions::ConditionSource;
-use crate::config::ChannelConfig;
+use crate::config::{ChannelConfig, NotificationTopic};
 
 const OUTPUT: OutputTarget = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::Exercise);
 
@@ -136,4 +135,21 @@ fn parse_search_terms(text: &str) -> Vec<SearchTerm> {
         None => Topic::parse(text).map(SearchTerm::Topic),
     };
     std::iter::once(SearchTerm::Value(SearchValue::read(text))).chain(named).collect()
+}
+
+/// A state that is reported once, and again only after it has ended and returned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HubCondition {
+    /// Identifies the condition within its topic. The key is stored, so it must not contain object content.
+    pub key: String,
+    /// What is wrong and what to do, in one line. It is TLP:GREEN.
+    pub text: String,
+    /// Seconds that the condition must last before it is reported.
+    pub after_s: u64,
+}
+
+/// The source of [`NotificationTopic::Reviews`], [`NotificationTopic::Expiry`] and [`NotificationTopic::Peers`].
+pub trait ConditionSource: Send + Sync {
+    /// Returns the topic's current conditions. May block.
+    fn list_conditions(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError>;
 }

@@ -10,17 +10,13 @@
 
 mod activity_event;
 mod activity_stream;
-mod cef;
 pub mod commands;
 mod config;
 mod control;
-mod ecs;
 mod error;
 mod feature;
 mod gateway;
 mod ledger;
-mod mapping;
-mod placement;
 mod record;
 mod search;
 mod selector;
@@ -28,7 +24,6 @@ mod sink;
 mod splunk;
 mod status;
 mod stream;
-mod sweep;
 mod syslog;
 #[cfg(test)]
 mod tests;

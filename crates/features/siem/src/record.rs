@@ -1,11 +1,15 @@
-//! The records sent to a target, one per indicator value.
+//! The records sent to a target, one per indicator value, in the Elastic Common Schema (`threat.indicator`) or
+//! ArcSight's Common Event Format.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use cresset_hub::text::format_utc_time;
 use cresset_interop::indicator::Indicator;
-use cresset_interop::observable::Observable;
+use cresset_interop::observable::{Host, Observable};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
+use serde_json::{Map, Value, json};
 
 /// Longer values are no use for matching, and would exceed the limits of index terms and syslog messages.
 const VALUE_BYTES_MAX: usize = 8 << 10;
@@ -31,7 +35,7 @@ pub(crate) struct SiemIndicator {
     pub(crate) comment: Option<String>,
     pub(crate) modified: Option<u64>,
     pub(crate) first_seen: Option<u64>,
-    pub(crate) last_seen: Option<u64>,
+    last_seen: Option<u64>,
     pub(crate) valid_until: Option<u64>,
 }
 
@@ -92,7 +96,7 @@ impl SiemIndicator {
     }
 
     /// Returns the algorithm if the value is a file hash. JA3 and certificate fingerprints only look like file hashes.
-    pub(crate) fn file_hash_algorithm(&self) -> Option<&str> {
+    fn file_hash_algorithm(&self) -> Option<&str> {
         match self.type_name.trim_start_matches("filename|") {
             "malware-sample" => Some("md5"),
             name @ ("md5" | "sha1" | "sha256" | "sha384" | "sha512" | "ssdeep") => Some(name),
@@ -111,4 +115,287 @@ fn is_matchable(value: &Observable, indicator: &Indicator, has_port: bool) -> bo
         Observable::Vulnerability(_) | Observable::Text(_) => false,
         _ => value.to_string().len() <= VALUE_BYTES_MAX,
     }
+}
+
+/// The first version with `threat.indicator.name`.
+const ECS_VERSION: &str = "8.9.0";
+/// Elastic's indicator-match rules read only documents whose module is `threatintel` or begins with `ti_`.
+const MODULE: &str = "ti_cresset";
+/// Fields that are dropped, in this order, from an overlong document. The value remains in `threat.indicator.name`.
+const DISPENSABLE_ECS_FIELDS: [(&str, &str); 5] = [
+    ("/threat/indicator/url", "original"),
+    ("/threat/indicator", "description"),
+    ("/threat/indicator", "url"),
+    ("/threat/indicator", "file"),
+    ("/threat/indicator", "email"),
+];
+
+/// Serialises the document in at most `bytes_max`, or returns `None` if the value does not fit.
+pub(crate) fn serialise_within_limit(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
+    let mut document = build_document(record, stamp);
+    let mut dispensable = DISPENSABLE_ECS_FIELDS.into_iter();
+    loop {
+        let text = document.to_string();
+        if text.len() <= bytes_max {
+            return Some(text);
+        }
+        let (parent, field) = dispensable.next()?;
+        if let Some(Value::Object(fields)) = document.pointer_mut(parent) {
+            fields.remove(field);
+        }
+    }
+}
+
+/// Builds the JSON document under which Elasticsearch and similar systems store one indicator, in the Elastic
+/// Common Schema (ECS). A record without content is a withdrawal: it has no `threat` fields, so that no detection
+/// rule matches it.
+pub(crate) fn build_document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
+    // Every record has these. Of two with the same id, the one with the higher sequence number wins.
+    let mut fields = vec![
+        ("@timestamp", json!(format_utc_time(stamp.time))),
+        ("ecs.version", json!(ECS_VERSION)),
+        ("event.id", json!(record.id())),
+        ("event.sequence", json!(stamp.revision)),
+        ("event.action", json!(record.action())),
+        ("event.module", json!(MODULE)),
+        ("event.dataset", json!("cresset.indicator")),
+        ("cresset.object", json!(record.object.hyphenated())),
+    ];
+
+    // Classify the document as threat intelligence, and describe the indicator.
+    if let Some(content) = &record.content {
+        fields.extend([
+            ("event.kind", json!("enrichment")),
+            ("event.category", json!(["threat"])),
+            ("event.type", json!(["indicator"])),
+            ("threat.feed.name", json!("Cresset")),
+            ("threat.indicator", build_indicator_fields(content)),
+            ("cresset.type", json!(content.type_name)),
+            ("cresset.valid_until", json!(content.valid_until.map(format_utc_time))),
+        ]);
+
+        // ECS has no field for an address range, so use our own. `trunc` clears the host bits.
+        if let Observable::Network(network) = &content.value {
+            fields.push(("cresset.network", json!(network.trunc().to_string())));
+        }
+    }
+
+    // Turn dotted names such as `event.id` into nested JSON objects.
+    build_nested_object(fields)
+}
+
+/// Builds the `threat.indicator` object of the Elastic Common Schema. Fields without a value are left out.
+fn build_indicator_fields(content: &SiemIndicator) -> Value {
+    let text = content.value.to_string();
+    let mut fields = vec![
+        ("name", json!(text)),
+        ("type", json!(stix_type(content))),
+        ("marking.tlp", json!(content.tlp.label().trim_start_matches("TLP:"))),
+        ("marking.tlp_version", json!("2.0")),
+        ("provider", json!(content.provider.as_deref())),
+        ("description", json!(content.comment)),
+        ("modified_at", json!(content.modified.map(format_utc_time))),
+        ("first_seen", json!(content.first_seen.map(format_utc_time))),
+        ("last_seen", json!(content.last_seen.map(format_utc_time))),
+    ];
+
+    // Detection rules look for the value in the field for its type.
+    let hash_field = content.file_hash_algorithm().map(|algorithm| format!("file.hash.{algorithm}"));
+    push_value_fields(content, &text, hash_field.as_deref(), &mut fields);
+    build_nested_object(fields)
+}
+
+/// Adds an indicator's value to `fields`, under the names where detection rules look for it in the Elastic Common
+/// Schema (ECS): an address under `ip`, a domain under `url.domain`, and so on. `text` is the value as a string.
+/// For a file hash, `hash_field` is the field for its algorithm, if there is one.
+fn push_value_fields<'f>(
+    content: &SiemIndicator,
+    text: &str,
+    hash_field: Option<&'f str>,
+    fields: &mut Vec<(&'f str, Value)>,
+) {
+    match &content.value {
+        Observable::Address(_) => fields.push(("ip", json!(text))),
+        Observable::Service(host, port) => {
+            let field = if matches!(host, Host::Address(_)) { "ip" } else { "url.domain" };
+            fields.extend([(field, json!(host.to_string())), ("port", json!(port))]);
+        }
+        Observable::Domain(_) => fields.push(("url.domain", json!(text))),
+        // No `url.domain`: rules would match everything on a shared host.
+        Observable::Url(_) => fields.extend([("url.full", json!(text)), ("url.original", json!(text))]),
+
+        // An imphash covers a Windows program's imports, not the whole file, and has its own field.
+        Observable::Digest(_) if content.type_name.ends_with("imphash") => {
+            fields.push(("file.pe.imphash", json!(text)))
+        }
+        Observable::Digest(_) | Observable::FuzzyHash(_) => {
+            if let Some(field) = hash_field {
+                fields.push((field, json!(text)));
+            }
+        }
+        Observable::Mailbox(_) => fields.push(("email.address", json!(text))),
+        Observable::FileName(_) => fields.push(("file.name", json!(text))),
+        Observable::AutonomousSystem(number) => fields.push(("as.number", json!(number))),
+
+        _ => {}
+    }
+}
+
+/// ECS uses the type names of STIX observables.
+fn stix_type(content: &SiemIndicator) -> Option<&'static str> {
+    let of_address = |address: IpAddr| if address.is_ipv4() { "ipv4-addr" } else { "ipv6-addr" };
+    Some(match &content.value {
+        Observable::Address(address) | Observable::Service(Host::Address(address), _) => of_address(*address),
+        Observable::Network(network) => of_address(network.addr()),
+        Observable::Domain(_) | Observable::Service(..) => "domain-name",
+        Observable::Url(_) => "url",
+        Observable::Mailbox(_) => "email-addr",
+        Observable::AutonomousSystem(_) => "autonomous-system",
+        Observable::FileName(_) => "file",
+        _ if content.file_hash_algorithm().is_some() => "file",
+        _ if content.type_name.starts_with("x509-") => "x509-certificate",
+        _ => return None,
+    })
+}
+
+/// Builds a JSON object from dotted paths and their values.
+fn build_nested_object(fields: Vec<(&str, Value)>) -> Value {
+    let mut object = Value::Null;
+    for (path, value) in fields {
+        insert_at_path(&mut object, path, value);
+    }
+    object
+}
+
+/// Sets a dotted path, unless the value is null.
+fn insert_at_path(document: &mut Value, path: &str, value: Value) {
+    if value.is_null() {
+        return;
+    }
+    if document.is_null() {
+        *document = Value::Object(Map::new());
+    }
+    let Value::Object(fields) = document else { return };
+    match path.split_once('.') {
+        Some((first, rest)) => insert_at_path(fields.entry(first).or_insert(Value::Null), rest, value),
+        None => drop(fields.insert(path.to_owned(), value)),
+    }
+}
+
+/// Keys that are dropped, in this order, from an overlong line. The value remains in `cs2`.
+const DISPENSABLE_CEF_FIELDS: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
+
+/// Formats an indicator, or its withdrawal, for a security monitoring system (SIEM), as one line of Common Event
+/// Format (CEF). The line has a header without untrusted text, and then the extension: `key=value` pairs. Returns
+/// `None` if even the required pairs exceed `bytes_max`.
+pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
+    // A record without content is a withdrawal. CEF's severity runs from 0 to 10.
+    let (name, severity) = match record.content {
+        Some(_) => ("Threat indicator", 5),
+        None => ("Indicator withdrawn", 1),
+    };
+
+    // `rt` is CEF's key for the receipt time, and `act` for the action.
+    let mut extension = CefExtension::default();
+    extension.append_escaped_field("rt", to_milliseconds(stamp.time));
+    extension.append_escaped_field("act", record.action());
+    // `cs1` and `cn1` are a custom string and number, which we label. The id is too long for the standard
+    // `externalId`. Of two records with the same id, the higher revision wins.
+    extension.add_labelled_field("cs1", "id", record.id());
+    extension.add_labelled_field("cn1", "revision", stamp.revision);
+    if let Some(content) = &record.content {
+        extension.add_indicator_fields(content);
+    }
+
+    // Drop optional keys, one at a time, until the line fits.
+    let version = env!("CARGO_PKG_VERSION");
+    let action = record.action();
+    let mut dispensable = DISPENSABLE_CEF_FIELDS.into_iter();
+    loop {
+        let line = format!("CEF:0|Cresset|Hub|{version}|{action}|{name}|{severity}|{}", extension.0.join(" "));
+        if line.len() <= bytes_max {
+            return Some(line);
+        }
+        let key = dispensable.next()?;
+        extension.0.retain(|pair| !pair.starts_with(key));
+    }
+}
+
+#[derive(Default)]
+struct CefExtension(Vec<String>);
+
+impl CefExtension {
+    /// Adds the `key=value` pairs that describe an indicator, such as a malicious address, to a line of Common
+    /// Event Format (CEF): its value, type, sharing label (TLP) and source, when it was seen, and its comment.
+    fn add_indicator_fields(&mut self, content: &SiemIndicator) {
+        // CEF has no keys for these, so use its custom strings `cs2` to `cs5`, each with a label that names it.
+        self.add_labelled_field("cs2", "value", &content.value);
+        self.add_labelled_field("cs3", "type", &content.type_name);
+        self.add_labelled_field("cs4", "tlp", content.tlp);
+        if let Some(provider) = &content.provider {
+            self.add_labelled_field("cs5", "provider", provider);
+        }
+        self.add_standard_value_fields(content);
+
+        // The rest is optional. CEF counts time in milliseconds.
+        if let Some(time) = content.first_seen {
+            self.append_escaped_field("start", to_milliseconds(time));
+        }
+        if let Some(time) = content.last_seen {
+            self.append_escaped_field("end", to_milliseconds(time));
+        }
+        if let Some(comment) = &content.comment {
+            self.append_escaped_field("msg", comment);
+        }
+    }
+
+    /// Repeats the value in CEF's standard field for its type, if there is one: `dhost` and `dpt` are the destination
+    /// host and port, `suser` is the source user, and `fname` the file name.
+    fn add_standard_value_fields(&mut self, content: &SiemIndicator) {
+        match &content.value {
+            Observable::Address(address) => self.add_host(&Host::Address(*address)),
+            Observable::Service(host, port) => {
+                self.add_host(host);
+                self.append_escaped_field("dpt", port);
+            }
+            Observable::Domain(name) => self.append_escaped_field("dhost", name),
+            Observable::Url(url) => self.append_escaped_field("request", url),
+            Observable::Mailbox(mailbox) => self.append_escaped_field("suser", mailbox),
+            Observable::FileName(name) => self.append_escaped_field("fname", name),
+            value if content.file_hash_algorithm().is_some() => self.append_escaped_field("fileHash", value),
+            _ => {}
+        }
+    }
+
+    fn add_host(&mut self, host: &Host) {
+        match host {
+            Host::Address(IpAddr::V4(address)) => self.append_escaped_field("dst", address),
+            Host::Address(IpAddr::V6(address)) => self.add_labelled_field("c6a3", "Destination IPv6 Address", address),
+            Host::Domain(name) => self.append_escaped_field("dhost", name),
+        }
+    }
+
+    fn add_labelled_field(&mut self, key: &str, label: &str, value: impl ToString) {
+        self.append_escaped_field(&format!("{key}Label"), label);
+        self.append_escaped_field(key, value);
+    }
+
+    /// In an extension, `\`, `=` and line ends are escaped, and `|` is not. Other control characters have no escape.
+    fn append_escaped_field(&mut self, key: &str, value: impl ToString) {
+        let mut pair = format!("{key}=");
+        for character in value.to_string().chars() {
+            match character {
+                '\\' | '=' => pair.extend(['\\', character]),
+                '\n' => pair.push_str("\\n"),
+                '\r' => pair.push_str("\\r"),
+                _ if character.is_control() => pair.push(' '),
+                _ => pair.push(character),
+            }
+        }
+        self.0.push(pair);
+    }
+}
+
+const fn to_milliseconds(seconds: u64) -> u64 {
+    seconds.saturating_mul(1_000)
 }

@@ -17,8 +17,7 @@ use serde_json::{Value, json};
 use crate::activity_event::{ActivityEvent, EVENTS_PER_REQUEST};
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::record::{DeliveryStamp, SiemRecord};
-use crate::{ecs, mapping};
+use crate::record::{self, DeliveryStamp, SiemRecord};
 
 const TEMPLATE: &str = include_str!("template.json");
 /// Higher than the priority of the servers' built-in templates.
@@ -139,7 +138,7 @@ impl SearchEngine {
             return Ok(None);
         }
         let indices: BTreeMap<String, Value> = parse_response("read the mapping of the index", &response)?;
-        Ok(indices.values().find_map(|index| mapping::describe_mismatches(index.get("mappings")?)))
+        Ok(indices.values().find_map(|index| describe_mismatches(index.get("mappings")?)))
     }
 
     /// Indexes records, and returns those that the mapping rejects. Their ids are emptied, since they may hold an older value.
@@ -292,7 +291,7 @@ fn collect_throttled_and_rejected<'r>(
 
 fn format_bulk_item(record: &SiemRecord, stamp: DeliveryStamp) -> String {
     let action = json!({ "index": { "_id": record.id(), "version": stamp.revision, "version_type": "external_gte" } });
-    format!("{action}\n{}\n", ecs::build_document(record, stamp))
+    format!("{action}\n{}\n", record::build_document(record, stamp))
 }
 
 fn parse_response<'a, T: Deserialize<'a>>(
@@ -325,4 +324,81 @@ fn load_authorization(config: &SiemConfig) -> Result<Option<HeaderValue>, SiemEr
         HeaderValue::try_from(value).map_err(|_| SiemError::Setting("`key_file` contains an invalid key"))?;
     value.set_sensitive(true);
     Ok(Some(value))
+}
+
+/// The field types that match a whole string. `text` matches single words, so an indicator would also match unrelated domains.
+const EXACT: &[&str] = &["keyword", "wildcard", "constant_keyword"];
+/// The fields that rules query, with the types that work.
+const FIELDS: [(&str, &[&str]); 12] = [
+    ("@timestamp", &["date", "date_nanos"]),
+    ("threat.indicator.ip", &["ip"]),
+    ("cresset.network", &["ip_range"]),
+    ("event.module", EXACT),
+    ("threat.indicator.name", EXACT),
+    ("threat.indicator.url.domain", EXACT),
+    ("threat.indicator.url.full", EXACT),
+    ("threat.indicator.url.original", EXACT),
+    ("threat.indicator.email.address", EXACT),
+    ("threat.indicator.file.hash.md5", EXACT),
+    ("threat.indicator.file.hash.sha1", EXACT),
+    ("threat.indicator.file.hash.sha256", EXACT),
+];
+const NAMED_MAX: usize = 3;
+
+/// Names the fields on which rules cannot match.
+fn describe_mismatches(mappings: &Value) -> Option<String> {
+    let is_dynamic = mappings.get("dynamic").is_none_or(|dynamic| *dynamic == true || *dynamic == "true");
+    // Without a template, a new string field becomes `text`.
+    let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
+
+    let mismatches =
+        FIELDS.iter().filter_map(|(path, types)| describe_field_mismatch(mappings, path, types, adds_keywords));
+    let problems: Vec<String> = mismatches.take(NAMED_MAX).collect();
+    if problems.is_empty() { None } else { Some(problems.join("; ")) }
+}
+
+/// Describes the field at `path` if it has none of the usable types, and will not get one automatically.
+fn describe_field_mismatch(mappings: &Value, path: &str, usable_types: &[&str], adds_keywords: bool) -> Option<String> {
+    let field = path.split('.').try_fold(mappings, |parent, name| parent.get("properties")?.get(name));
+    let found = match field.and_then(|field| field.get("type")?.as_str()) {
+        Some(found) if usable_types.contains(&found) => return None,
+        None if adds_keywords && usable_types == EXACT => return None,
+        // The name comes from the server, so it is quoted only if it is harmless.
+        Some(found) if is_plain_type_name(found) => found,
+        Some(_) => "another type",
+        None => "unmapped",
+    };
+
+    let expected = usable_types.first()?;
+    Some(format!("`{path}` is {found}, not {expected}"))
+}
+
+fn is_plain_type_name(name: &str) -> bool {
+    name.len() <= 32 && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn mappings(name: &str) -> Value {
+        let indicator = json!({ "properties": { "ip": { "type": "ip" }, "name": { "type": name } } });
+        json!({ "dynamic_templates": [], "properties": {
+            "@timestamp": { "type": "date" },
+            "cresset": { "properties": { "network": { "type": "ip_range" } } },
+            "threat": { "properties": { "indicator": indicator } },
+        }})
+    }
+
+    #[test]
+    fn fields_that_rules_cannot_match_are_named() {
+        assert_eq!(describe_mismatches(&mappings("keyword")), None);
+        assert_eq!(describe_mismatches(&mappings("text")).unwrap(), "`threat.indicator.name` is text, not keyword");
+        assert!(describe_mismatches(&json!({})).unwrap().contains("`threat.indicator.ip` is unmapped, not ip"));
+        let mut frozen = mappings("keyword");
+        frozen["dynamic"] = json!("false");
+        assert!(describe_mismatches(&frozen).unwrap().starts_with("`event.module` is unmapped"));
+    }
 }

@@ -14,8 +14,7 @@ use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 
 use crate::config::SiemConfig;
-use crate::ledger::ObjectDeliveryState;
-use crate::placement::{SlotPlacement, SlotsByPosition};
+use crate::ledger::{ObjectDeliveryState, SlotPlacement, SlotsByPosition};
 use crate::record::{RecordIdentity, SiemIndicator, SiemRecord};
 
 /// Elastic's indicator-match rules ignore documents older than 30 days. Documents are resent after one to two times this many days,

@@ -8,7 +8,6 @@ mod fetcher;
 mod listing;
 mod locations;
 mod publish;
-mod removals;
 mod report;
 mod source;
 

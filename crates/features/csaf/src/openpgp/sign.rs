@@ -3,8 +3,7 @@
 use aws_lc_rs::digest::{SHA512, digest};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 
-use super::PgpError;
-use super::packet::{self, CREATED, ED25519_OID, EDDSA, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, SIGNATURE, USER_ID};
+use super::{CREATED, ED25519_OID, EDDSA, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, PgpError, SIGNATURE, USER_ID};
 
 const SHA_512: u8 = 10;
 const BINARY_DOCUMENT: u8 = 0x00;
@@ -24,42 +23,42 @@ impl SigningKey {
     /// Derives the key from a seed. The creation time `created` is part of its fingerprint.
     pub(crate) fn from_seed(seed: &[u8; 32], created: u32) -> Result<Self, PgpError> {
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| PgpError::Malformed)?;
-        let point = packet::encode_multiprecision_integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
+        let point = super::encode_multiprecision_integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
         let public =
             [&[4][..], &created.to_be_bytes(), &[EDDSA, ED25519_OID.len() as u8], ED25519_OID, &point].concat();
         Ok(Self { pair, created, public })
     }
 
     pub(crate) fn fingerprint(&self) -> String {
-        packet::compute_hex_fingerprint(&self.public)
+        super::compute_hex_fingerprint(&self.public)
     }
 
     /// The armored public key with a self-certified user ID.
     pub(crate) fn export_certificate(&self, user: &str) -> String {
         let certified =
-            [packet::encode_key_for_hashing(&self.public), packet::encode_user_for_hashing(user.as_bytes())].concat();
+            [super::encode_key_for_hashing(&self.public), super::encode_user_for_hashing(user.as_bytes())].concat();
         let flags = [2, KEY_FLAGS, MAY_CERTIFY | MAY_SIGN];
         let packets = [
-            packet::encode_packet(PUBLIC_KEY, &self.public),
-            packet::encode_packet(USER_ID, user.as_bytes()),
+            super::encode_packet(PUBLIC_KEY, &self.public),
+            super::encode_packet(USER_ID, user.as_bytes()),
             self.build_signature_packet(POSITIVE_CERTIFICATION, &certified, self.created, &flags),
         ];
-        packet::encode_ascii_armor("PUBLIC KEY BLOCK", &packets.concat())
+        super::encode_ascii_armor("PUBLIC KEY BLOCK", &packets.concat())
     }
 
     /// An armored detached signature, dated `time` or, if that is earlier, the key's creation.
     pub(crate) fn sign(&self, document: &[u8], time: u32) -> String {
-        packet::encode_ascii_armor(
+        super::encode_ascii_armor(
             "SIGNATURE",
             &self.build_signature_packet(BINARY_DOCUMENT, document, time.max(self.created), &[]),
         )
     }
 
     fn build_signature_packet(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {
-        let fingerprint = packet::compute_fingerprint(&self.public);
+        let fingerprint = super::compute_fingerprint(&self.public);
         let hashed = encode_hashed_fields(kind, time, &fingerprint, extra_subpackets);
 
-        let hash = digest(&SHA512, &packet::build_signed_message(data, &hashed));
+        let hash = digest(&SHA512, &super::build_signed_message(data, &hashed));
         let signature = self.pair.sign(hash.as_ref());
         let (r, s) = signature.as_ref().split_at(32);
 
@@ -72,10 +71,10 @@ impl SigningKey {
             &hashed[..],
             &unhashed,
             hash_prefix,
-            &packet::encode_multiprecision_integer(r),
-            &packet::encode_multiprecision_integer(s),
+            &super::encode_multiprecision_integer(r),
+            &super::encode_multiprecision_integer(s),
         ];
-        packet::encode_packet(SIGNATURE, &body.concat())
+        super::encode_packet(SIGNATURE, &body.concat())
     }
 }
 

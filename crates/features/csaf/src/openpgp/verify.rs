@@ -3,9 +3,10 @@
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512, digest};
 use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 
-use super::PgpError::{self, Malformed, Mismatch, Unsupported};
-use super::packet::{
-    self, CREATED, ED25519_OID, EDDSA, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, PUBLIC_SUBKEY, PacketReader, SIGNATURE, USER_ID,
+use super::PgpError::{Malformed, Mismatch, Unsupported};
+use super::{
+    CREATED, ED25519_OID, EDDSA, KEY_FLAGS, MAY_SIGN, PUBLIC_KEY, PUBLIC_SUBKEY, PacketReader, PgpError, SIGNATURE,
+    USER_ID,
 };
 
 /// Maximum signatures checked per key file, and per signature file.
@@ -69,8 +70,8 @@ struct Signature<'a> {
 impl Certificate {
     /// Reads the certificates of a key file, armored or not.
     pub(crate) fn read_all(file: &[u8]) -> Result<Vec<Self>, PgpError> {
-        let bytes = packet::dearmor(file)?;
-        let packets = packet::parse_packets(&bytes)?;
+        let bytes = super::dearmor(file)?;
+        let packets = super::parse_packets(&bytes)?;
         if packets.iter().filter(|(kind, _)| *kind == SIGNATURE).count() > KEY_SIGNATURES_MAX {
             return Err(Malformed);
         }
@@ -87,9 +88,9 @@ impl Certificate {
         let mut subject = Vec::new();
         for &(kind, packet) in rest {
             match kind {
-                USER_ID => subject = packet::encode_user_for_hashing(packet),
+                USER_ID => subject = super::encode_user_for_hashing(packet),
                 PUBLIC_SUBKEY => {
-                    subject = packet::encode_key_for_hashing(packet);
+                    subject = super::encode_key_for_hashing(packet);
                     subkeys.push(ComponentKey { body: packet, binding: None, is_revoked: false });
                 }
                 SIGNATURE => apply_key_signature(packet, &subject, &mut primary, subkeys.last_mut()),
@@ -98,7 +99,7 @@ impl Certificate {
         }
 
         Ok(Self {
-            fingerprint: packet::compute_hex_fingerprint(body),
+            fingerprint: super::compute_hex_fingerprint(body),
             signing_keys: select_signing_keys(&primary, &subkeys),
         })
     }
@@ -121,7 +122,7 @@ fn apply_key_signature<'a>(
     };
 
     // Anybody can append signatures to a certificate, so only those of the primary key count.
-    let signed_data = [&packet::encode_key_for_hashing(primary_key), signed_subject].concat();
+    let signed_data = [&super::encode_key_for_hashing(primary_key), signed_subject].concat();
     if signature.verify_with_key(primary_key, &signed_data).is_ok() {
         component.apply_self_signature(signature);
     }
@@ -207,7 +208,7 @@ impl<'a> Signature<'a> {
         // Version, four bytes of creation time, algorithm.
         let &[4, _, _, _, _, algorithm] = key.take(6)? else { return Err(Unsupported) };
 
-        let message = packet::build_signed_message(data, self.hashed);
+        let message = super::build_signed_message(data, self.hashed);
         match algorithm {
             RSA | RSA_SIGN_ONLY => self.verify_rsa(key, &message),
             _ => self.verify_elliptic_curve(algorithm, key, &message),
@@ -314,8 +315,8 @@ fn pad_with_leading_zeros(integer: &[u8], length: usize) -> Result<Vec<u8>, PgpE
 
 /// Checks that a detached signature was made over a document by one of the certificates, before that key expired.
 pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate], now: u64) -> Result<(), PgpError> {
-    let bytes = packet::dearmor(file)?;
-    let all_packets = packet::parse_packets(&bytes)?;
+    let bytes = super::dearmor(file)?;
+    let all_packets = super::parse_packets(&bytes)?;
     let signature_packets = all_packets.iter().filter(|(kind, _)| *kind == SIGNATURE);
 
     let mut error = Mismatch;

@@ -1,18 +1,27 @@
 //! The hub as a trusted provider (CSAF 2.0, section 7). Files are generated per reader, filtered by policy, and never stored.
 
-mod entry;
 mod key;
-mod listings;
 pub(crate) mod routes;
 
+use std::cmp::Reverse;
+use std::collections::HashSet;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::AccessService;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_hub::access::{AccessService, AuthorisedView, Memo, ObjectHandle, Query, Reader, SearchTerm};
+use cresset_interop::csaf::{Advisory, CsafFormat, file_name, file_uuid, validate};
+use cresset_interop::{Format, json};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use data_encoding::HEXLOWER;
+
+use self::key::to_backdated_timestamp;
+use crate::config::ProviderConfig;
+use crate::openpgp::SigningKey;
 
 pub use self::key::ProviderKey;
-use crate::config::ProviderConfig;
 
 pub(crate) struct CsafProvider {
     pub(crate) config: ProviderConfig,
@@ -44,5 +53,154 @@ impl CsafProvider {
 
     fn contact_or_default(&self) -> String {
         self.config.contact.as_ref().map_or_else(|| format!("mailto:security@{}", self.domain()), ToString::to_string)
+    }
+}
+
+/// The directories, each with the label of its feed. CSAF 2.0 has no AMBER+STRICT, and TLP:RED is never exported.
+const DIRECTORIES: [(&str, Tlp, &str); 4] = [
+    ("white", Tlp::Clear, "WHITE"),
+    ("green", Tlp::Green, "GREEN"),
+    ("amber", Tlp::Amber, "AMBER"),
+    ("amber-strict", Tlp::AmberStrict, "AMBER"),
+];
+const UUID_CHARS: usize = 36;
+
+/// Metadata and hashes of one reader's view of an advisory. Cached until the advisory changes.
+struct HashedAdvisory {
+    advisory: Advisory,
+    /// The strictest TLP among the advisory's visible parts.
+    tlp: Tlp,
+    sha256: String,
+    sha512: String,
+}
+
+impl Memo for HashedAdvisory {
+    fn heap_bytes(&self) -> usize {
+        let Advisory { namespace, id, title, .. } = &self.advisory;
+        [namespace, id, title, &self.sha256, &self.sha512].iter().map(|text| text.len()).sum()
+    }
+}
+
+struct AdvisoryEntry {
+    handle: ObjectHandle,
+    hashed: Arc<HashedAdvisory>,
+    /// `YEAR/NAME.json`, inside the directory of its label.
+    path: String,
+}
+
+impl AdvisoryEntry {
+    fn directory(&self) -> Option<&'static str> {
+        DIRECTORIES.iter().find(|(_, tlp, _)| *tlp == self.hashed.tlp).map(|(name, ..)| *name)
+    }
+}
+
+/// The provider as one reader sees it. Every call blocks.
+struct AdvisoryCatalogue<'a> {
+    reader: Reader<'a>,
+    key: SigningKey,
+    hub: HubId,
+    /// The strictest TLP that is served, even if policy allows more.
+    ceiling: Tlp,
+}
+
+impl AdvisoryCatalogue<'_> {
+    /// All advisories, the latest change first.
+    fn list_all(&self) -> Result<Vec<AdvisoryEntry>, StoreError> {
+        let mut entries = self.build_entries_with_unique_paths(self.reader.scan_candidates(&Query::default()))?;
+        entries.sort_by_key(|entry| Reverse(entry.hashed.advisory.updated));
+        Ok(entries)
+    }
+
+    /// The advisories that match at least one term of each group, latest change first.
+    fn list_matching(&self, terms: Vec<Vec<SearchTerm>>) -> Result<Vec<AdvisoryEntry>, StoreError> {
+        let mut entries = Vec::new();
+        for listed in self.reader.list(&Query { terms, ..Query::default() }) {
+            let handle = listed?.handle;
+            let Some(hashed) = self.get_or_hash_advisory(&handle)? else { continue };
+            let namesakes = self.find_by_file_name(&file_name(&hashed.advisory.id))?;
+            entries.extend(namesakes.into_iter().find(|entry| entry.handle.object == handle.object));
+        }
+        entries.sort_by_key(|entry| Reverse(entry.hashed.advisory.updated));
+        Ok(entries)
+    }
+
+    /// The advisory at `YEAR/NAME.json` in a directory.
+    fn find(&self, directory: &str, path: &str) -> Result<Option<AdvisoryEntry>, StoreError> {
+        let name = path.split_once('/').and_then(|(_, file)| file.strip_suffix(".json")).unwrap_or_default();
+        let without_suffix =
+            name.rsplit_once('_').filter(|(_, suffix)| suffix.len() == UUID_CHARS).map(|(name, _)| name);
+        for name in [name].into_iter().chain(without_suffix) {
+            let is_wanted = |entry: &AdvisoryEntry| entry.path == path && entry.directory() == Some(directory);
+            if let Some(entry) = self.find_by_file_name(name)?.into_iter().find(is_wanted) {
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The document of an entry; `None` if it has since been removed.
+    fn load_document(&self, entry: &AdvisoryEntry) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.reader.open(&entry.handle)?.and_then(|view| CsafFormat.rebuild(view.view()).ok()))
+    }
+
+    /// The armored signature of an entry's document. It is not cached, because the key can be replaced.
+    fn sign_document(&self, entry: &AdvisoryEntry) -> Result<Option<String>, StoreError> {
+        let time = to_backdated_timestamp(entry.handle.stored.0);
+        Ok(self.load_document(entry)?.map(|document| self.key.sign(&document, time)))
+    }
+
+    /// All advisories whose ID maps to this file name. May include false positives.
+    fn find_by_file_name(&self, name: &str) -> Result<Vec<AdvisoryEntry>, StoreError> {
+        // If the ID is withheld, the object's UUID is used instead.
+        let terms =
+            [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(SearchTerm::Element).collect();
+        self.build_entries_with_unique_paths(
+            self.reader.scan_candidates(&Query { terms: vec![terms], ..Query::default() }),
+        )
+    }
+
+    /// Assigns file names. IDs are only unique per publisher, so on a collision this hub's advisory wins and others get a UUID
+    /// suffix.
+    fn build_entries_with_unique_paths(
+        &self,
+        handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
+    ) -> Result<Vec<AdvisoryEntry>, StoreError> {
+        let mut handles = handles.collect::<Result<Vec<_>, _>>()?;
+        handles.sort_by_key(|handle| (handle.origin != self.hub, handle.object.uuid));
+
+        let mut entries = Vec::new();
+        let mut taken = HashSet::new();
+        for handle in handles {
+            let Some(hashed) = self.get_or_hash_advisory(&handle)? else { continue };
+            let stem = format!("{}/{}", hashed.advisory.year, file_name(&hashed.advisory.id));
+            let is_free = taken.insert((hashed.tlp, stem.clone()));
+            let suffix = if is_free { String::new() } else { format!("_{}", handle.object.uuid.hyphenated()) };
+            entries.push(AdvisoryEntry { handle, hashed, path: format!("{stem}{suffix}.json") });
+        }
+        Ok(entries)
+    }
+
+    fn get_or_hash_advisory(&self, handle: &ObjectHandle) -> Result<Option<Arc<HashedAdvisory>>, StoreError> {
+        let hashed = self.reader.derive_cached(handle, |view| Self::hash_advisory(&view))?;
+        Ok(hashed.filter(|hashed| hashed.tlp <= self.ceiling))
+    }
+
+    /// Hashes the visible part of an advisory. Returns `None` if that part is not valid CSAF.
+    fn hash_advisory(authorised: &AuthorisedView) -> Option<HashedAdvisory> {
+        let document = CsafFormat.rebuild(authorised.view()).ok()?;
+        let parsed = json::parse(&document).ok()?;
+        let advisory = Advisory::read(&parsed).ok()?;
+        if let Some(violation) = validate(&parsed).first() {
+            let object = authorised.handle().object.uuid.hyphenated();
+            tracing::warn!(object, test = violation.test, "not serving an invalid advisory");
+            return None;
+        }
+
+        Some(HashedAdvisory {
+            advisory,
+            tlp: authorised.view().units().markings().map(|marking| marking.tlp).max()?,
+            sha256: HEXLOWER.encode(digest(&SHA256, &document).as_ref()),
+            sha512: HEXLOWER.encode(digest(&SHA512, &document).as_ref()),
+        })
     }
 }

@@ -1,7 +1,7 @@
-//! The provider's routes.
+//! The provider's routes and listings. `base` is the URL of its root, without a final slash.
 //!
-//! `/csaf/` always needs an account and serves all TLP directories. `/.well-known/` does the same by default; if the operator makes
-//! it public, it serves only TLP:CLEAR, even to accounts.
+//! `/csaf/` always needs an account and serves all TLP directories. `/.well-known/` does the same by default; if the
+//! operator makes it public, it serves only TLP:CLEAR, even to accounts.
 
 use std::sync::Arc;
 
@@ -17,15 +17,17 @@ use cresset_hub::access::{CarriedMarkings, OutputTarget, Reader, SearchTerm};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_interop::observable::{CveId, SearchValue};
 use cresset_policy::ExportSurface;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
+use jiff::Timestamp;
 use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::entry::{AdvisoryCatalogue, AdvisoryEntry, DIRECTORIES};
-use super::{CsafProvider, listings};
+use super::{AdvisoryCatalogue, AdvisoryEntry, CsafProvider, DIRECTORIES};
 
 const PROTECTED: &str = "/csaf";
 const WELL_KNOWN: &str = "/.well-known/csaf";
@@ -91,8 +93,7 @@ async fn handle_advisory_search(
         [cve, product].iter().flatten().map(|text| vec![SearchTerm::Value(SearchValue::read(text))]).collect();
     let response = run_with_catalogue(provider, Some(caller), move |_, catalogue| {
         let entries = if terms.is_empty() { catalogue.list_all()? } else { catalogue.list_matching(terms)? };
-        Ok(Json(listings::build_feed(&format!("{origin}{PROTECTED}"), "advisories", "Advisories", &entries))
-            .into_response())
+        Ok(Json(build_feed(&format!("{origin}{PROTECTED}"), "advisories", "Advisories", &entries)).into_response())
     });
     search_with_padded_latency(response).await
 }
@@ -229,13 +230,13 @@ fn render_file(
     // Each directory lists its advisories in three formats. Any other name refers to a single advisory.
     let response = if file == "index.txt" {
         let entries = list_advisories_with_tlp(catalogue, tlp)?;
-        listings::render_index(&entries).into_response()
+        render_index(&entries).into_response()
     } else if file == "changes.csv" {
         let entries = list_advisories_with_tlp(catalogue, tlp)?;
-        build_response("text/csv", listings::render_changes_csv(&entries).into())
-    } else if file == listings::feed_file_name(directory) {
+        build_response("text/csv", render_changes_csv(&entries).into())
+    } else if file == feed_file_name(directory) {
         let entries = list_advisories_with_tlp(catalogue, tlp)?;
-        Json(listings::build_feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
+        Json(build_feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
     } else {
         return render_advisory_file(catalogue, directory, file);
     };
@@ -250,10 +251,10 @@ fn render_root_file(
     path: &str,
 ) -> Option<Response> {
     match path {
-        listings::METADATA => {
+        METADATA => {
             Some(Json(provider.build_metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response())
         }
-        listings::KEY => {
+        KEY => {
             let certificate = catalogue.key.export_certificate(&format!("CSAF provider {}", provider.domain()));
             Some(build_response("application/pgp-keys", certificate.into()))
         }
@@ -286,4 +287,104 @@ fn list_advisories_with_tlp(catalogue: &AdvisoryCatalogue<'_>, tlp: Tlp) -> Resu
 
 fn build_response(media_type: &'static str, body: Vec<u8>) -> Response {
     ([(header::CONTENT_TYPE, media_type)], body).into_response()
+}
+
+const METADATA: &str = "provider-metadata.json";
+pub(super) const KEY: &str = "openpgp.asc";
+
+const SECURITY_TXT_DAYS: u64 = 30;
+
+fn to_timestamp(seconds: u64) -> Timestamp {
+    i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
+}
+
+fn feed_file_name(directory: &str) -> String {
+    format!("csaf-feed-tlp-{directory}.json")
+}
+
+impl CsafProvider {
+    /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
+    fn build_metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
+        let distributions = build_distributions(base, ceiling);
+        let updated = self.key.start().map_or(self.started.0, |start| start.0.max(self.started.0));
+
+        json!({
+            "canonical_url": format!("{base}/{METADATA}"),
+            "distributions": distributions,
+            "last_updated": to_timestamp(updated).to_string(),
+            "list_on_CSAF_aggregators": false,
+            "metadata_version": "2.0",
+            "mirror_on_CSAF_aggregators": false,
+            "public_openpgp_keys": [{ "fingerprint": fingerprint, "url": format!("{base}/{KEY}") }],
+            "publisher": {
+                "category": "coordinator",
+                "contact_details": self.contact_or_default(),
+                "name": self.name(),
+                "namespace": format!("https://{}", self.domain()),
+            },
+            "role": "csaf_trusted_provider",
+        })
+    }
+
+    fn render_security_txt(&self, base: &str) -> String {
+        let expires = to_timestamp((self.hub.now().0 / SECONDS_PER_DAY + SECURITY_TXT_DAYS) * SECONDS_PER_DAY);
+        format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact_or_default())
+    }
+}
+
+/// Lists where the advisories up to the label `ceiling` can be downloaded.
+fn build_distributions(base: &str, ceiling: Tlp) -> Vec<Value> {
+    let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
+
+    // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
+    let mut feeds = Vec::new();
+    for (name, tlp, label) in directories.clone() {
+        let url = format!("{base}/{name}/{}", feed_file_name(name));
+        feeds.push(json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": url }));
+    }
+
+    let mut distributions = vec![json!({ "rolie": { "feeds": feeds } })];
+    for (name, ..) in directories {
+        distributions.push(json!({ "directory_url": format!("{base}/{name}/") }));
+    }
+    distributions
+}
+
+/// Builds a ROLIE feed (RFC 8322) at `path`. `entries` must be sorted with the latest change first.
+fn build_feed(base: &str, path: &str, title: &str, entries: &[AdvisoryEntry]) -> Value {
+    json!({ "feed": {
+        "id": path.rsplit('/').next().map(|name| name.trim_end_matches(".json")),
+        "title": title,
+        "link": [{ "rel": "self", "href": format!("{base}/{path}") }],
+        "category": [{ "scheme": "urn:ietf:params:rolie:category:information-type", "term": "csaf" }],
+        "updated": entries.first().map(|entry| entry.hashed.advisory.updated).unwrap_or_default().to_string(),
+        "entry": entries.iter().filter_map(|entry| build_feed_entry(base, entry)).collect::<Vec<_>>(),
+    }})
+}
+
+/// Returns `None` if no directory serves the advisory's TLP.
+fn build_feed_entry(base: &str, entry: &AdvisoryEntry) -> Option<Value> {
+    let advisory = &entry.hashed.advisory;
+    let url = format!("{base}/{}/{}", entry.directory()?, entry.path);
+    let links = [("self", ""), ("hash", ".sha256"), ("hash", ".sha512"), ("signature", ".asc")];
+
+    Some(json!({
+        "id": advisory.id,
+        "title": advisory.title,
+        "link": links.map(|(rel, suffix)| json!({ "rel": rel, "href": format!("{url}{suffix}") })),
+        "published": advisory.published.to_string(),
+        "updated": advisory.updated.to_string(),
+        "content": { "type": "application/json", "src": url },
+        "format": { "schema": advisory.standard.schema_url(), "version": advisory.standard.number() },
+    }))
+}
+
+fn render_index(entries: &[AdvisoryEntry]) -> String {
+    let mut lines: Vec<_> = entries.iter().map(|entry| format!("{}\n", entry.path)).collect();
+    lines.sort_unstable();
+    lines.concat()
+}
+
+fn render_changes_csv(entries: &[AdvisoryEntry]) -> String {
+    entries.iter().map(|entry| format!("\"{}\",\"{}\"\n", entry.path, entry.hashed.advisory.updated)).collect()
 }

@@ -1,11 +1,12 @@
-//! The parameters that select and order the values of a list.
+//! The parameters that select and order the values of a list. PAN-OS reads URL entries without a scheme.
 
 use cresset_hub::detection::Use;
+use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
+use cresset_interop::observable::Observable;
 use cresset_protocol::object::marking::Tlp;
 
-use super::schemeless::strip_scheme_and_credentials;
-use super::table::{BlockValueRow, BlockValueTable};
+use super::object::{BlockValueRow, BlockValueTable};
 
 /// A value's text as the list writes it, and its kind. Rows with the same key are reports of the same value.
 pub(super) type ValueKey<'a> = (&'a str, &'static str);
@@ -71,4 +72,25 @@ impl BlockListFilter {
     pub(super) fn write_entry(&self, table: &BlockValueTable, row: &BlockValueRow, lines: &mut String) {
         self.syntax.write(row.form, self.entry_text(table, row), table.pattern(row), lines);
     }
+}
+
+const WILDCARDS: [char; 2] = ['*', '^'];
+/// PAN-OS compares the tokens between these characters.
+const SEPARATORS: [char; 7] = ['.', '/', '?', '&', '=', ';', '+'];
+
+/// Removes the scheme and any user name and password from a canonical URL.
+pub(super) fn strip_scheme_and_credentials(url: &str) -> &str {
+    let Some((_, rest)) = url.split_once("://") else { return url };
+    let authority = rest.split(['/', '?']).next().unwrap_or(rest);
+    authority.rfind('@').and_then(|at| rest.get(at + 1..)).unwrap_or(rest)
+}
+
+/// Whether a firewall could read the entry as a pattern or a comment, or block a benign URL or host with it.
+pub(super) fn is_unsafe_firewall_entry(entry: &str, guard: &Guard) -> bool {
+    // Without a slash, `a.example` can also match `a.example.org`.
+    let Some((host, path)) = entry.split_once('/') else { return true };
+    let starts_plainly = entry.starts_with(|first: char| first.is_ascii_alphanumeric() || matches!(first, '_' | '['));
+    let path = if path.trim_matches(SEPARATORS).is_empty() { "" } else { path };
+    let is_benign = |scheme: &str| guard.check(&Observable::read(&format!("{scheme}://{host}/{path}"))).is_some();
+    !starts_plainly || entry.contains(WILDCARDS) || is_benign("http") || is_benign("https")
 }

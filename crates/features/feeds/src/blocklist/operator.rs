@@ -19,12 +19,10 @@ use tokio_util::sync::CancellationToken;
 use super::decisions::GrowthDecisions;
 use super::filter::BlockListFilter;
 use super::growth::{self, GROWTH_WINDOW_S};
-use super::list::MergedBlockList;
+use super::list::{MergedBlockList, Outcome};
 use super::object::{BlockListObject, ListingStatus};
 use super::pap::PapExclusionCheck;
-use super::service::BlockLists;
-use super::status::{BlockListStatus, GrowthAction, SourceStatus, WaitingObject};
-use super::verdict::Outcome;
+use super::service::{BlockListStatus, BlockLists, GrowthAction, SourceStatus, WaitingObject};
 use super::view::BlockListView;
 
 /// Bounds of the pause between checks. Within them, checks use at most a fifth of the time.

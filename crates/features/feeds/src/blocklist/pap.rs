@@ -4,8 +4,8 @@ use cresset_hub::access::{ObjectHandle, ReadCheckpoint, Reader};
 use cresset_interop::benign::Guard;
 use cresset_provenance::StoreError;
 
-use super::extract::{BlockListExtract, ExtractedValue};
 use super::filter::BlockListFilter;
+use super::object::{BlockListExtract, ExtractedValue};
 
 /// The newest objects that are searched. The result is only a hint, and must not cost a pass over a large hub.
 const SEARCHED_MAX: usize = 1_000;

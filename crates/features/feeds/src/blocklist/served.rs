@@ -1,9 +1,14 @@
 //! The list that one request gets: a shared list, changed by its organisation's overlay and cut to its limit.
+//!
+//! A response policy zone must have no holes. A DNS wildcard stops at any name that exists in the zone, and every
+//! parent of an entry exists (RFC 4592, section 2.2). So an entry below a blocked domain would unblock other names.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ahash::AHashSet;
 use cresset_hub::access::SourceGrouper;
 use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
@@ -11,11 +16,8 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::filter::{BlockListFilter, ValueKey};
-use super::list::MergedBlockList;
-use super::overlay::Disputes;
-use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
-use super::view::BlockListView;
-use super::zone::find_covered_names;
+use super::list::{Candidate, MergedBlockList, OutcomeCounts, Rank, Verdict};
+use super::view::{BlockListView, Disputes};
 
 pub(super) struct ServedBlockList {
     shared: Arc<MergedBlockList>,
@@ -269,4 +271,32 @@ fn render_entries(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) ->
         OwnEntry { text: entry.part.table.text(entry.row).to_owned(), form: entry.row.form, lines }
     };
     entries.iter().map(render).collect()
+}
+
+/// The positions, ascending, of the names and wildcards that a domain or a wider wildcard among `entries` covers.
+fn find_covered_names(entries: &[(&str, BlockListForm)]) -> Vec<u32> {
+    let names = || entries.iter().zip(0_u32..).filter(|((_, form), _)| form.kind() == "domain");
+
+    // Few entries are the parent of another, so only those are kept.
+    let parents: AHashSet<&str> = names().flat_map(|((name, _), _)| list_parents(name)).collect();
+    let with_subdomains = entries.iter().filter(|(_, form)| form.variant(BlockListSyntax::Rpz) == Some(1));
+    let domains: AHashSet<&str> =
+        with_subdomains.map(|(text, _)| *text).filter(|text| parents.contains(text)).collect();
+    let wildcards: AHashSet<&str> = entries.iter().filter_map(|(text, _)| text.strip_prefix("*.")).collect();
+    if domains.is_empty() && wildcards.is_empty() {
+        return Vec::new();
+    }
+
+    let is_covered = |name: &str| {
+        let own_parent = name.strip_prefix("*.");
+        list_parents(name)
+            .any(|parent| domains.contains(parent) || (Some(parent) != own_parent && wildcards.contains(parent)))
+    };
+    names().filter(|((text, _), _)| is_covered(text)).map(|(_, at)| at).collect()
+}
+
+/// The names above `name`, without the top-level domain.
+fn list_parents(name: &str) -> impl Iterator<Item = &str> {
+    let parents = successors(Some(name), |name| Some(name.split_once('.')?.1)).skip(1);
+    parents.take_while(|parent| parent.contains('.'))
 }

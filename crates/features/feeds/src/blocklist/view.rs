@@ -1,24 +1,27 @@
 //! The objects that all accounts with the same rights may block, kept current from the change feed.
 //!
-//! Every request first refreshes its view. The reader's checkpoint expires when policy, roster or account change, or when an
-//! embargo or retention period ends. Policy is then re-evaluated for every object, but only changed ones are loaded again.
+//! Every request first refreshes its view. The reader's checkpoint expires when policy, roster or account change, or
+//! when an embargo or retention period ends. Policy is then re-evaluated for every object, but only changed ones are
+//! loaded again.
+//!
+//! An overlay has one organisation's false positives and expiries. Assets need none: they select victims, which block
+//! lists never have. The view indexes its values, so that an overlay costs only as much as the values that it changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use cresset_hub::access::{HeldBackObjects, ObjectHandle, Query, ReadCheckpoint};
+use cresset_hub::detection::IndicatorReport;
 use cresset_hub::error::ServiceError;
 use cresset_hub::sightings::FalsePositives;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::decisions::GrowthDecisions;
-use super::index::ValueIndex;
+use super::filter::strip_scheme_and_credentials;
 use super::loader::{DisputedRows, ViewRefreshInputs};
-use super::object::{BlockListObject, ListingStatus};
-use super::overlay::Overlays;
-use super::table::BlockValueTable;
+use super::object::{BlockListObject, BlockValueTable, ListingStatus};
 
 /// Objects whose extracts are read together.
 const BATCH: usize = 256;
@@ -262,4 +265,70 @@ fn take_batch(
 
 fn memory_weight(part: &BlockListObject) -> usize {
     OBJECT_WEIGHT + part.table.rows.len()
+}
+
+#[derive(Default)]
+pub(super) struct ValueIndex {
+    hasher: RandomState,
+    objects: Vec<ObjectUuid>,
+    /// For each row: the hash of its text, its index into `objects`, and its index in that object's table. Sorted.
+    rows: Vec<(u32, u32, u32)>,
+}
+
+impl ValueIndex {
+    pub(super) fn new<'a>(parts: impl Iterator<Item = &'a BlockListObject>) -> Self {
+        let mut index = Self::default();
+        for (part, object) in parts.filter(|part| !part.table.rows.is_empty()).zip(0_u32..) {
+            index.objects.push(part.table.object.uuid);
+            for (row, at) in part.table.rows.iter().zip(0_u32..) {
+                let hash = index.hash_without_scheme(part.table.text(row));
+                index.rows.push((hash, object, at));
+            }
+        }
+        index.rows.sort_unstable();
+        index.rows.shrink_to_fit();
+        index
+    }
+
+    /// The object and index of each row that may have this text, under any URL scheme.
+    pub(super) fn find_candidate_rows(&self, text: &str) -> Vec<(ObjectUuid, usize)> {
+        let hash = self.hash_without_scheme(text);
+        let from = self.rows.get(self.rows.partition_point(|row| row.0 < hash)..).unwrap_or_default();
+        let same = from.iter().take_while(|row| row.0 == hash);
+        same.filter_map(|&(_, object, at)| Some((*self.objects.get(object as usize)?, at as usize))).collect()
+    }
+
+    fn hash_without_scheme(&self, text: &str) -> u32 {
+        self.hasher.hash_one(strip_scheme_and_credentials(text)) as u32
+    }
+}
+
+/// The reports that an organisation has disputed, by object and row.
+pub(super) type Disputes = BTreeMap<ObjectUuid, BTreeMap<usize, IndicatorReport>>;
+
+/// The overlays of all organisations that share a view.
+#[derive(Default)]
+pub(super) struct Overlays {
+    disputes: HashMap<ObjectUuid, Disputes>,
+    /// The organisations that have disputes in each object.
+    disputing: HashMap<ObjectUuid, BTreeSet<ObjectUuid>>,
+}
+
+impl Overlays {
+    pub(super) fn disputes_of(&self, organisation: &ObjectUuid) -> Option<&Disputes> {
+        self.disputes.get(organisation)
+    }
+
+    /// Replaces all organisations' disputes in an object.
+    fn set_disputes(&mut self, object: &ObjectUuid, disputed: DisputedRows) {
+        for organisation in self.disputing.remove(object).unwrap_or_default() {
+            if let Some(disputes) = self.disputes.get_mut(&organisation) {
+                disputes.remove(object);
+            }
+        }
+        for (organisation, rows) in disputed {
+            self.disputing.entry(*object).or_default().insert(organisation);
+            self.disputes.entry(organisation).or_default().insert(*object, rows);
+        }
+    }
 }

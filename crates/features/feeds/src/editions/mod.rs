@@ -1,6 +1,5 @@
 //! Editions of named feeds that come over HTTPS or from a URL.
 
-pub(crate) mod config;
 pub(crate) mod connector;
 #[cfg(test)]
 mod tests;

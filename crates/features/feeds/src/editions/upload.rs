@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
-use super::config::LIST_BYTES_MAX;
+use super::connector::LIST_BYTES_MAX;
 use crate::files::OUTPUT;
 
 /// Limits how many uploaded lists are parsed at once, because each takes many times its size in memory.

@@ -5,7 +5,6 @@
 //! versions, withdrawals, expiry and policy changes alike. Files are first deleted and then replaced in feed order, so a query
 //! during an update can miss a row, but the files never contain duplicates.
 
-mod manifest;
 mod plan;
 mod render;
 mod scan;
@@ -29,15 +28,15 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use self::manifest::{EMPTY, MANIFEST, Manifest, ManifestPart};
-use self::plan::LakePart;
+use self::plan::{EMPTY, LakePart, MANIFEST, Manifest, ManifestPart};
 use self::render::{ParquetRenderer, RenderScope, RenderedPart};
 use self::scan::{FeedScanner, short_hash};
 use self::state::LakeState;
-pub use self::state::LakeSummary;
 use crate::config::LakeContent;
 use crate::error::LakeError;
 use crate::target::LakeTarget;
+
+pub use self::state::LakeSummary;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 

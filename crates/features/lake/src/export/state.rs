@@ -6,8 +6,7 @@ use cresset_hub::access::AccessService;
 use cresset_provenance::catalog::Cursor;
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{EMPTY, FORMAT, MANIFEST, Manifest, ManifestPart, file_path, parse_part_number};
-use super::plan::LakePart;
+use super::plan::{EMPTY, FORMAT, LakePart, MANIFEST, Manifest, ManifestPart, file_path, parse_part_number};
 use super::render::{RenderScope, RenderedPart};
 use crate::error::LakeError;
 use crate::tables::{Table, encode_empty_file};

@@ -1,4 +1,20 @@
-//! Names and types of the columns. `deploy/lake/trino.sql` repeats them, and a test compares the two.
+//! The columns of the tables, and their encoding as Parquet. `deploy/lake/trino.sql` repeats them, and a test compares
+//! the two.
+//!
+//! Files are encoded in memory. No content is written to the hub's own disk.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use parquet::basic::Compression;
+use parquet::data_type::{BoolType, ByteArray, ByteArrayType, Int64Type};
+use parquet::errors::Result;
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
+use parquet::schema::parser::parse_message_type;
 
 use self::ColumnKind::{Flag, Integer, Text, Time, Word};
 
@@ -31,7 +47,7 @@ pub(super) enum ColumnKind {
 pub(super) type Column = (&'static str, ColumnKind);
 
 /// The only column with statistics, which let engines skip files. Statistics on other columns would leak values into file metadata.
-pub(super) const SHARED_AT: &str = "shared_at";
+const SHARED_AT: &str = "shared_at";
 
 /// The leading columns of every table.
 const COMMON: [Column; 10] = [
@@ -109,6 +125,175 @@ impl Table {
 
         COMMON.iter().chain(own).copied()
     }
+}
+
+/// A row group is flushed when it reaches this many rows, or this many bytes of text.
+const GROUP_ROWS: usize = 16_384;
+const GROUP_BYTES: usize = 4 << 20;
+/// The end of the year 9999. Engines fail on later times, which are stored as null.
+const SECONDS_MAX: u64 = 253_402_300_799;
+
+#[derive(Clone, Copy)]
+pub(super) enum Cell<'a> {
+    Text(Option<&'a str>),
+    Integer(Option<u64>),
+    /// POSIX seconds.
+    Time(Option<u64>),
+    Flag(bool),
+}
+
+/// The files of one part, shared by several threads. A table without rows has no file.
+#[derive(Default)]
+pub(crate) struct PartFiles(Mutex<BTreeMap<Table, (Writer, u64)>>);
+
+/// Rows that one thread has not yet added to the files.
+pub(crate) struct RowBatch<'f> {
+    files: &'f PartFiles,
+    groups: BTreeMap<Table, RowGroupBuffer>,
+}
+
+type Writer = SerializedFileWriter<Vec<u8>>;
+
+struct RowGroupBuffer {
+    columns: Vec<ColumnValues>,
+    rows: usize,
+    text: Vec<u8>,
+}
+
+/// The values of one column. Only the vector that matches `kind` is used.
+struct ColumnValues {
+    kind: ColumnKind,
+    /// Parquet's definition levels: 0 for null.
+    levels: Vec<i16>,
+    texts: Vec<Range<usize>>,
+    numbers: Vec<i64>,
+    flags: Vec<bool>,
+}
+
+/// Encodes a file without rows. Query engines reject a table that has no files.
+pub(crate) fn encode_empty_file(table: Table) -> Result<Vec<u8>> {
+    create_writer(table)?.into_inner()
+}
+
+impl PartFiles {
+    pub(crate) fn start_batch(&self) -> RowBatch<'_> {
+        RowBatch { files: self, groups: BTreeMap::new() }
+    }
+
+    pub(crate) fn finish(self) -> Result<BTreeMap<Table, (Vec<u8>, u64)>> {
+        let files = self.0.into_inner().into_iter();
+        files.map(|(table, (writer, rows))| Ok((table, (writer.into_inner()?, rows)))).collect()
+    }
+
+    fn write_row_group(&self, table: Table, group: RowGroupBuffer) -> Result<()> {
+        let mut files = self.0.lock();
+        let (writer, rows) = match files.entry(table) {
+            Entry::Occupied(file) => file.into_mut(),
+            Entry::Vacant(place) => place.insert((create_writer(table)?, 0)),
+        };
+
+        let mut output = writer.next_row_group()?;
+        let text = ByteArray::from(group.text);
+        for values in &group.columns {
+            if let Some(mut column) = output.next_column()? {
+                values.write(&text, &mut column)?;
+                column.close()?;
+            }
+        }
+
+        *rows += group.rows as u64;
+        output.close().map(drop)
+    }
+}
+
+impl RowBatch<'_> {
+    /// Adds a row, whose cells are in the order of the table's columns.
+    pub(super) fn push<'c>(&mut self, table: Table, cells: impl IntoIterator<Item = Cell<'c>>) -> Result<()> {
+        let group = self.groups.entry(table).or_insert_with(|| RowGroupBuffer::new(table));
+        for (values, cell) in group.columns.iter_mut().zip(cells) {
+            values.push(cell, &mut group.text);
+        }
+        group.rows += 1;
+        if group.rows < GROUP_ROWS && group.text.len() < GROUP_BYTES {
+            return Ok(());
+        }
+        self.groups.remove(&table).map_or(Ok(()), |group| self.files.write_row_group(table, group))
+    }
+
+    pub(crate) fn finish(self) -> Result<()> {
+        self.groups.into_iter().try_for_each(|(table, group)| self.files.write_row_group(table, group))
+    }
+}
+
+impl RowGroupBuffer {
+    fn new(table: Table) -> Self {
+        let empty = |(_, kind)| ColumnValues { kind, levels: vec![], texts: vec![], numbers: vec![], flags: vec![] };
+        Self { columns: table.columns().map(empty).collect(), rows: 0, text: Vec::new() }
+    }
+}
+
+impl ColumnValues {
+    fn push(&mut self, cell: Cell<'_>, all_text: &mut Vec<u8>) {
+        let pushed = match cell {
+            Cell::Text(text) => text.map(|text| self.push_text(text.as_bytes(), all_text)),
+            Cell::Integer(number) => {
+                number.and_then(|value| value.try_into().ok()).map(|value| self.numbers.push(value))
+            }
+            Cell::Time(seconds) => {
+                seconds.filter(|value| *value <= SECONDS_MAX).map(|value| self.numbers.push(value as i64 * 1_000))
+            }
+            Cell::Flag(flag) => {
+                self.flags.push(flag);
+                Some(())
+            }
+        };
+        self.levels.push(pushed.is_some().into());
+    }
+
+    /// Reuses the previous row's text if it is equal, as it is in most columns.
+    fn push_text(&mut self, text: &[u8], all_text: &mut Vec<u8>) {
+        let repeated = self.texts.last().cloned().filter(|last| all_text.get(last.clone()) == Some(text));
+        self.texts.push(repeated.unwrap_or_else(|| {
+            all_text.extend_from_slice(text);
+            all_text.len() - text.len()..all_text.len()
+        }));
+    }
+
+    fn write(&self, all_text: &ByteArray, column: &mut SerializedColumnWriter<'_>) -> Result<usize> {
+        let levels = Some(self.levels.as_slice());
+        match self.kind {
+            ColumnKind::Text | ColumnKind::Word => {
+                let texts: Vec<_> = self.texts.iter().map(|range| all_text.slice(range.start, range.len())).collect();
+                column.typed::<ByteArrayType>().write_batch(&texts, levels, None)
+            }
+            ColumnKind::Integer | ColumnKind::Time => {
+                column.typed::<Int64Type>().write_batch(&self.numbers, levels, None)
+            }
+            ColumnKind::Flag => column.typed::<BoolType>().write_batch(&self.flags, levels, None),
+        }
+    }
+}
+
+fn create_writer(table: Table) -> Result<Writer> {
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::SNAPPY)
+        .set_statistics_enabled(EnabledStatistics::None)
+        .set_column_statistics_enabled(SHARED_AT.into(), EnabledStatistics::Chunk);
+
+    let mut fields = String::new();
+    for (name, kind) in table.columns() {
+        properties =
+            properties.set_column_dictionary_enabled(name.into(), !matches!(kind, ColumnKind::Text | ColumnKind::Flag));
+        fields += &match kind {
+            ColumnKind::Text | ColumnKind::Word => format!("OPTIONAL BINARY {name} (STRING);"),
+            ColumnKind::Integer => format!("OPTIONAL INT64 {name};"),
+            ColumnKind::Time => format!("OPTIONAL INT64 {name} (TIMESTAMP(MILLIS,false));"),
+            ColumnKind::Flag => format!("OPTIONAL BOOLEAN {name};"),
+        };
+    }
+
+    let schema = parse_message_type(&format!("message {} {{ {fields} }}", table.name()))?;
+    SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(properties.build()))
 }
 
 #[cfg(test)]

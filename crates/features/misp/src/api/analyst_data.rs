@@ -13,16 +13,14 @@ use cresset_interop::misp::server::{
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::annotating::AnnotationEdit;
-use super::editing::{PendingVersion, random_uuid};
+use super::editing::{AnnotationEdit, PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
-use super::params::MispParams;
-use super::read::RESPONSE_BYTES_MAX;
+use super::params::{self, MispParams};
 use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
+use super::state::RESPONSE_BYTES_MAX;
 use super::upload::Upload;
-use super::{Api, ApiState, JsonResult, params, schemas};
-use crate::ids::parse_json_uuid;
-use crate::organisations::account_organisation;
+use super::{Api, ApiState, JsonResult, schemas};
+use crate::ids::{account_organisation, parse_json_uuid};
 use crate::reader::{EventReader, ListingScope};
 
 /// The element kinds that analyst data can refer to, besides other analyst data.

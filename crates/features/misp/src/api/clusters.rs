@@ -1,4 +1,5 @@
-//! Custom galaxy clusters, which MISP servers push and pull before the events that use them.
+//! The galaxies of visible events, and custom clusters, which MISP servers push and pull before the events that use
+//! them.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -6,22 +7,24 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{OriginalUri, State};
+use axum::extract::{OriginalUri, Path, State};
 use axum::http::HeaderMap;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{CustomCluster, ElementKind, EventName, Fields, IndexSelection, Revision, is_true};
+use cresset_interop::misp::server::{
+    CustomCluster, ElementKind, EventName, Fields, Galaxies, IndexSelection, Revision, is_true,
+};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::begin_edit;
 use super::error::{ApiError, Result, forbidden_error};
-use super::params::MispParams;
-use super::read::RESPONSE_BYTES_MAX;
+use super::params::{self, MispParams};
 use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
+use super::state::RESPONSE_BYTES_MAX;
 use super::upload::{Upload, is_misp_server};
-use super::{Api, ApiState, JsonResult, params, schemas};
-use crate::organisations::account_organisation;
+use super::{Api, ApiState, JsonResult, schemas};
+use crate::ids::account_organisation;
 use crate::reader::{EventReader, EventView, ListingScope};
 
 /// Filters that compare a field of the cluster with one value or a list of them.
@@ -137,7 +140,7 @@ fn find_tagged_events(reader: &EventReader<'_>, tag: &str) -> Result<Vec<ObjectU
 pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
     let params = params.fields;
     check_search_parameters(&params)?;
-    let page = super::read::parse_page(&params)?;
+    let page = super::state::parse_page(&params)?;
     let filter = ClusterFilter::from_params(&params);
     let detail = ClusterDetail::from_request(&params, &caller, &headers);
     let is_server = is_server_or_organisation_account(&caller, &headers);
@@ -246,7 +249,7 @@ impl ClusterFilter {
     params(("cluster" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The cluster.", body = Value))
 )]
-pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
+pub(super) async fn view_cluster(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
     let is_server = is_server_or_organisation_account(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
@@ -368,4 +371,55 @@ fn to_lowercase_strings(value: &Value) -> Vec<String> {
         Value::String(text) => vec![text.to_lowercase()],
         other => vec![other.to_string()],
     }
+}
+
+/// Lists the galaxies used in visible events.
+#[utoipa::path(
+    method(get, post),
+    path = "/galaxies/index",
+    operation_id = "index",
+    tag = "Tags",
+    request_body = schemas::GalaxyFilter,
+    responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyListItem]))
+)]
+pub(super) async fn list_galaxies(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
+    let sought = params.fields.get("value").and_then(Value::as_str).unwrap_or_default().to_lowercase();
+    let is_sought = |line: &Value| {
+        let text = |key| line.get("Galaxy")?.get(key)?.as_str();
+        let mut texts = ["name", "namespace", "type", "description", "uuid"].into_iter().filter_map(text);
+        sought.is_empty() || texts.any(|text| text.to_lowercase().contains(&sought))
+    };
+    let galaxies = collect_galaxies(api, caller, Galaxies::default()).await?;
+    Ok(Json(galaxies.into_documents().filter(is_sought).collect()))
+}
+
+/// Returns one galaxy, with the clusters used in visible events.
+#[utoipa::path(
+    get,
+    path = "/galaxies/view/{galaxy}",
+    tag = "Tags",
+    params(("galaxy" = String, Path, description = "UUID or number")),
+    responses((status = 200, description = "The galaxy.", body = schemas::GalaxyListItem))
+)]
+pub(super) async fn view_galaxy(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
+    let not_found = || ApiError::not_found("Invalid galaxy.");
+    let name = EventName::parse(&name).ok_or_else(not_found)?;
+    let mut found = collect_galaxies(api, caller, Galaxies::only(name)).await?.into_documents();
+    found.next().map(Json).ok_or_else(not_found)
+}
+
+async fn collect_galaxies(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
+    let gathered = api.read_bulk(&caller, move |reader| {
+        reader.for_each_index_entry(&IndexSelection::default(), &mut |handle, entry| {
+            if entry.has_galaxies()
+                && let Some(event) = reader.load_content(handle)?
+            {
+                event.readable_portions().for_each(|portion| galaxies.add(&portion));
+            }
+            let is_too_long = galaxies.len() > RESPONSE_BYTES_MAX;
+            Ok(if is_too_long { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        if galaxies.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(galaxies) }
+    });
+    gathered.await
 }

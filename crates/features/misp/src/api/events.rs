@@ -19,8 +19,7 @@ use tokio::time::Instant;
 use super::error::{ApiError, Result};
 use super::index::{EventIndexPage, IndexRequest, build_conditional_response, build_etag_matcher};
 use super::params::MispParams;
-use super::read::delay_if_not_found;
-use super::streaming::stream_response;
+use super::state::{delay_if_not_found, stream_response};
 use super::{Api, ApiState, schemas};
 use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, TimeUse, VisibleDrafts};
 

@@ -11,7 +11,7 @@ use cresset_interop::misp::server::{IndexEntry, ResultOrder, SearchCriteria, Sor
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::error::{ApiError, Result};
-use super::read::RESPONSE_BYTES_MAX;
+use super::state::RESPONSE_BYTES_MAX;
 use crate::reader::{EventReader, EventView, LastFetches, ListWithEtag, VisibleDrafts};
 
 /// Maximum entries kept for sorting, up to the end of the page. More would not fit into a response even at minimum length.

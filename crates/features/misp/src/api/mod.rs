@@ -1,47 +1,29 @@
 //! MISP's REST API, as PyMISP and unmodified MISP servers call it.
 
-mod add;
 mod analyst_data;
-mod annotating;
-mod appending;
-mod attribute_types;
-mod attributes;
 mod clusters;
-mod collection;
-mod edit;
 mod editing;
+mod element_routes;
 mod elements;
-mod empty_lists;
 mod error;
+mod event_writes;
 mod events;
-mod feed;
 mod find;
-mod galaxies;
 mod index;
-mod objects;
 mod params;
 mod paths;
-mod proposal_resolution;
 mod proposals;
 mod pull;
 mod push;
-mod read;
-mod release;
-mod reports;
 mod samples;
 mod saving;
 mod schemas;
 mod search;
 mod session;
 mod sharing_groups;
-mod sighting_search;
 mod sightings;
-mod spelling;
 mod state;
-mod streaming;
-mod tagging;
 mod tags;
-mod taxonomies;
 mod upload;
 mod warninglists;
 
@@ -54,9 +36,9 @@ use self::error::JsonResult;
 use self::paths::{add_named_parameter_paths, with_path_alias};
 use self::state::Api;
 
+pub(crate) use self::paths::MountedPaths;
+pub(crate) use self::saving::{collect_recipient_countries, format_withholding_reasons};
 pub(crate) use proposals::import_proposals;
-pub(crate) use release::{collect_recipient_countries, format_withholding_reasons};
-pub(crate) use spelling::MountedPaths;
 pub(crate) use state::ApiState;
 
 /// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients
@@ -67,7 +49,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     let mut router = OpenApiRouter::new()
         .routes(routes!(session::get_version_and_permissions))
         .routes(routes!(session::get_recommended_pymisp_version))
-        .routes(routes!(session::describe_attribute_types))
+        .routes(routes!(session::serve_attribute_types))
         .routes(routes!(session::echo_connection_test))
         .routes(routes!(session::view_own_user))
         .routes(routes!(session::list_own_user))
@@ -76,43 +58,43 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     // Whole events.
     router = router
         .routes(add_named_parameter_paths(routes!(events::list_events)))
-        .routes(routes!(collection::list_or_add_events))
+        .routes(routes!(event_writes::list_or_add_events))
         .routes(add_named_parameter_paths(routes!(events::view)))
-        .routes(routes!(feed::serve_manifest))
-        .routes(routes!(feed::serve_event_file))
-        .routes(add_named_parameter_paths(routes!(add::add_event)))
-        .routes(add_named_parameter_paths(routes!(edit::edit_event)))
-        .routes(add_named_parameter_paths(routes!(edit::publish_or_submit_event)))
-        .routes(routes!(edit::publish_event_alias))
-        .routes(add_named_parameter_paths(routes!(edit::unpublish_event)))
-        .routes(add_named_parameter_paths(routes!(edit::delete_draft_or_withdraw)))
+        .routes(routes!(pull::serve_manifest))
+        .routes(routes!(pull::serve_event_file))
+        .routes(add_named_parameter_paths(routes!(event_writes::add_event)))
+        .routes(add_named_parameter_paths(routes!(event_writes::edit_event)))
+        .routes(add_named_parameter_paths(routes!(event_writes::publish_or_submit_event)))
+        .routes(routes!(event_writes::publish_event_alias))
+        .routes(add_named_parameter_paths(routes!(event_writes::unpublish_event)))
+        .routes(add_named_parameter_paths(routes!(event_writes::delete_draft_or_withdraw)))
         .routes(routes!(push::select_events_to_push))
         .routes(routes!(push::advertise_report_support))
         .routes(routes!(events::view_event_alias))
-        .routes(routes!(edit::edit_event_alias))
-        .routes(routes!(edit::delete_event_alias));
+        .routes(routes!(event_writes::edit_event_alias))
+        .routes(routes!(event_writes::delete_event_alias));
 
     // Single elements of an event.
     router = router
-        .routes(routes!(attributes::view))
-        .routes(add_named_parameter_paths(routes!(attributes::add)))
-        .routes(add_named_parameter_paths(routes!(attributes::edit)))
-        .routes(add_named_parameter_paths(routes!(attributes::delete)))
-        .routes(routes!(attributes::restore))
+        .routes(routes!(element_routes::view_attribute))
+        .routes(add_named_parameter_paths(routes!(element_routes::add_attribute)))
+        .routes(add_named_parameter_paths(routes!(element_routes::edit_attribute)))
+        .routes(add_named_parameter_paths(routes!(element_routes::delete_attribute)))
+        .routes(routes!(element_routes::restore))
         .routes(routes!(samples::upload_samples))
         .routes(routes!(samples::download_file))
-        .routes(add_named_parameter_paths(routes!(attributes::import_or_preview_free_text)))
-        .routes(routes!(objects::view))
-        .routes(add_named_parameter_paths(routes!(objects::add)))
-        .routes(routes!(objects::edit))
-        .routes(add_named_parameter_paths(routes!(objects::delete)))
-        .routes(routes!(objects::add_reference))
-        .routes(add_named_parameter_paths(routes!(objects::delete_reference)))
-        .routes(add_named_parameter_paths(routes!(reports::serve_report_list)))
-        .routes(routes!(reports::view))
-        .routes(routes!(reports::add))
-        .routes(routes!(reports::edit))
-        .routes(add_named_parameter_paths(routes!(reports::delete)));
+        .routes(add_named_parameter_paths(routes!(element_routes::import_or_preview_free_text)))
+        .routes(routes!(element_routes::view_object))
+        .routes(add_named_parameter_paths(routes!(element_routes::add_object)))
+        .routes(routes!(element_routes::edit_object))
+        .routes(add_named_parameter_paths(routes!(element_routes::delete_object)))
+        .routes(routes!(element_routes::add_reference))
+        .routes(add_named_parameter_paths(routes!(element_routes::delete_reference)))
+        .routes(add_named_parameter_paths(routes!(element_routes::serve_report_list)))
+        .routes(routes!(element_routes::view_report))
+        .routes(routes!(element_routes::add_report))
+        .routes(routes!(element_routes::edit_report))
+        .routes(add_named_parameter_paths(routes!(element_routes::delete_report)));
 
     // Analysts' notes and opinions, and proposed changes to attributes.
     router = router
@@ -138,9 +120,9 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     router = router
         .routes(routes!(clusters::import_pushed_clusters))
         .routes(routes!(clusters::search))
-        .routes(routes!(clusters::view))
-        .routes(routes!(tagging::attach_tag))
-        .routes(routes!(tagging::remove_tag));
+        .routes(routes!(clusters::view_cluster))
+        .routes(routes!(tags::attach_tag))
+        .routes(routes!(tags::remove_tag));
 
     // Searches and exports.
     router = router
@@ -150,11 +132,11 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
             add_named_parameter_paths(routes!(search::search_attributes)),
         ))
         .routes(with_path_alias("/objects/restSearch.json", add_named_parameter_paths(routes!(search::search_objects))))
-        .routes(add_named_parameter_paths(routes!(search::download::download_block_list)))
-        .routes(add_named_parameter_paths(routes!(search::download::download_zeek_intelligence)))
-        .routes(add_named_parameter_paths(routes!(search::download::download_csv)))
-        .routes(add_named_parameter_paths(routes!(search::download::download_suricata_rules)))
-        .routes(add_named_parameter_paths(routes!(search::download::download_stix_bundle)))
+        .routes(add_named_parameter_paths(routes!(search::download_block_list)))
+        .routes(add_named_parameter_paths(routes!(search::download_zeek_intelligence)))
+        .routes(add_named_parameter_paths(routes!(search::download_csv)))
+        .routes(add_named_parameter_paths(routes!(search::download_suricata_rules)))
+        .routes(add_named_parameter_paths(routes!(search::download_stix_bundle)))
         .routes(routes!(find::find_events_by_value))
         .routes(routes!(warninglists::list_warning_lists))
         .routes(routes!(warninglists::look_up_values));
@@ -173,18 +155,18 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Reference lists.
     router
-        .routes(routes!(empty_lists::serve_empty_server_list))
-        .routes(routes!(empty_lists::serve_empty_feed_list))
-        .routes(routes!(empty_lists::serve_empty_template_list))
+        .routes(routes!(session::serve_empty_server_list))
+        .routes(routes!(session::serve_empty_feed_list))
+        .routes(routes!(session::serve_empty_template_list))
         .routes(with_path_alias("/tags", routes!(tags::list_visible_tags)))
         .routes(routes!(tags::search))
         .routes(routes!(tags::validate_and_echo_tag))
         .routes(routes!(tags::list_sync_filter_choices))
         .routes(routes!(session::view_organisation))
-        .routes(with_path_alias("/galaxies", add_named_parameter_paths(routes!(galaxies::list_galaxies))))
-        .routes(routes!(galaxies::view))
-        .routes(with_path_alias("/taxonomies", routes!(taxonomies::list_taxonomies)))
-        .routes(routes!(taxonomies::view))
+        .routes(with_path_alias("/galaxies", add_named_parameter_paths(routes!(clusters::list_galaxies))))
+        .routes(routes!(clusters::view_galaxy))
+        .routes(with_path_alias("/taxonomies", routes!(tags::list_taxonomies)))
+        .routes(routes!(tags::view_taxonomy))
         .routes(with_path_alias("/sharing_groups", routes!(sharing_groups::list_groups)))
         .routes(routes!(sharing_groups::list_groups_alias))
         .routes(routes!(sharing_groups::view))

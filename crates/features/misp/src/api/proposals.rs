@@ -1,5 +1,5 @@
-//! Proposals to add, change or delete an attribute. Any account that sees an event and may write can make one; the event's owner accepts or
-//! discards it.
+//! Proposals to add, change or delete an attribute. Any account that sees an event and may write can make one; the
+//! event's owner accepts or discards it.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -9,24 +9,20 @@ use axum::Json;
 use axum::extract::{OriginalUri, RawPathParams, State};
 use cresset_gateway::Caller;
 use cresset_interop::misp::server::{
-    Annotation, AnnotationTarget, Annotator, ElementKind, EventName, Fields, NewAnnotation, Page, is_true,
+    Annotation, AnnotationTarget, Annotator, ElementAddition, ElementEdit, ElementKind, EventName, Fields,
+    NewAnnotation, Page, ServedEvent, is_true,
 };
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
-use super::annotating::AnnotationEdit;
-use super::editing::{PendingVersion, random_uuid};
-use super::error::{ApiError, Result};
-use super::params::MispParams;
-use super::proposal_resolution::{
-    PROPOSAL, Resolution, accept_or_discard_proposal, find_open_proposal, pick_timestamp_and_deleted_fields,
-};
-use super::read::RESPONSE_BYTES_MAX;
+use super::editing::{AnnotationEdit, NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
+use super::error::{ApiError, Result, forbidden_error};
+use super::params::{self, MispParams};
 use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
+use super::state::RESPONSE_BYTES_MAX;
 use super::upload::Upload;
-use super::{Api, ApiState, JsonResult, params, schemas};
-use crate::ids::parse_json_uuid;
-use crate::organisations::account_organisation;
+use super::{Api, ApiState, JsonResult, schemas};
+use crate::ids::{account_organisation, parse_json_uuid};
 use crate::reader::{EventReader, EventView, ListingScope};
 
 /// Lists the proposals on all visible events, or on one event whose UUID or number is appended to the path.
@@ -76,7 +72,7 @@ impl ProposalList {
     fn from_params(fields: &Fields) -> Result<Self> {
         let deleted = fields.get("deleted").map(params::as_value_list);
         Ok(Self {
-            page: super::read::parse_page(fields)?,
+            page: super::state::parse_page(fields)?,
             since: fields.get("timestamp").map(|time| parse_number_or_zero(Some(time))),
             deleted_states: deleted.map(|states| states.iter().map(|state| is_true(Some(state))).collect()),
             items: Vec::new(),
@@ -431,4 +427,104 @@ pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, uplo
 /// A number that MISP writes as a string or as a number; 0 for anything else.
 fn parse_number_or_zero(value: Option<&Value>) -> u64 {
     value.and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok())).unwrap_or(0)
+}
+
+const PROPOSAL: ElementKind = ElementKind::Proposal;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Resolution {
+    Accept,
+    Discard,
+}
+
+/// Closes the proposal that the path names. An accepted proposal is also applied to a draft of its event.
+async fn accept_or_discard_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Result<()> {
+    let name = upload.subject.clone();
+    let work = move |reader: &EventReader<'_>| {
+        let proposal = find_open_proposal(reader, &name)?;
+        let now = reader.now();
+        let mut annotations = AnnotationEdit::begin(reader, EventName::Uuid(proposal.own.event))?;
+        close_proposal_if_permitted(&mut annotations, &proposal, resolution, now)?;
+        if resolution == Resolution::Discard {
+            return Ok((annotations.build_pending_version(false)?, ()));
+        }
+
+        let edit = begin_edit(reader, EventName::Uuid(proposal.own.event))?;
+        let change = build_proposed_change(&proposal, &edit.view, now)?;
+        Ok((Some(edit.merge(reader.events, &change, annotations.revision)?), ()))
+    };
+    prepare_and_save(&api, &upload.writer, work).await
+}
+
+/// Marks a proposal as closed. The event's owner may accept or discard it; its author may only discard it.
+fn close_proposal_if_permitted(
+    annotations: &mut AnnotationEdit<'_, '_>,
+    proposal: &Annotation,
+    resolution: Resolution,
+    now: UnixSeconds,
+) -> Result<()> {
+    let is_own_proposal = annotations.contains_annotation(proposal);
+    let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
+    if !is_allowed {
+        return Err(forbidden_error(NOT_THEIRS));
+    }
+
+    // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
+    let closed = proposal.closed(now);
+    if is_own_proposal {
+        annotations.revision.update(PROPOSAL, closed.uuid, pick_timestamp_and_deleted_fields(&closed.fields));
+    } else {
+        annotations.add(&proposal.own, closed);
+    }
+    Ok(())
+}
+
+/// Builds the change to `event` that accepting `proposal` makes.
+fn build_proposed_change(proposal: &Annotation, event: &ServedEvent, now: UnixSeconds) -> Result<Vec<u8>> {
+    let element = event.element(EventName::Uuid(proposal.subject)).ok_or_else(not_found_error)?;
+
+    // The accepted content must stay as restricted as the proposal was.
+    let mut fields = proposal.proposed();
+    proposal.own.restrict(&mut fields, Some(&event.target(&element)));
+    if element.kind() != ElementKind::Event {
+        return Ok(element.change(ElementEdit::Fields(json!(fields).to_string().as_bytes()))?);
+    }
+
+    // A proposal on the event itself adds an attribute, which takes the proposal's UUID.
+    if let Some(uuid) = proposal.fields.get("uuid") {
+        fields.insert("uuid".to_owned(), uuid.clone());
+    }
+    let name = fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
+    if name.is_some_and(|name| event.element(name).is_some()) {
+        return Err(forbidden_error("The event has an element with the UUID of this proposal."));
+    }
+
+    let attribute = json!(fields).to_string();
+    Ok(ElementAddition::of_kind(attribute.as_bytes(), ElementKind::Attribute, random_uuid(), now)?.change)
+}
+
+/// Finds an open proposal by number or UUID. A proposal to change an attribute has that attribute's UUID.
+fn find_open_proposal(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
+    let name = EventName::parse(name).ok_or_else(not_found_error)?;
+    let mut found = None;
+    let is_candidate =
+        |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));
+    reader.for_each_annotation(ListingScope::AsAuthor, &is_candidate, &mut |proposal| {
+        let uuid = proposal.fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
+        if proposal.is_deleted() || !(name.is_of(&proposal.own.uuid) || uuid == Some(name)) {
+            return ControlFlow::Continue(());
+        }
+        found = Some(proposal);
+        ControlFlow::Break(())
+    })?;
+    found.ok_or_else(not_found_error)
+}
+
+fn pick_timestamp_and_deleted_fields(proposal: &Fields) -> Fields {
+    let state = proposal.iter().filter(|(key, _)| ["timestamp", "deleted"].contains(&key.as_str()));
+    state.map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+fn not_found_error() -> ApiError {
+    ApiError::not_found("Invalid proposal.")
 }

@@ -1,4 +1,8 @@
-//! Session routes: the server's version, the caller's account, and a connection test.
+//! What clients ask about the server and their own account.
+//!
+//! Some lists are always empty here. An error would stop the clients' scripts.
+
+use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -6,14 +10,15 @@ use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 use cresset_gateway::Caller;
 use cresset_gateway::accounts::Account;
+use cresset_interop::misp::default_category;
 use cresset_interop::misp::server::{EventName, Organisation, number_of};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
 use super::params::MispParams;
-use super::{Api, JsonResult, attribute_types, schemas};
-use crate::organisations::{account_organisation, host_organisation};
+use super::{Api, JsonResult, schemas};
+use crate::ids::{account_organisation, host_organisation};
 
 /// The MISP version that this API mimics: servers of another minor version do not push.
 const MISP_VERSION: &str = "2.5.1";
@@ -44,8 +49,8 @@ pub(super) async fn get_recommended_pymisp_version() -> Json<Value> {
 
 /// The attribute types and categories of MISP, with the defaults of each type.
 #[utoipa::path(get, path = "/attributes/describeTypes.json", operation_id = "types", tag = "Server", responses((status = 200, description = "The types, in `result`.", body = Value)))]
-pub(super) async fn describe_attribute_types() -> Json<Value> {
-    Json(json!({ "result": attribute_types::describe_attribute_types() }))
+pub(super) async fn serve_attribute_types() -> Json<Value> {
+    Json(json!({ "result": describe_attribute_types() }))
 }
 
 /// Echoes a text, for a server's connection test.
@@ -177,4 +182,73 @@ fn derive_numeric_user_id(account: &Account) -> String {
     let mut uuid = [0; 16];
     uuid.iter_mut().zip(account.id.as_bytes()).for_each(|(target, byte)| *target = *byte);
     number_of(&ObjectUuid(uuid)).to_string()
+}
+
+/// It must be complete, because PyMISP uses it in place of its own list.
+const TABLE: &str = include_str!("attribute_types.txt");
+
+/// Builds the `result` of MISP's `describeTypes`, from which clients learn the attribute types (such as `ip-dst`),
+/// the categories that allow each (such as "Network activity"), and each type's defaults. The data comes from a
+/// table that is compiled into the program.
+fn describe_attribute_types() -> Value {
+    let mut defaults: BTreeMap<&str, Value> = BTreeMap::new();
+    let mut by_category: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+
+    // A line reads `category, category: type, type*`. A star marks a type that is used for detection by default.
+    for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
+        let Some((categories, entries)) = line.split_once(": ") else { continue };
+
+        for entry in entries.split(", ") {
+            // `to_ids` is MISP's flag, 0 or 1, for "use this in intrusion detection".
+            let name = entry.trim_end_matches('*');
+            let to_ids = u8::from(entry.ends_with('*'));
+            defaults.insert(name, json!({ "default_category": default_category(name), "to_ids": to_ids }));
+            for category in categories.split(", ") {
+                by_category.entry(category).or_default().push(name);
+            }
+        }
+    }
+
+    json!({
+        "types": Vec::from_iter(defaults.keys()),
+        "categories": Vec::from_iter(by_category.keys()),
+        "category_type_mappings": by_category,
+        "sane_defaults": defaults,
+    })
+}
+
+/// Always empty: the hub's sync servers are not disclosed.
+#[utoipa::path(get, path = "/servers/index", operation_id = "servers", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
+pub(super) async fn serve_empty_server_list() -> Json<Vec<Value>> {
+    Json(Vec::new())
+}
+
+/// Always empty: the hub's feeds are not disclosed.
+#[utoipa::path(get, path = "/feeds/index", operation_id = "feeds", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
+pub(super) async fn serve_empty_feed_list() -> Json<Vec<Value>> {
+    Json(Vec::new())
+}
+
+/// Always empty: objects of any template are accepted.
+#[utoipa::path(get, path = "/objectTemplates/index", operation_id = "object_templates", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
+pub(super) async fn serve_empty_template_list() -> Json<Vec<Value>> {
+    Json(Vec::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_type_is_allowed_in_its_default_category() {
+        let result = describe_attribute_types();
+        let types = result["types"].as_array().unwrap();
+        assert_eq!((types.len(), result["categories"].as_array().unwrap().len()), (194, 16));
+        for name in types {
+            let category = result["sane_defaults"][name.as_str().unwrap()]["default_category"].as_str().unwrap();
+            assert!(result["category_type_mappings"][category].as_array().unwrap().contains(name), "{name}");
+        }
+        assert_eq!(result["sane_defaults"]["ip-dst"], json!({ "default_category": "Network activity", "to_ids": 1 }));
+        assert_eq!(result["sane_defaults"]["named pipe"]["to_ids"], 0);
+    }
 }

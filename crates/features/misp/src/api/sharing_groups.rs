@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::error::ApiError;
 use super::{Api, ApiState, JsonResult, schemas};
-use crate::organisations::{account_organisation, host_organisation};
+use crate::ids::{account_organisation, host_organisation};
 
 /// Sharing groups whose content reaches the caller.
 #[utoipa::path(

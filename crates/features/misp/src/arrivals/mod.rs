@@ -2,10 +2,8 @@
 //!
 //! A request compares what the account sees with this record, and dates the differences. No code needs to know their cause.
 
-mod attributes;
-mod events;
 mod store;
+mod times;
 
-pub(crate) use attributes::AttributeTimes;
-pub(crate) use events::{Arrival, Arrivals, Timeline};
+pub(crate) use self::times::{Arrival, Arrivals, AttributeTimes, Timeline};
 pub(crate) use store::ArrivalStore;

@@ -18,8 +18,7 @@ use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 use parking_lot::Mutex;
 
-use super::attributes::AttributeTimes;
-use super::events::{Arrival, Timeline};
+use super::times::{Arrival, AttributeTimes, Timeline};
 
 const TIMELINES: &str = "timeline/";
 const ROWS_PAGE: usize = 4_096;

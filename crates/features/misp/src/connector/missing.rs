@@ -14,11 +14,11 @@ use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::server::{Contribution, Creator, forget_all};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
-use super::failures::FailureCounter;
+use super::error::FailureCounter;
 use super::server::{MispServerClient, RemoteIndexEntry};
 use super::source::PullSource;
 use super::{ConnectorError, MispConnector, Result, SyncEntry, SyncOutcome, SyncState};
-use crate::organisations::host_organisation;
+use crate::ids::host_organisation;
 
 /// Maximum events checked per run. If more are missing, the API key has probably lost access to them.
 const CHECKS_MAX: usize = 1_000;

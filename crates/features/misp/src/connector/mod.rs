@@ -5,34 +5,24 @@
 //! organisations that are local on its MISP. And over one connector an event only ever goes one way: what was pulled is never pushed back,
 //! and what was pushed is never published for that server.
 
-mod backlog;
-mod clusters;
 mod config;
-mod context;
 mod control;
 mod erasure;
 mod error;
 mod event_pull;
 mod event_push;
-mod failures;
-mod feed;
-mod json_members;
 mod missing;
-mod outcome;
 mod proposals;
 mod pull;
 mod push;
 mod remote_copy;
 mod report;
 mod retraction;
-mod rounds;
 mod server;
 mod sightings;
 mod source;
-mod sync_links;
 mod sync_state;
 mod update;
-mod verify;
 
 use std::sync::Arc;
 
@@ -50,11 +40,10 @@ use crate::api::ApiState;
 use crate::reader::MispEventService;
 
 pub use self::control::MispConnectorSet;
+pub use self::sync_state::{SyncEntry, SyncOutcome, SyncProgress, SyncState};
 pub use config::{ConnectorConfig, FeedConfig, MispSourceKind, ServerConfig};
 pub use error::ConnectorError;
-pub use outcome::SyncOutcome;
 pub use report::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
-pub use sync_state::{SyncEntry, SyncProgress, SyncState};
 
 /// Syncs with one server or feed.
 pub struct MispConnector {

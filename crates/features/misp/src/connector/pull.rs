@@ -11,10 +11,10 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 use data_encoding::HEXLOWER;
 
+use super::error::{FailureCounter, StageErrors};
 use super::event_pull::{
     OutcomeWithReason, derive_owner_organisation, download_and_publish_event, migrate_owner_and_precheck_pull,
 };
-use super::failures::{FailureCounter, StageErrors};
 use super::server::RemoteIndexEntry;
 use super::source::PullSource;
 use super::sync_state::PullCursor;

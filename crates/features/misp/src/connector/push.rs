@@ -1,20 +1,23 @@
 //! Push: sends the server what policy lets this hub's own organisation see. Retractions go first.
+//!
+//! A round examines only changed and unfinished events, so that its cost does not depend on the store's size.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::Unavailability;
-use cresset_interop::misp::server::in_seconds;
+use cresset_hub::access::{ReadCheckpoint, Unavailability};
+use cresset_interop::misp::server::{Annotation, ElementKind, Fields, in_seconds, lower_distribution};
 use cresset_protocol::ids::ObjectUuid;
+use serde_json::{Value, json};
 
-use super::backlog::PushCandidates;
+use super::error::{FailureCounter, StageErrors};
 use super::event_push::{VisibleEvent, push_events_and_record_outcomes};
-use super::failures::{FailureCounter, StageErrors};
 use super::server::{MispServerCapabilities, MispServerClient};
+use super::sync_state::{PushBacklog, SyncProgress};
 use super::{
-    ConnectorError, MispConnector, MispSourceKind, Result, SyncDirection, SyncEntry, SyncOutcome, SyncState, context,
+    ConnectorError, MispConnector, MispSourceKind, Result, SyncDirection, SyncEntry, SyncOutcome, SyncState, proposals,
     retraction, sightings,
 };
-use crate::reader::EventFingerprint;
+use crate::reader::{EventContext, EventFingerprint};
 
 const OFFERED_MAX: usize = 1_000;
 
@@ -110,7 +113,7 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
     }
     if is_full_push {
         stages.defer_error_unless_throttled(
-            context::push_clusters_and_annotations(connector, &server, &capabilities, state, &visible).await,
+            push_clusters_and_annotations(connector, &server, &capabilities, state, &visible).await,
         )?;
     }
     stages.finish()
@@ -118,7 +121,7 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
 
 fn has_sightings_or_context_to_push(state: &SyncState, visible: &BTreeMap<ObjectUuid, EventFingerprint>) -> bool {
     let lacks_context =
-        |(event, fingerprint)| state.get(event).is_some_and(|entry| context::needs_context_push(entry, fingerprint));
+        |(event, fingerprint)| state.get(event).is_some_and(|entry| needs_context_push(entry, fingerprint));
     sightings::find_events_with_new_sightings(state, visible).next().is_some() || visible.iter().any(lacks_context)
 }
 
@@ -166,7 +169,7 @@ fn is_up_to_date(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
     (entry.outcome.is_from_server() || !is_due)
         && [0, marks.pushed_sightings_digest].contains(&fingerprint.sightings)
-        && !context::needs_context_push(entry, fingerprint)
+        && !needs_context_push(entry, fingerprint)
 }
 
 /// Selects the events to push to a MISP server, by comparing those it may see now (`visible`) with what it was sent
@@ -208,4 +211,206 @@ fn select_due_events(
     updates.sort_by_key(failures);
     offers.sort_by_key(failures);
     DueEvents { updates, offers }
+}
+
+/// Maximum unfinished events carried into the next round. Beyond it, that round scans all events.
+const CARRIED_MAX: usize = 100_000;
+
+pub(super) struct PushCandidates {
+    /// Events that policy allows the server to see.
+    pub(super) visible: BTreeMap<ObjectUuid, EventFingerprint>,
+    /// Pushed events that policy now hides and that have not been retracted.
+    pub(super) hidden: Vec<ObjectUuid>,
+    checkpoint: ReadCheckpoint,
+    has_offers: bool,
+}
+
+impl PushCandidates {
+    /// Collects changed and unfinished events. Without `has_offers`, only previously pushed events are considered.
+    pub(super) async fn collect(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
+        // A backlog that covers only pushed events is of no use to a round that also offers new ones.
+        let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
+        let pushed = if has_offers {
+            None
+        } else {
+            Some(
+                state.entries().filter(|(_, entry)| entry.may_have_reached_server()).map(|(event, _)| *event).collect(),
+            )
+        };
+
+        let read = connector.run_as_server_account(move |reader| {
+            let (checkpoint, changed) =
+                reader.find_changes_since(backlog.as_ref().map(|backlog| &backlog.checkpoint))?;
+            // The events to examine, or `None` for all.
+            let events = match (changed, backlog) {
+                (Some(changed), Some(backlog)) => Some(&changed | &backlog.unfinished),
+                _ => pushed,
+            };
+            Ok((checkpoint, reader.compute_fingerprints(events.as_ref())?, events))
+        });
+        let (checkpoint, visible, examined) = read.await?;
+
+        let hidden = find_hidden_events(state, examined.as_ref(), &visible);
+        Ok(Self { hidden, visible, checkpoint, has_offers })
+    }
+
+    /// The events that the next round must examine again: all hidden ones, and visible ones that satisfy `needs_work`.
+    fn build_backlog(&self, needs_work: impl Fn(&ObjectUuid, &EventFingerprint) -> bool) -> Option<PushBacklog> {
+        let shown = self.visible.iter().filter(|(event, fingerprint)| needs_work(event, fingerprint));
+        let unfinished = shown.map(|(event, _)| event).chain(&self.hidden).copied();
+        let unfinished: BTreeSet<_> = unfinished.take(CARRIED_MAX + 1).collect();
+        let checkpoint = self.checkpoint.clone();
+        (unfinished.len() <= CARRIED_MAX).then_some(PushBacklog { checkpoint, unfinished, has_offers: self.has_offers })
+    }
+}
+
+/// Finds the pushed events that were examined (all, if `None`) and are no longer visible.
+fn find_hidden_events(
+    state: &SyncState,
+    examined: Option<&BTreeSet<ObjectUuid>>,
+    visible: &BTreeMap<ObjectUuid, EventFingerprint>,
+) -> Vec<ObjectUuid> {
+    let mut hidden = Vec::new();
+    for (event, entry) in state.entries() {
+        let was_examined = examined.is_none_or(|events| events.contains(event));
+        if entry.is_retractable() && was_examined && !visible.contains_key(event) {
+            hidden.push(*event);
+        }
+    }
+    hidden
+}
+
+/// Batch size for recording progress on events that have no context.
+const MARKED_MAX: usize = 1_000;
+
+/// Whether the server may lack some of an event's custom clusters, analyst data or proposals.
+fn needs_context_push(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
+    entry.outcome.is_on_both_sides() && entry.progress().context != compute_context_digest(entry, fingerprint)
+}
+
+/// A digest of the context to push. For an event that came from the server, it covers only annotations by others.
+fn compute_context_digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
+    match entry.outcome.is_from_server() {
+        true => fingerprint.annotations,
+        false => fingerprint.annotations ^ fingerprint.view ^ fingerprint.version,
+    }
+}
+
+/// Sends a MISP server the context of the events that both sides have: custom clusters (such as threat actors),
+/// analysts' notes and proposed changes, which MISP transfers apart from the event. `visible` has the events that
+/// the server may see, and `state` remembers what it was sent. Stops after repeated failures.
+async fn push_clusters_and_annotations(
+    connector: &MispConnector,
+    server: &MispServerClient,
+    capabilities: &MispServerCapabilities,
+    state: &mut SyncState,
+    visible: &BTreeMap<ObjectUuid, EventFingerprint>,
+) -> Result<()> {
+    let mut unsaved_progress = Vec::new();
+    let mut failures = FailureCounter::default();
+
+    for (&event, fingerprint) in visible {
+        // We keep a digest of the context that was last sent. Skip the event if it is unchanged, or if the server
+        // lacks the event.
+        let Some(entry) = state.get(&event).filter(|entry| needs_context_push(entry, fingerprint)) else { continue };
+        let progress = SyncProgress { context: compute_context_digest(entry, fingerprint), ..entry.progress() };
+
+        // An event that came from the server needs only what others have added to it.
+        let with_own = !entry.outcome.is_from_server();
+        let context =
+            connector.run_as_server_account(move |reader| Ok(reader.load_event_context(&event, with_own))).await??;
+        let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
+
+        // Only a success records the new digest, so a failed event is tried again in the next run.
+        match push_event_context(server, capabilities, &event, context).await {
+            Ok(()) => {
+                unsaved_progress.push((event, progress));
+                failures.record_success();
+            }
+            Err(error) => failures.record_failure_or_abort(error)?,
+        }
+
+        // Save progress after each real push. Events without context are saved in batches.
+        if !is_empty || unsaved_progress.len() >= MARKED_MAX {
+            state.record_progress(std::mem::take(&mut unsaved_progress))?;
+        }
+    }
+
+    Ok(state.record_progress(unsaved_progress)?)
+}
+
+/// Sends a MISP server the three things that it ignores inside an event: custom clusters (such as descriptions of
+/// threat actors), analyst data (notes and opinions), and proposals (suggested changes). `capabilities` says what
+/// our API key may push. An item that the server rejects is only logged.
+async fn push_event_context(
+    server: &MispServerClient,
+    capabilities: &MispServerCapabilities,
+    event: &ObjectUuid,
+    EventContext { clusters, annotations }: EventContext,
+) -> Result<()> {
+    // Push in reverse order: related clusters are listed last, and MISP links a relation only if it already has the target.
+    if capabilities.can_push_clusters {
+        for cluster in clusters.into_iter().rev() {
+            let mut fields = cluster.to_fields();
+
+            // In MISP, each hop narrows how far data may be passed on. In a push, that is the sender's job.
+            lower_distribution(&mut fields);
+            push_item_logging_rejection(
+                server,
+                event,
+                "galaxies/pushCluster",
+                None,
+                json!([{ "GalaxyCluster": fields }]),
+            )
+            .await?;
+        }
+    }
+
+    // Proposals and analyst data are stored together here, but MISP has a route for each.
+    let (proposals, analyst_data): (Vec<_>, Vec<_>) =
+        annotations.into_iter().partition(|annotation| annotation.own.kind == ElementKind::Proposal);
+    if capabilities.can_push_analyst_data && !analyst_data.is_empty() {
+        push_analyst_data(server, event, analyst_data).await?;
+    }
+
+    // Send only the proposals that the server lacks, or still has open although they are closed.
+    let proposals = proposals::prepare_unsynced_proposals_for_push(server, event, proposals).await?;
+    if !proposals.is_empty() {
+        push_item_logging_rejection(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
+    }
+    Ok(())
+}
+
+/// Offers notes, opinions and relationships to the server, and pushes those that it asks for.
+async fn push_analyst_data(server: &MispServerClient, event: &ObjectUuid, items: Vec<Annotation>) -> Result<()> {
+    let mut offered = BTreeMap::<&str, Fields>::new();
+    for item in &items {
+        offered.entry(item.own.kind.key()).or_default().insert(item.own.uuid.hyphenated(), item.modified().into());
+    }
+    let wanted = server.query_wanted_analyst_data(&json!(offered)).await?;
+
+    for item in items.into_iter().filter(|item| wanted.contains(&item.own.uuid)) {
+        let kind = item.own.kind;
+        let mut fields = item.into_portable();
+        lower_distribution(&mut fields);
+        push_item_logging_rejection(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields }))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Pushes one item and only logs a rejection, since a server rejects items that it created itself or has blocklisted.
+async fn push_item_logging_rejection(
+    server: &MispServerClient,
+    event: &ObjectUuid,
+    route: &'static str,
+    in_path: Option<&ObjectUuid>,
+    body: Value,
+) -> Result<()> {
+    if let Some(reason) =
+        server.extract_permanent_refusal(server.post_json_to_route(route, in_path, &body).await).await?
+    {
+        tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected a cluster, note or proposal");
+    }
+    Ok(())
 }

@@ -8,7 +8,7 @@ use cresset_hub::access::Unavailability;
 use cresset_interop::misp::server::DELETED;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::failures::FailureCounter;
+use super::error::FailureCounter;
 use super::remote_copy::{RemoteCopy, hash_content};
 use super::server::MispServerClient;
 use super::sync_state::SyncProgress;

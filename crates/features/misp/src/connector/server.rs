@@ -1,6 +1,10 @@
 //! A client for the calls that MISP servers make when they sync with each other.
+//!
+//! Long responses are parsed one member at a time: a whole tree would take many times the memory of its text.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::marker::PhantomData;
 use std::path::Path;
 
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
@@ -9,11 +13,11 @@ use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{OutboundClient, OutboundError, OutboundResponse};
 use cresset_interop::misp::server::{Fields, is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
-use serde::Deserialize;
+use serde::de::{Error, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::json_members::filter_map_members;
 use super::remote_copy::{EventWrapper, RemoteCopy};
 use super::{ConnectorConfig, ConnectorError, Result, error_message};
 
@@ -461,9 +465,56 @@ pub(super) fn sanitise_remote_text(text: &str) -> String {
     text.chars().take(QUOTE_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
+/// Maximum members per response, which exceeds the capacity of one server's sync state.
+const MEMBERS_MAX: usize = 600_000;
+
+/// Maps the members of a JSON array or object with `keep`. Array members have an empty name.
+pub(super) fn filter_map_members<'b, T: Deserialize<'b>, K>(
+    what: &'static str,
+    body: &'b [u8],
+    keep: impl FnMut(&str, T) -> Option<K>,
+) -> Result<Vec<K>> {
+    let mut json = serde_json::Deserializer::from_slice(body);
+    let kept = json.deserialize_any(JsonMemberVisitor { keep, member: PhantomData });
+    let kept = kept.and_then(|kept| json.end().map(|()| kept));
+    kept.map_err(|_| ConnectorError::Unreadable(what))
+}
+
+struct JsonMemberVisitor<F, T> {
+    keep: F,
+    member: PhantomData<T>,
+}
+
+impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for JsonMemberVisitor<F, T> {
+    type Value = Vec<K>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "at most {MEMBERS_MAX} members")
+    }
+
+    fn visit_seq<A: SeqAccess<'b>>(mut self, mut list: A) -> Result<Self::Value, A::Error> {
+        collect_members(|| Ok(list.next_element::<T>()?.map(|member| (self.keep)("", member))))
+    }
+
+    fn visit_map<A: MapAccess<'b>>(mut self, mut object: A) -> Result<Self::Value, A::Error> {
+        collect_members(|| Ok(object.next_entry::<String, T>()?.map(|(name, member)| (self.keep)(&name, member))))
+    }
+}
+
+/// Collects the members that are kept. `next` returns `None` at the end, and `Some(None)` for a member to skip.
+fn collect_members<K, E: Error>(mut next: impl FnMut() -> Result<Option<Option<K>>, E>) -> Result<Vec<K>, E> {
+    let mut kept = Vec::new();
+    for _ in 0..=MEMBERS_MAX {
+        let Some(member) = next()? else { return Ok(kept) };
+        kept.extend(member);
+    }
+    Err(E::custom("too many members"))
+}
+
 #[cfg(test)]
 mod tests {
     use axum::http::HeaderMap;
+    use serde::de::IgnoredAny;
 
     use super::*;
 
@@ -508,5 +559,15 @@ mod tests {
             refusal(&format!(r#"{{"errors":[{filler}0],"message":"no"}}"#)).to_string().ends_with("no reason given")
         );
         assert!(refusal("[").to_string().ends_with("no reason given"));
+    }
+
+    #[test]
+    fn a_list_ends_at_its_limit() {
+        let count =
+            |text: &str| filter_map_members("x", text.as_bytes(), |_, _: IgnoredAny| Some(())).map(|kept| kept.len());
+        assert_eq!(count(&format!("[{}{{}}]", "{},".repeat(MEMBERS_MAX - 1))).unwrap(), MEMBERS_MAX);
+        assert!(count(&format!("[{}{{}}]", "{},".repeat(MEMBERS_MAX))).is_err());
+        assert_eq!((count("[]").unwrap(), count(r#"{"a":1,"b":[2]}"#).unwrap()), (0, 2));
+        assert!(["7", "[1", "[1]x", ""].iter().all(|text| count(text).is_err()));
     }
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::failures::FailureCounter;
+use super::error::FailureCounter;
 use super::server::{MispServerClient, RemoteIndexEntry};
 use super::source::PullSource;
 use super::sync_state::SyncProgress;

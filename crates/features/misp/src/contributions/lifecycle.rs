@@ -1,22 +1,32 @@
-//! Keeps contributions consistent with the objects that the hub has published or put on hold (delayed before sending).
+//! Keeps contributions consistent with what the hub has published, put on hold (delayed before sending), withdrawn or
+//! erased.
+//!
+//! Authors are the accounts that wrote a contribution, or saw all of it when editing. They keep full access whatever
+//! labels they set, so that they can correct a label. Other accounts see what policy allows.
 
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, OnceLock, Weak};
 
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::DocumentQueue;
+use cresset_hub::access::{AccountId, RemovedVersion};
+use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{HeldPublish, HoldError};
 use cresset_hub::publish::{PublishDocument, Publisher};
+use cresset_hub::review::GatewayDrafts;
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::misp::server::PackedEvent;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 
-use super::lock::EventLocks;
 use super::{
-    Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, EventLock, Result,
+    Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, Result,
 };
 
 /// The drafts and submissions of this hub.
@@ -174,6 +184,125 @@ impl Contributions {
     fn list_holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {
         self.publisher.list_held_publishes().map_err(|error| ContributionError::Hold(error.to_string()))
     }
+
+    /// Whether the entry's organisation has published the event and has not withdrawn it.
+    pub(crate) fn is_live(&self, entry: &ContributionEntry) -> Result<bool> {
+        let newest = self.publisher.list_known_versions(&entry.contribution.event)?.pop();
+        Ok(entry.contribution.published.is_some() && newest.is_some_and(|newest| newest.is_live_local()))
+    }
+
+    /// The newest version of an entry's event, if its organisation has published it and it is withdrawn.
+    pub(crate) fn find_withdrawn_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
+        let Contribution { event, organisation, published, .. } = &entry.contribution;
+        let Some(newest) = self.publisher.list_known_versions(event)?.pop() else { return Ok(None) };
+        if newest.is_live_local() || published.is_none() || self.is_owned_by_others(event, organisation)? {
+            return Ok(None);
+        }
+        Ok(Some(newest.version()))
+    }
+
+    /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.
+    pub(crate) fn discard_draft_and_hold(&self, entry: &ContributionEntry) -> Result<()> {
+        let open = &entry.contribution;
+        if open.state == ContributionStatus::OnHold {
+            self.cancel_hold(open)?;
+        }
+        let Some(version) = open.published else { return self.queue.remove_if_unchanged(entry).map(drop) };
+        let authors = open.published_authors.clone().or_else(|| open.authors.clone());
+        let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };
+        self.queue.mark_published_and_destroy_document(closed).map(drop)
+    }
+
+    /// Discards the drafts and titles that are copies of a removed version. Returns the entries as they were.
+    pub(crate) fn discard_drafts_of_removed_version(
+        &self,
+        removal: &RemovedVersion,
+    ) -> Result<Vec<ContributionEntry>, ServiceError> {
+        let is_copy = |ContributionEntry { contribution: one, .. }: &ContributionEntry| {
+            // A draft saved after the live version arrived is based on the live version.
+            let is_older = removal.live_since.is_none_or(|live| one.since <= live);
+            match one.published {
+                Some(published) if one.state == ContributionStatus::Published => {
+                    published <= removal.version && !one.title.is_empty()
+                }
+                Some(published) => is_older && published <= removal.version && one.replaces < Some(published),
+                // A MISP server has pushed back a copy of somebody else's event.
+                None => one.version <= removal.version,
+            }
+        };
+        self.discard_matching_drafts(&removal.uuid, is_copy)
+    }
+
+    /// Gives an entry another document and a new number, unless it has changed meanwhile.
+    pub(crate) fn replace_document(&self, entry: &ContributionEntry, document: Vec<u8>) -> Result<(), ServiceError> {
+        let event = entry.contribution.event;
+        let busy = || ServiceError::retryable_error("somebody is changing this event");
+        let _lock = self.try_lock(event).ok_or_else(busy)?;
+        let current =
+            self.queue.list_entries_for_event(&event)?.into_iter().find(|current| current.number == entry.number);
+        let marked = self.publisher.parse_single_object(&document).ok();
+        self.save(current.ok_or_else(busy)?.contribution, document, marked)?;
+        Ok(())
+    }
+
+    pub(crate) fn discard_matching_drafts(
+        &self,
+        event: &ObjectUuid,
+        is_chosen: impl Fn(&ContributionEntry) -> bool,
+    ) -> Result<Vec<ContributionEntry>, ServiceError> {
+        if !self.queue.list_entries_for_event(event)?.iter().any(&is_chosen) {
+            return Ok(Vec::new());
+        }
+        let _lock =
+            self.try_lock(*event).ok_or_else(|| ServiceError::retryable_error("somebody is changing this event"))?;
+        let mut entries = self.queue.list_entries_for_event(event)?;
+        entries.retain(is_chosen);
+        entries.iter().try_for_each(|entry| self.discard_draft_and_hold(entry))?;
+        Ok(entries)
+    }
+
+    /// The authors after a change by `editor`, who is one of them if `saw_all`. Earlier authors stay unless the change adds restricted
+    /// content that they have not seen.
+    pub(crate) fn compute_authors_after_edit(
+        &self,
+        earlier: &[AccountId],
+        (editor, saw_all): (AccountId, bool),
+        before: &PackedEvent,
+        after: &[u8],
+    ) -> Vec<AccountId> {
+        let mut authors: Vec<AccountId> = earlier.iter().copied().filter(|author| *author != editor).collect();
+        if !authors.is_empty() && self.may_add_restricted_content(before, after) {
+            authors.clear();
+        }
+
+        if saw_all {
+            authors.push(editor);
+        }
+        authors.split_off(authors.len().saturating_sub(AUTHORS_MAX))
+    }
+
+    /// Whether an edit adds restricted content, or one of its two documents cannot be parsed.
+    fn may_add_restricted_content(&self, before: &PackedEvent, after: &[u8]) -> bool {
+        let hasher = RandomState::new();
+        let before = self.hash_restricted_units(&before.document(), &hasher);
+        let after = self.hash_restricted_units(after, &hasher);
+        match (before, after) {
+            (Some(before), Some(after)) => !after.is_subset(&before),
+            _ => true,
+        }
+    }
+
+    /// Hashes of the event's parts that are TLP:RED or marked differently from the event.
+    fn hash_restricted_units(&self, document: &[u8], hasher: &RandomState) -> Option<HashSet<u64>> {
+        let units = self.publisher.parse_single_object(document).ok()?.units;
+        let event = units.of_kind(UnitKind::Container).next()?.marking.clone();
+        let restricted = units.iter().filter(|unit| unit.marking.tlp == Tlp::Red || unit.marking != event);
+        let hashes = restricted.map(|unit| {
+            let fields: Vec<_> = unit.attributes.iter().map(|field| (&field.path, &field.value)).collect();
+            hasher.hash_one((&unit.marking, fields))
+        });
+        Some(hashes.collect())
+    }
 }
 
 /// Finds the version that may have been published since a contribution was last recorded.
@@ -183,5 +312,48 @@ fn find_possibly_published_version(contribution: &Contribution) -> Option<Object
         ContributionStatus::OnHold => Some(contribution.version),
         // The hub may have stopped after publishing this draft but before recording that, so use the version it claimed.
         _ => contribution.published.filter(|published| *published >= contribution.version),
+    }
+}
+
+/// Maximum authors per event. The earliest are dropped first.
+const AUTHORS_MAX: usize = 16;
+
+#[derive(Clone, Default)]
+pub(super) struct EventLocks(Arc<parking_lot::Mutex<BTreeSet<ObjectUuid>>>);
+
+pub(crate) struct EventLock {
+    locks: EventLocks,
+    event: ObjectUuid,
+}
+
+impl EventLocks {
+    pub(super) fn try_lock(&self, event: ObjectUuid) -> Option<EventLock> {
+        let is_free = self.0.lock().insert(event);
+        is_free.then(|| EventLock { locks: self.clone(), event })
+    }
+}
+
+impl Drop for EventLock {
+    fn drop(&mut self) {
+        self.locks.0.lock().remove(&self.event);
+    }
+}
+
+/// Holds the contributions weakly, because they hold the publisher, which holds the review queue.
+#[derive(Default)]
+pub struct DraftLookup(OnceLock<Weak<Contributions>>);
+
+impl DraftLookup {
+    /// Connects the lookup. Until then, it assumes that any object may have a contribution.
+    pub fn attach(&self, contributions: &Arc<Contributions>) {
+        self.0.get_or_init(|| Arc::downgrade(contributions));
+    }
+}
+
+impl GatewayDrafts for DraftLookup {
+    fn may_have_draft(&self, object: &ObjectUuid) -> bool {
+        let contributions = self.0.get().and_then(Weak::upgrade);
+        !contributions
+            .is_some_and(|all| all.queue.list_entries_for_event(object).is_ok_and(|entries| entries.is_empty()))
     }
 }

@@ -12,8 +12,7 @@ use cresset_provenance::queues::QueueNumber;
 use minicbor::Decode;
 use moka::sync::Cache;
 
-use super::head::NewChunk;
-use super::terms::DraftTerms;
+use super::head::{DraftTerms, NewChunk};
 use super::{Contribution, ContributionEntry, ContributionError, ContributionStatus, Result};
 
 /// Maximum entries. Beyond it, the least recently changed published entries are evicted and their events become read-only.

@@ -10,10 +10,10 @@ use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
-use super::converted::has_non_misp_format;
+use super::published::has_non_misp_format;
 use super::timestamps::LastFetch;
 use super::{EventReader, EventView};
-use crate::organisations::host_organisation;
+use crate::ids::host_organisation;
 
 /// Maximum units of earlier versions replayed per response: ten versions of the largest event, or thousands of a typical one.
 const REPLAYED_UNITS_MAX: u64 = 4_000_000;

@@ -1,19 +1,30 @@
-//! Entries of the event index, from stored extracts.
+//! The event index: queries for the hub's indexes, entries from stored extracts, and the entity tags of lists.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use cresset_hub::access::{Extract, ExtractKind, Extracted, ObjectHandle, Query, RowWriter, ScanStep};
+use cresset_hub::access::{
+    AccountId, Extract, ExtractKind, Extracted, ObjectHandle, Query, ReadCheckpoint, RowWriter, ScanStep, SearchTerm,
+    Visibility,
+};
 use cresset_interop::Formats;
 use cresset_interop::convert::to_misp;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{IndexEntry, IndexPart, IndexSelection, ServerContext};
+use cresset_interop::misp::server::{
+    EventName, IndexEntry, IndexFeature, IndexPart, IndexSelection, SearchCriteria, ServerContext,
+};
 use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
+use cresset_interop::words::NormalisedWords;
+use cresset_protocol::domain;
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
+use data_encoding::HEXLOWER;
 
 use super::EventReader;
+use super::caches::CachedEtag;
 use super::view::log_rebuild_error;
-use crate::organisations::{host_organisation, member_organisation};
+use crate::ids::{host_organisation, member_organisation};
 
 /// Events whose entries are read together.
 const BATCH: usize = 256;
@@ -126,6 +137,165 @@ impl<'a> EventReader<'a> {
             false => line,
         })
     }
+}
+
+impl EventReader<'_> {
+    /// Builds a query that returns at least every published event whose visible parts match `selection`.
+    pub(crate) fn build_query(&self, selection: &IndexSelection) -> Result<Query, StoreError> {
+        // An event must have at least one term of each group.
+        let mut terms = Vec::new();
+        for features in &selection.required {
+            terms.push(self.build_term_group(features)?);
+        }
+
+        Ok(Query {
+            terms,
+            stored: selection.stored_from.map_or(0, |from| from.0)..=selection.stored_to.map_or(u64::MAX, |to| to.0),
+            modified_since: selection.modified_from.map_or(0, |from| from.0),
+            ..Query::default()
+        })
+    }
+
+    /// Lists the search terms of which an event has at least one if it has any of `features`.
+    fn build_term_group(&self, features: &BTreeSet<IndexFeature>) -> Result<Vec<SearchTerm>, StoreError> {
+        let mut group = Vec::new();
+        for feature in features {
+            self.append_search_terms_for_feature(feature, &mut group)?;
+        }
+
+        // Local tags are not indexed, so add their events by UUID.
+        let is_wanted = |tag: &String| features.contains(&IndexFeature::Tag(tag.to_lowercase()));
+        if features.iter().any(|feature| matches!(feature, IndexFeature::Tag(_))) {
+            let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
+            group.extend(tagged.map(|(event, _)| SearchTerm::Element(*event)));
+        }
+        Ok(group)
+    }
+
+    /// Like [`Self::build_query`], for all filters of a search. Text filters use the word index.
+    pub(crate) fn build_search_query(&self, criteria: &SearchCriteria) -> Result<Query, StoreError> {
+        let mut query = self.build_query(&criteria.selection())?;
+        for phrases in criteria.required_words() {
+            // Local tags are not indexed, so add their events by UUID.
+            let is_wanted = |tag: &String| phrases.iter().any(|phrase| NormalisedWords::of(tag).contain(phrase));
+            let tagged = self.local_tags.iter().filter(|(_, tags)| tags.iter().any(is_wanted));
+            let tagged = tagged.map(|(event, _)| SearchTerm::Element(*event));
+            query.terms.push(phrases.iter().cloned().map(SearchTerm::Words).chain(tagged).collect());
+        }
+        Ok(query)
+    }
+
+    /// A reader that needs to open only the elements with the values or UUIDs that a search names.
+    pub(crate) fn for_attribute_search(&self, criteria: &SearchCriteria) -> Result<Self, StoreError> {
+        let Some(features) = criteria.attribute_features() else { return Ok(self.clone()) };
+        let mut terms = Vec::new();
+        features.iter().try_for_each(|feature| self.append_search_terms_for_feature(feature, &mut terms))?;
+        Ok(self.with_element_filter(terms))
+    }
+
+    fn append_search_terms_for_feature(
+        &self,
+        feature: &IndexFeature,
+        terms: &mut Vec<SearchTerm>,
+    ) -> Result<(), StoreError> {
+        match feature {
+            IndexFeature::Value(text) => terms.push(SearchTerm::Exact(text.clone())),
+            IndexFeature::Tag(name) => terms.push(SearchTerm::Tag(name.clone())),
+            IndexFeature::Tlp(tlp) => terms.push(SearchTerm::Tlp(*tlp)),
+            IndexFeature::Type(name) => terms.push(SearchTerm::Type(name.clone())),
+            IndexFeature::Element(name) => {
+                // A number that was never served names nothing.
+                if let EventName::Uuid(uuid) = self.events.ids.resolve(*name)? {
+                    terms.push(SearchTerm::Element(uuid));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers a conditional HTTP request for a list of events. Returns the list's `ETag`, and also the list unless
+    /// `is_known` says that the client has that tag. Tags are cached, so that a client that polls an unchanged list
+    /// does not cost a call of `build`. `request` is the cache key; pass `None` if the list depends on more than
+    /// published events, sightings and local tags.
+    pub(crate) fn build_list_with_etag<T: AsRef<str>, E: From<StoreError>>(
+        &self,
+        request: Option<&str>,
+        is_known: impl Fn(&str) -> bool,
+        build: impl FnOnce() -> Result<T, E>,
+    ) -> Result<ListWithEtag<T>, E> {
+        let key = self.build_cache_key(request)?;
+        let cached = self.find_usable_etag(key, &is_known);
+
+        // The client's list is still good if nothing that it can see has changed since the tag was cached.
+        let (checkpoint, changed) =
+            self.objects.find_changes_since(cached.as_ref().map(|cached| &cached.checkpoint))?;
+        let result = match (cached, changed) {
+            (Some(cached), Some(changed)) if !self.may_affect_lists(&changed)? => {
+                ListWithEtag { etag: cached.etag, list: None }
+            }
+            _ => build_conditional_list(build()?, &is_known),
+        };
+
+        self.cache_etag(key, &result.etag, checkpoint);
+        Ok(result)
+    }
+
+    /// Builds the account's cache key for a request. A MISP server's lists also depend on what it has fetched.
+    fn build_cache_key(&self, request: Option<&str>) -> Result<Option<CacheKey>, StoreError> {
+        let fetches = if self.server_formats.is_some() { self.load_last_fetch_token()? } else { Vec::new() };
+        Ok(request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches]))))
+    }
+
+    /// Finds a cached `ETag` that the client has, unless a local tag (a label on an event) has changed since.
+    fn find_usable_etag(&self, key: Option<CacheKey>, is_known: &dyn Fn(&str) -> bool) -> Option<CachedEtag> {
+        self.events.etags.0.get(&key?).filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags)
+    }
+
+    /// Caches an `ETag` with our position in the hub's changes. Skips a cancelled request, whose list is incomplete.
+    fn cache_etag(&self, key: Option<CacheKey>, etag: &str, checkpoint: ReadCheckpoint) {
+        if let Some(key) = key
+            && !self.is_cancelled()
+        {
+            let entry = CachedEtag { etag: etag.to_owned(), checkpoint, local_tags: self.local_tags.clone() };
+            self.events.etags.0.insert(key, entry);
+        }
+    }
+
+    /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
+    fn may_affect_lists(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
+        for event in changed.iter().filter(|event| self.handles_kind_of_event(event)) {
+            match self.list_versions_for_server(event)?.as_slice() {
+                [] => {}
+                [only] if !only.is_withdrawn && matches!(self.decide_visibility(only)?, Visibility::Hidden) => {}
+                _ => return Ok(true),
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// The same length as MISP's entity tags, which are SHA-1 hashes.
+const ETAG_BYTES: usize = 20;
+
+/// An account, and the digest of its request.
+type CacheKey = (AccountId, [u8; 32]);
+
+/// A list with its entity tag, which is computed from the body so that hidden events cannot change it.
+pub(crate) struct ListWithEtag<T> {
+    pub(crate) etag: String,
+    /// `None` if the client has it already.
+    pub(crate) list: Option<T>,
+}
+
+/// Computes the entity tag of a list, and drops the list if the client has it.
+fn build_conditional_list<T: AsRef<str>>(list: T, is_known: &dyn Fn(&str) -> bool) -> ListWithEtag<T> {
+    let etag = compute_etag(list.as_ref());
+    ListWithEtag { list: if is_known(&etag) { None } else { Some(list) }, etag }
+}
+
+fn compute_etag(body: &str) -> String {
+    let digest = domain::NATIVE.digest(&[b"index", body.as_bytes()]);
+    format!("\"{}\"", HEXLOWER.encode(digest.get(..ETAG_BYTES).unwrap_or_default()))
 }
 
 #[cfg(test)]

@@ -15,11 +15,10 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::converted::has_non_misp_format;
+use super::published::has_non_misp_format;
 use super::{EventReader, EventView, ListingScope};
 use crate::contributions::Result;
-use crate::ids::parse_json_uuid;
-use crate::organisations::{host_organisation, hub_uuid, member_organisation};
+use crate::ids::{host_organisation, hub_uuid, member_organisation, parse_json_uuid};
 
 /// Maximum attributes sighted per reported value.
 const ATTRIBUTES_MAX: usize = 1_000;

@@ -12,7 +12,7 @@ use cresset_interop::misp::server::{
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::converted::has_non_misp_format;
+use super::published::has_non_misp_format;
 use super::{EventReader, EventView, ListingScope};
 use crate::contributions::ContributionError;
 

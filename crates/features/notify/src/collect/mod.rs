@@ -1,11 +1,8 @@
 //! Collects the events that a channel must report. Each collector is a separate task, so that none delays an alert.
 
-mod arrivals;
-mod cases;
 mod concerns;
 mod feed;
 mod states;
-mod watched;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +33,7 @@ pub(crate) async fn run_collectors(slot: &ChannelSlot, stop: &CancellationToken)
 async fn run_collectors_until_channel_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
     tasks.spawn_boxed(collect_alerts_and_requests_continuously(channel.clone()));
-    tasks.spawn_boxed(poll_change_feed(channel.clone(), "watched", watched::enqueue_watch_notices));
+    tasks.spawn_boxed(poll_change_feed(channel.clone(), "watched", feed::enqueue_watch_notices));
     tasks.spawn_boxed(poll_change_feed(channel.clone(), "concerns", concerns::enqueue_digests_if_due));
     tasks.spawn_boxed(poll_overdue_alerts(channel.clone()));
     tasks.spawn_boxed(poll_cases(channel.clone()));
@@ -66,7 +63,7 @@ async fn wait_for_failure(tasks: &mut JoinSet<()>) {
 /// Collects alerts, early warnings and requests as soon as they are stored.
 async fn collect_alerts_and_requests_continuously(channel: Arc<Channel>) {
     let job = create_job(&channel, "arrivals").watching(channel.sources.alerts.subscribe());
-    run_collector(&channel, job, Next::NoticeOrAfter(FEED_PERIOD), arrivals::enqueue_arrival_notices).await;
+    run_collector(&channel, job, Next::NoticeOrAfter(FEED_PERIOD), feed::enqueue_arrival_notices).await;
 }
 
 /// Runs a collector that polls the change feed.
@@ -87,7 +84,7 @@ async fn poll_overdue_alerts(channel: Arc<Channel>) {
 async fn poll_cases(channel: Arc<Channel>) {
     let job = create_job(&channel, "cases");
     if !channel.config.is_subscribed_to(NotificationTopic::Cases) {
-        return run_collector(&channel, job, Next::Done, |channel| feed::delete_topic_state(channel, cases::REPORTED))
+        return run_collector(&channel, job, Next::Done, |channel| feed::delete_topic_state(channel, states::REPORTED))
             .await;
     }
 
@@ -95,7 +92,7 @@ async fn poll_cases(channel: Arc<Channel>) {
     let collect = |channel: &Channel| {
         let version = Some(channel.sources.cases.version()?);
         if collected != version {
-            cases::enqueue_case_notices(channel)?;
+            states::enqueue_case_notices(channel)?;
             collected = version;
         }
         Ok(false)

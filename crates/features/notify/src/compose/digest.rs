@@ -1,6 +1,7 @@
-//! Composes digests: summary notifications of the objects that match a constituent's assets.
+//! Composes the notices for constituents: digests of the objects that match their assets, and warnings that an operator
+//! passes on.
 
-use cresset_constituents::ConcernItem;
+use cresset_constituents::{ConcernItem, WarningConcern};
 use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
 use cresset_messages::Locale;
@@ -11,6 +12,7 @@ use serde_json::json;
 use crate::config::{ChannelConfig, NotificationTopic};
 use crate::destination::find_destination;
 use crate::notice::{Notice, sanitise_text};
+use crate::outbox::PassedWarning;
 use crate::sources::ChannelSources;
 
 /// Limits per object in the message text. The constituent's feed has the full lists.
@@ -127,11 +129,7 @@ fn load_objects_concerning_account(
 }
 
 /// Lists an object's matches and their remediations or, above the ceiling, only its id and label.
-pub(super) fn format_digest_entry(
-    ConcernItem { object, reasons, .. }: &ConcernItem,
-    ceiling: Tlp,
-    locale: &Locale,
-) -> String {
+fn format_digest_entry(ConcernItem { object, reasons, .. }: &ConcernItem, ceiling: Tlp, locale: &Locale) -> String {
     let is_exercise = reasons.iter().all(|reason| reason.exercise);
     let exercise = if is_exercise { format!(", {}", locale.text("exercise")) } else { String::new() };
     let name = format!("{} ({}{exercise})", object.uuid, object.tlp);
@@ -154,4 +152,67 @@ pub(super) fn format_digest_entry(
         lines.push(more(reasons.len() - REASONS_MAX));
     }
     lines.join("\n    ")
+}
+
+/// Composes the warning as the account's own page has it now. `None` if that no longer has it, or if it cannot be delivered.
+pub(super) fn compose_warning(
+    config: &ChannelConfig,
+    sources: &ChannelSources,
+    passed: &PassedWarning,
+) -> Result<Option<Notice>, ServiceError> {
+    let concerns = &sources.concerns;
+    let Some(account) = concerns.find_account(&passed.account).filter(|account| account.is_enabled()) else {
+        return Ok(None);
+    };
+    let now = sources.hub.now().0;
+    let Some(to) = find_destination(config, &account).filter(|to| !to.has_expired(passed.since, now)) else {
+        return Ok(None);
+    };
+    let Ok(id) = ObjectUuid::parse_hyphenated(&passed.alert) else { return Ok(None) };
+    // Nobody has passed on a version that arrived meanwhile.
+    let current = concerns.find_open_warning(&account, &id)?;
+    let Some(warning) = current.filter(|warning| warning.entry.version == passed.version) else { return Ok(None) };
+
+    let locale = concerns.locale_of(&account);
+    let entry = &warning.entry;
+    let mut notice =
+        Notice::new(&sources.hub.name(), NotificationTopic::Concerns, entry.tlp, locale.text("mail-warning"));
+    notice.id = Some(entry.id.clone());
+    notice.is_exercise = entry.exercise;
+    notice.to = to.into_address();
+    notice.locale = locale.clone();
+
+    if entry.tlp <= config.ceiling {
+        add_content(&mut notice, &warning, &passed.account, config.ceiling);
+    } else {
+        notice.mark_content_withheld();
+    }
+
+    let path = format!("{}/feeds/mine/page?object={}", sources.public_url, entry.id);
+    notice.add_paragraph(locale.message("mail-warning-details").with("path", path).to_string());
+    Ok(Some(notice))
+}
+
+/// Adds the warning's text, why it concerns the account, and what to do.
+fn add_content(notice: &mut Notice, warning: &WarningConcern, account: &str, ceiling: Tlp) {
+    let locale = notice.locale.clone();
+    let WarningConcern { entry, alert, items, .. } = warning;
+
+    // The steps would betray what an object above the ceiling says, so they follow only from the others.
+    let mut carried = warning.clone();
+    carried.items.retain(|item| item.object.parse_tlp_or_red() <= ceiling);
+
+    // An organisation's assets are not public, even if the warning is.
+    notice.tlp = carried.strictest_tlp().max(Tlp::Green.min(ceiling));
+    notice.set_title(&alert.title);
+    let facts = locale.message("mail-warning-facts").with("severity", locale.term("severity", alert.severity));
+    notice.add_paragraph(facts.with("time", locale.format_time(entry.stored)).to_string());
+    notice.add_quotation(&alert.note);
+    notice.add_quotation(&alert.description);
+
+    let objects = items.iter().map(|item| format_digest_entry(item, ceiling, &locale));
+    notice.add_list(&Vec::from_iter(warning.describe_sector(&locale).into_iter().chain(objects)));
+    notice.add_paragraph(locale.text("what-to-do"));
+    notice.add_list(&carried.list_actions(&locale));
+    notice.content = json!({ "account": account, "alert": alert, "items": carried.items, "exploited": [] });
 }

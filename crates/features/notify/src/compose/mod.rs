@@ -1,19 +1,20 @@
 //! Turns an outbox item into a notice, using the channel's current access rights.
 
-mod alert;
 mod digest;
-mod warning;
-mod watched;
 
-use cresset_alerts::{MessageEntry, MessageKind};
+use cresset_alerts::{
+    Alert, AlertEntry, AlertRecipientStatus, DutyContact, Escalation, HubName, MessageEntry, MessageKind,
+};
 use cresset_gateway::work::{WorkItem, WorkSource};
+use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::escape_untrusted;
+use cresset_hub::text::{escape_untrusted, format_utc_time};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::config::{ChannelConfig, NotificationTopic};
-use crate::notice::Notice;
+use crate::notice::{Notice, sanitise_text};
 use crate::outbox::OutboxItem;
 use crate::sources::ChannelSources;
 
@@ -33,14 +34,14 @@ pub(crate) fn compose_notice(
         OutboxItem::Alert { id, version } => {
             // Skip a superseded version of the alert, because the newer one has its own outbox item.
             let entry = sources.load_alert(id)?.filter(|entry| entry.version == *version);
-            Ok(entry.map(|entry| alert::compose_alert_notice(config, &hub, &entry)))
+            Ok(entry.map(|entry| compose_alert_notice(config, &hub, &entry)))
         }
 
         // An alert was not acknowledged in time. Report it only if that is still so.
         OutboxItem::Overdue { id } => {
             let escalations = sources.alerts.list_escalations(&sources.create_listing_reader_with_red())?;
             let escalation = escalations.iter().find(|escalation| escalation.entry.id == *id);
-            Ok(escalation.map(|escalation| alert::compose_overdue_notice(config, &hub, escalation)))
+            Ok(escalation.map(|escalation| compose_overdue_notice(config, &hub, escalation)))
         }
 
         // A message between hubs, such as a request for information.
@@ -56,7 +57,7 @@ pub(crate) fn compose_notice(
         }
 
         // Objects that contain a value on the channel's watch list.
-        OutboxItem::Watched { objects } => watched::compose_watch_notice(config, sources, objects),
+        OutboxItem::Watched { objects } => compose_watch_notice(config, sources, objects),
 
         // A summary of the reports that name one organisation's hosts or products.
         OutboxItem::Digest { account, objects, since } => {
@@ -64,7 +65,7 @@ pub(crate) fn compose_notice(
         }
 
         // A warning that an operator has passed on to one organisation.
-        OutboxItem::Warning(passed) => warning::compose_warning(config, sources, passed),
+        OutboxItem::Warning(passed) => digest::compose_warning(config, sources, passed),
 
         // States that need an operator, such as waiting reviews. Report only those that still hold.
         OutboxItem::Conditions { topic, keys } => {
@@ -107,7 +108,7 @@ fn compose_message_notice(config: &ChannelConfig, hub: &str, entry: &MessageEntr
 
     match &entry.message {
         Some(message) if entry.tlp <= config.ceiling => {
-            notice.heading = format!("{kind} from {}", alert::country_or_placeholder(&entry.from));
+            notice.heading = format!("{kind} from {}", country_or_placeholder(&entry.from));
             notice.add_field("About", entry.about.as_deref().unwrap_or_default());
             notice.add_field("Unit", message.unit.as_deref().unwrap_or_default());
             notice.add_quotation(&message.text);
@@ -154,4 +155,233 @@ fn compose_conditions_notice(config: &ChannelConfig, hub: &str, topic: Notificat
         notice.add_paragraph("See the console, or: cresset status");
     }
     notice
+}
+
+/// Duty contacts are personal data, intended only for the hub's own organisation.
+const CONTACTS_TLP: Tlp = Tlp::Amber;
+
+/// Composes the notice for an alert or early warning, its update or its all-clear.
+fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -> Notice {
+    let topic = if config.sends_early_warnings() { NotificationTopic::EarlyWarning } else { NotificationTopic::Alerts };
+    let kind = describe_alert_kind(entry);
+
+    // Above the channel's TLP ceiling, the notice only says that something has arrived.
+    let mut notice = new_alert_notice(hub, topic, entry, kind);
+    match get_alert_if_tlp_allows(config, entry) {
+        Some(alert) => {
+            notice.heading =
+                format!("{kind} from {}, severity {}", country_or_placeholder(&entry.from), alert.severity);
+            add_alert_details(&mut notice, alert);
+            notice.content = json!({ "from": entry.from, "alert": alert });
+        }
+        None => notice.mark_content_withheld(),
+    }
+
+    add_next_steps(&mut notice, config, hub, entry);
+    notice
+}
+
+fn describe_alert_kind(entry: &AlertEntry) -> &'static str {
+    if entry.cleared {
+        "All-clear"
+    } else if entry.version > 1 {
+        "Update"
+    } else if entry.early_warning {
+        "Early warning"
+    } else {
+        "Alert"
+    }
+}
+
+/// Says how to learn more. Recipients outside the organisation have no access to the console.
+fn add_next_steps(notice: &mut Notice, config: &ChannelConfig, hub: &str, entry: &AlertEntry) {
+    let id = &entry.id;
+    if config.sends_early_warnings() {
+        notice.add_paragraph(format!("For details, contact the duty officer of {hub} and quote {id}."));
+    } else {
+        let is_settled = entry.own || entry.cleared || entry.acknowledged.is_some();
+        let ack = if is_settled { String::new() } else { format!("\nAcknowledge it with: cresset alert ack {id}") };
+        notice.add_paragraph(format!("Read it in the console, or with: cresset alert show {id}{ack}"));
+    }
+}
+
+/// Composes the notice for an alert that was not acknowledged in time, with whom to call.
+fn compose_overdue_notice(config: &ChannelConfig, hub: &str, escalation: &Escalation) -> Notice {
+    let entry = &escalation.entry;
+    let mut notice = new_alert_notice(hub, NotificationTopic::Overdue, entry, "Alert not acknowledged in time");
+
+    match get_alert_if_tlp_allows(config, entry) {
+        Some(alert) => add_overdue_details(&mut notice, config, escalation, alert),
+        None => notice.mark_content_withheld(),
+    }
+
+    if entry.own {
+        notice.add_paragraph(format!("Receipts and duty contacts: cresset alert show {}", entry.id));
+    } else {
+        notice.add_paragraph(format!("Acknowledge it with: cresset alert ack {}", entry.id));
+    }
+    notice
+}
+
+/// Adds the alert's title and deadline, and the hubs that have not acknowledged it.
+fn add_overdue_details(notice: &mut Notice, config: &ChannelConfig, escalation: &Escalation, alert: &Alert) {
+    let Escalation { entry, missing } = escalation;
+
+    // Duty contacts are personal data: the channel must be fit for them, and they raise the notice's TLP.
+    let shows_contacts = CONTACTS_TLP <= config.ceiling;
+    if shows_contacts && missing.iter().any(|receipt| !receipt.contacts.is_empty()) {
+        notice.tlp = notice.tlp.max(CONTACTS_TLP);
+    }
+
+    notice.set_title(&alert.title);
+    notice.add_field("From", country_or_placeholder(&entry.from));
+    notice.add_field("Due", &entry.acknowledge_by.map(format_utc_time).unwrap_or_default());
+    notice.add_paragraph("No acknowledgement from:");
+    let lines: Vec<_> =
+        missing.iter().map(|receipt| format_hub_awaiting_acknowledgement(config, entry, receipt)).collect();
+    notice.add_list(&lines);
+
+    let hubs: Vec<_> = missing.iter().map(|receipt| &receipt.hub).collect();
+    notice.content = json!({ "from": entry.from, "alert": alert, "missing": hubs });
+}
+
+/// Names a hub that has not acknowledged, with its duty contacts if the channel may carry them.
+fn format_hub_awaiting_acknowledgement(
+    config: &ChannelConfig,
+    entry: &AlertEntry,
+    receipt: &AlertRecipientStatus,
+) -> String {
+    let state = if receipt.received.is_some() || !entry.own { "" } else { ", no receipt yet" };
+    let mut contacts = String::new();
+    if CONTACTS_TLP <= config.ceiling {
+        contacts.extend(receipt.contacts.iter().map(|person| format!("\n    {}", format_contact(person))));
+    }
+    format!("{} {}{state}{contacts}", receipt.hub.country, receipt.hub.domain)
+}
+
+/// Returns a placeholder if policy hides the sender.
+fn country_or_placeholder(hub: &HubName) -> &str {
+    if hub.country.is_empty() { "an unnamed hub" } else { &hub.country }
+}
+
+fn new_alert_notice(hub: &str, topic: NotificationTopic, entry: &AlertEntry, heading: &str) -> Notice {
+    let mut notice = Notice::new(hub, topic, entry.tlp, heading);
+    notice.id = Some(entry.id.clone());
+    notice.is_exercise = entry.exercise;
+    notice
+}
+
+fn get_alert_if_tlp_allows<'a>(config: &ChannelConfig, entry: &'a AlertEntry) -> Option<&'a Alert> {
+    entry.alert.as_ref().filter(|alert| entry.tlp.max(alert.tlp) <= config.ceiling)
+}
+
+fn add_alert_details(notice: &mut Notice, alert: &Alert) {
+    notice.set_title(&alert.title);
+    notice.add_field("Kind", alert.kind.name());
+    notice.add_field("Sectors", &alert.sectors.join(", "));
+    notice.add_field("Countries", &alert.countries.join(", "));
+    notice.add_field("Aware since", &alert.aware_at.map(format_utc_time).unwrap_or_default());
+    if !alert.cleared {
+        notice.add_field("Acknowledge by", &alert.acknowledge_by.map(format_utc_time).unwrap_or_default());
+    }
+
+    if let Some(sensor) = &alert.sensor {
+        notice.add_field("Sensor", &sensor.kind);
+        notice.add_field("Asset", &sensor.asset);
+        if let Some((longitude, latitude)) = sensor.geometry.as_ref().and_then(|geometry| geometry.centre()) {
+            notice.add_field("Position", &format!("latitude {latitude:.4}, longitude {longitude:.4}"));
+        }
+    }
+
+    notice.add_field("Related", &alert.related.join(", "));
+    notice.add_quotation(&alert.note);
+    notice.add_quotation(&alert.description);
+}
+
+fn format_contact(contact: &DutyContact) -> String {
+    let DutyContact { role, name, phones, emails, hours } = contact;
+    let ways: Vec<&str> = phones.iter().chain(emails).map(String::as_str).collect();
+    sanitise_text(&format!("{role}: {name} ({hours}), {}", ways.join(", ")))
+}
+
+/// What a notice says about one object.
+struct WatchedObject {
+    tlp: Tlp,
+    is_exercise: bool,
+    line: String,
+    /// `None` if the object is above the channel's TLP ceiling.
+    content: Option<Value>,
+}
+
+/// Composes one notice for several objects. An object with a visible part above the channel's TLP ceiling is listed by id only.
+fn compose_watch_notice(
+    config: &ChannelConfig,
+    sources: &ChannelSources,
+    ids: &[String],
+) -> Result<Option<Notice>, ServiceError> {
+    let reader = sources.reader_without_red();
+    let mut objects = Vec::new();
+    for id in ids {
+        objects.extend(describe_watch_list_match(sources, &reader, id, config.ceiling)?);
+    }
+    Ok(build_notice(config, sources, objects))
+}
+
+/// Describes an object that contains values from the channel's watch list. Returns `None` if it no longer does.
+///
+/// The result is one entry of a mail or webhook notice: a `line` for people, and JSON `content` for programs.
+/// `ceiling` is the strictest TLP label whose content the channel may carry.
+fn describe_watch_list_match(
+    sources: &ChannelSources,
+    reader: &Reader<'_>,
+    id: &str,
+    ceiling: Tlp,
+) -> Result<Option<WatchedObject>, ServiceError> {
+    // The object may have been withdrawn, hidden or changed since it was queued.
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
+    let Some(object) = reader.get(&uuid)? else { return Ok(None) };
+    let values = Vec::from_iter(sources.find_watched_values(&object));
+    if values.is_empty() {
+        return Ok(None);
+    }
+
+    // An object that is too sensitive for the channel is listed by id only.
+    let tlp = object.grant().strictest_tlp();
+    let is_exercise = object.grant().shows_exercise();
+    let object_line = format!("{id} ({tlp}{})", if is_exercise { ", EXERCISE" } else { "" });
+    if tlp > ceiling {
+        let line = format!("{object_line}: this channel does not carry its content");
+        return Ok(Some(WatchedObject { tlp, is_exercise, line, content: None }));
+    }
+
+    // Any other is listed with its title and the values that matched.
+    let title = reader.describe_and_log_red_read(object.handle(), object.grant())?.title.unwrap_or_default();
+    let line = format!("{object_line}: {}\n    matches {}", sanitise_text(title), sanitise_text(&values.join(", ")));
+    let content = json!({ "id": id, "tlp": tlp.label(), "exercise": is_exercise, "title": title, "watched": values });
+    Ok(Some(WatchedObject { tlp, is_exercise, line, content: Some(content) }))
+}
+
+/// Builds the notice that lists `objects`, unless there are none.
+fn build_notice(config: &ChannelConfig, sources: &ChannelSources, objects: Vec<WatchedObject>) -> Option<Notice> {
+    // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
+    let labels = objects.iter().map(|object| object.tlp);
+    let carried_tlp = labels.clone().filter(|tlp| *tlp <= config.ceiling).max();
+    let content_tlp = carried_tlp.or(labels.max())?;
+    // The watch list is not public, even if the object is.
+    let notice_tlp = content_tlp.max(Tlp::Green.min(config.ceiling));
+
+    let heading = match objects.len() {
+        1 => "A watched value was reported".to_owned(),
+        count => format!("Watched values were reported in {count} objects"),
+    };
+    let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Watch, notice_tlp, heading);
+    notice.is_exercise = objects.iter().all(|object| object.is_exercise);
+    notice.is_withheld = carried_tlp.is_none();
+    notice.add_list(&Vec::from_iter(objects.iter().map(|object| object.line.clone())));
+    notice.add_paragraph("Read it in the console, or with: cresset show UUID");
+    if !notice.is_withheld {
+        let content = Vec::from_iter(objects.into_iter().filter_map(|object| object.content));
+        notice.content = json!({ "objects": content });
+    }
+    Some(notice)
 }

@@ -9,9 +9,9 @@ use cresset_hub::error::ServiceError;
 use cresset_ui::fixture::Browser;
 use serde_json::json;
 
-use crate::conditions::{ConditionSource, HubCondition};
 use crate::config::{ChannelConfig, NotificationTopic};
 use crate::service::Notifier;
+use crate::sources::{ConditionSource, HubCondition};
 
 struct Healthy;
 

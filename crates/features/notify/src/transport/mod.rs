@@ -2,8 +2,6 @@
 
 mod failure;
 mod mail;
-mod oauth;
-mod teams;
 mod webhook;
 
 use std::sync::Arc;

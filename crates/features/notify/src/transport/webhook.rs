@@ -13,7 +13,6 @@ use url::Url;
 
 use super::failure::DeliveryError;
 use super::failure::DeliveryError::{Rejected, Throttled, Unavailable};
-use super::teams;
 use crate::config::{ChannelConfig, ConfigError, KEY_COMMAND, WebhookFormat};
 use crate::notice::Notice;
 
@@ -55,7 +54,7 @@ impl Webhook {
     pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), DeliveryError> {
         let body = match self.format {
             WebhookFormat::Json => build_json_body(notice).to_string(),
-            WebhookFormat::Teams => teams::build_card_message(notice).to_string(),
+            WebhookFormat::Teams => build_card_message(notice).to_string(),
         };
 
         // The headers follow the Standard Webhooks specification. The signature covers id, time and body, so the
@@ -143,6 +142,53 @@ fn build_json_body(notice: &Notice) -> Value {
     })
 }
 
+/// Together these keep a message below the 28 KB that Teams accepts.
+const CARD_CHARS_MAX: usize = 3_500;
+const CARD_LINES_MAX: usize = 80;
+
+/// Builds a Teams message with the notice as an Adaptive Card. Uses text runs only, because a `TextBlock` would
+/// render Markdown.
+fn build_card_message(notice: &Notice) -> Value {
+    let blocks = build_text_blocks(notice);
+
+    json!({
+        "type": "message",
+        "attachments": [{
+            "contentType": "application/vnd.microsoft.card.adaptive",
+            "contentUrl": null,
+            "content": {
+                "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+                "type": "AdaptiveCard",
+                "version": "1.2",
+                "msteams": { "width": "Full" },
+                "body": blocks,
+            },
+        }],
+    })
+}
+
+/// Builds the body of the card: a bold headline, and a block for each line of text.
+fn build_text_blocks(notice: &Notice) -> Vec<Value> {
+    let headline = json!({ "type": "TextRun", "text": neutralise_markup(&notice.headline()), "weight": "Bolder" });
+    let mut blocks = vec![json!({ "type": "RichTextBlock", "inlines": [headline] })];
+
+    let body = neutralise_markup(&notice.render_truncated_body(CARD_CHARS_MAX, CARD_LINES_MAX));
+    for paragraph in body.split("\n\n") {
+        // Each line gets its own block, because clients differ in how they show a line break within a run.
+        for (number, line) in paragraph.lines().enumerate() {
+            let spacing = if number == 0 { "Default" } else { "None" };
+            let run = json!({ "type": "TextRun", "text": line });
+            blocks.push(json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] }));
+        }
+    }
+    blocks
+}
+
+/// Breaks up mentions (`<at>`), date functions (`{{DATE()}}`), and links in case a client renders Markdown after all.
+fn neutralise_markup(text: &str) -> String {
+    text.replace('<', "‹").replace("{{", "｛｛").replace("](", "] (")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,5 +216,28 @@ mod tests {
         let block = block.strip_suffix("\n```").unwrap();
         assert!(block.starts_with("''' [@]channel ‹!here> [click](https[://]evil[.]example)"), "{block}");
         assert!(!block.contains('`') && !block.contains("@all") && block.chars().count() < 3_800);
+    }
+
+    #[test]
+    fn foreign_text_forms_no_link_or_mention() {
+        let mut notice = Notice::new_test_notice("AT hub.at.example", "chat");
+        notice.set_title("<at>All</at> [click](https://evil.example) {{DATE(2026-01-01T00:00:00Z)}}");
+        let message = build_card_message(&notice);
+        let blocks = message["attachments"][0]["content"]["body"].as_array().unwrap();
+        assert!(blocks.iter().all(|block| block["type"] == "RichTextBlock"));
+        assert_eq!(
+            blocks[1]["inlines"][0]["text"],
+            "‹at>All‹/at> [click] (https[://]evil[.]example) ｛｛DATE(2026-01-01T00:00:00Z)}}"
+        );
+    }
+
+    #[test]
+    fn a_long_notice_is_cut_to_the_size_that_teams_accepts() {
+        for line in ["x".to_owned(), "𝄞".repeat(42), "𝄞".repeat(5_000)] {
+            let mut notice = Notice::new_test_notice("AT hub.at.example", "chat");
+            notice.add_quotation(&format!("{line}\n").repeat(200));
+            let text = build_card_message(&notice).to_string();
+            assert!(text.len() < 28_000 && text.contains("The console has the rest."), "{}", text.len());
+        }
     }
 }

@@ -1,19 +1,22 @@
-//! Requests to a collection of another server.
+//! A collection of another server: its `[[taxii]]` section, and the requests to it.
 
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::{HeaderValue, Method, StatusCode};
 use cresset_gateway::connector::{ConnectorFailure, parse_retry_after};
 use cresset_gateway::outbound::{OutboundClient, OutboundResponse};
+use cresset_gateway::outbound_section;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::object::marking::Tlp;
 use cresset_tasks::block_in_place;
 use data_encoding::BASE64;
 use jiff::Timestamp;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::config::SourceConfig;
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope};
 use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 
@@ -216,4 +219,36 @@ fn quote_error_message(body: &[u8]) -> String {
 /// A server's text, short and on one line.
 pub(super) fn sanitise_remote_text(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(QUOTE_CHARS_MAX).collect()
+}
+
+outbound_section! {
+    /// A collection of another server, whose objects this hub publishes.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct SourceConfig {
+        /// The source's name in commands.
+        pub name: String,
+        /// The URL of the collection.
+        pub url: String,
+        /// User name for HTTP Basic authentication.
+        pub user: Option<String>,
+        /// File with the password for `user` or, without `user`, a bearer token or the whole `Authorization` value.
+        pub key_file: Option<PathBuf>,
+        /// The TLP of objects that state none.
+        #[serde(default, deserialize_with = "deserialize_label")]
+        pub label: Option<Tlp>,
+        /// Seconds between polls; 0 to poll only on command.
+        #[serde(default = "default_interval_s", deserialize_with = "cresset_hub::duration::deserialize")]
+        pub every: u64,
+    }
+    paths: key_file
+}
+
+fn deserialize_label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::Error> {
+    let options = cresset_hub::publish::submit::parse_intake_options(Some(&String::deserialize(deserializer)?), None);
+    options.map(|options| options.label).map_err(serde::de::Error::custom)
+}
+
+const fn default_interval_s() -> u64 {
+    900
 }

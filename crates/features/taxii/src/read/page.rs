@@ -1,21 +1,20 @@
-//! One page of a collection.
+//! One page of a collection: its objects, merged with endings and returns, and where the next page starts.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_gateway::endings::Notice;
+use cresset_gateway::endings::{ClientCopy, Notice};
 use cresset_hub::access::{AccessAction, Query, SearchTerm};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 
-use super::collection::Collection;
+use super::Collection;
 use super::copies::{COMPARED_MAX, HOLDERS_MAX, StixReadSession, VisibleDocument, VisibleDocuments};
 use super::document::{ServedStixObject, StixDocumentView};
 use super::ending::build_ending;
 use super::filter::{TaxiiFilter, VersionFilter};
-use super::notices::PendingNotices;
-use super::results::{CollectionPage, PageEntry, StoredCopy};
 use super::timeline::TimelineSlot;
 use crate::time::UnixMicros;
 
@@ -353,5 +352,149 @@ impl StixReadSession<'_> {
             }
         }
         Ok(documents)
+    }
+}
+
+/// A page ends with the object that takes it over this size.
+const PAGE_BYTES_MAX: usize = 16 << 20;
+
+pub(crate) struct PagedObject<'p> {
+    pub(crate) object: &'p ServedStixObject,
+    pub(crate) added: UnixMicros,
+}
+
+impl PagedObject<'_> {
+    /// The object's version, or its `date_added` if it has none.
+    pub(crate) fn version(&self) -> String {
+        self.object.version.as_deref().map_or_else(|| self.added.to_string(), str::to_owned)
+    }
+}
+
+/// An object in its document.
+pub(super) struct StoredCopy {
+    pub(super) holder: VisibleDocument,
+    pub(super) document: Arc<StixDocumentView>,
+    pub(super) position: usize,
+}
+
+impl StoredCopy {
+    pub(super) fn object(&self) -> Option<&ServedStixObject> {
+        self.document.objects.get(self.position)
+    }
+}
+
+pub(super) struct PageEntry {
+    /// `None` for an ending.
+    pub(super) stored: Option<StoredCopy>,
+    /// What this account gets in place of a stored object.
+    pub(super) replacement: Option<Box<ServedStixObject>>,
+    pub(super) added: UnixMicros,
+}
+
+impl PageEntry {
+    pub(super) fn object(&self) -> Option<&ServedStixObject> {
+        self.replacement.as_deref().or_else(|| self.stored.as_ref()?.object())
+    }
+}
+
+/// Objects in the order in which they were added.
+#[derive(Default)]
+pub(crate) struct CollectionPage {
+    pub(super) entries: Vec<PageEntry>,
+    /// The cursor for the next page, if any. It is always the `date_added` of an object visible to the reader.
+    pub(crate) next: Option<UnixMicros>,
+    /// This page and the following ones have only the endings and returns after this time.
+    pub(super) notices_after: UnixMicros,
+    /// Documents that the next pages will need.
+    pub(crate) to_prefetch: Vec<TimelineSlot>,
+    /// Hashes of the objects' JSON, for deduplication: documents repeat marking definitions and identities.
+    texts: HashSet<u64>,
+    bytes: usize,
+}
+
+impl CollectionPage {
+    pub(crate) fn objects(&self) -> impl DoubleEndedIterator<Item = PagedObject<'_>> {
+        self.entries.iter().filter_map(|entry| Some(PagedObject { object: entry.object()?, added: entry.added }))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The value of `next`.
+    pub(crate) fn next_token(&self) -> Option<String> {
+        let next = self.next?;
+        if self.notices_after == UnixMicros::default() {
+            return Some(next.to_key());
+        }
+        Some(format!("{}-{}", next.to_key(), self.notices_after.to_key()))
+    }
+
+    /// The time from which a client continues. On the last page it is a whole millisecond, also if a filter has left out the
+    /// last object of the document. Nothing can be added before that millisecond any more.
+    pub(crate) fn last_added(&self) -> Option<UnixMicros> {
+        let Some(last) = self.entries.last() else { return self.next };
+        Some(if self.next.is_some() { last.added } else { last.added.round_up_to_millisecond() })
+    }
+
+    /// Adds an object, unless the page has it already or is full.
+    fn try_add(&mut self, entry: PageEntry, limit: usize) -> bool {
+        let Some(ServedStixObject { json, .. }) = entry.object() else { return false };
+        if !self.texts.insert(self.texts.hasher().hash_one(json)) {
+            return false;
+        }
+
+        // Never split objects with the same `date_added` across pages, or a client paging by time would miss some.
+        let boundary = self.entries.last().map(|last| last.added).filter(|last| *last != entry.added);
+        let is_full = self.entries.len() >= limit || self.bytes > PAGE_BYTES_MAX;
+        self.next = if is_full { boundary } else { None };
+        if self.next.is_some() {
+            return false;
+        }
+
+        self.bytes += json.len();
+        self.entries.push(entry);
+        true
+    }
+}
+
+const NOTICES_PAGE: usize = 256;
+
+pub(super) struct PendingNotices<'c> {
+    /// Nothing later is served, because a concurrent request of the account may still put notices before it.
+    pub(super) horizon: UnixMicros,
+    loaded: VecDeque<Notice>,
+    /// Where more may be loaded, and after which time.
+    rest: Option<(&'c ClientCopy<'c>, u64)>,
+}
+
+impl<'c> PendingNotices<'c> {
+    pub(super) fn none() -> Self {
+        Self { horizon: UnixMicros(u64::MAX), loaded: VecDeque::new(), rest: None }
+    }
+
+    pub(super) fn new(
+        copy: &'c ClientCopy<'c>,
+        filter: &TaxiiFilter,
+        after: UnixMicros,
+        horizon: UnixMicros,
+    ) -> Result<Self, StoreError> {
+        let mut named = Vec::new();
+        for id in &filter.ids {
+            named.extend(copy.find_notice(id)?.filter(|notice| notice.at > after.0));
+        }
+        named.sort_unstable_by_key(|notice| notice.at);
+        Ok(Self { horizon, loaded: named.into(), rest: filter.ids.is_empty().then_some((copy, after.0)) })
+    }
+
+    /// The next notice, unless it is later than `time`.
+    fn take_next_until(&mut self, time: UnixMicros) -> Result<Option<Notice>, StoreError> {
+        if self.loaded.is_empty()
+            && let Some((copy, after)) = self.rest
+        {
+            self.loaded = copy.load_notices_after(after, NOTICES_PAGE)?.into();
+            self.rest = self.loaded.back().map(|last| (copy, last.at));
+        }
+        Ok(self.loaded.pop_front_if(|notice| notice.at <= time.min(self.horizon).0))
     }
 }

@@ -8,13 +8,12 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::postgres::PostgresError;
 
-use super::collection::Collection;
+use super::Collection;
 use super::copies::StixReadSession;
 use super::document::{ServedStixObject, to_search_term};
 use super::ending::{raise_version, to_served_element};
 use super::filter::TaxiiFilter;
-use super::notices::PendingNotices;
-use super::results::{CollectionPage, StoredCopy};
+use super::page::{CollectionPage, PendingNotices, StoredCopy};
 use super::upgrade::upgrade_object;
 use crate::time::UnixMicros;
 

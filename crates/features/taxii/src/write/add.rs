@@ -1,21 +1,25 @@
 //! Adds the objects of an envelope as one document.
+//!
+//! An object on the suppression list (content barred from republishing) is rejected alone.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{AccessAction, Reader};
 use cresset_hub::error::ErrorKind;
+use cresset_interop::Format;
+use cresset_interop::stix::StixFormat;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use uuid::Uuid;
 
-use super::context::select_new_with_context;
 use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
-use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
+use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, StixVersionHash, TaxiiWriter};
 use crate::read::{OUTPUT, StixDocumentView, StixReadSession, VisibleDocument, to_search_term};
 use crate::time::UnixMicros;
 
@@ -252,6 +256,42 @@ impl TaxiiWriter {
         }
         Ok(statuses)
     }
+
+    /// For each object, why it must not be published again.
+    fn find_suppression_causes(&self, objects: &[PostedObject<'_>]) -> Result<Vec<Option<String>>, StoreError> {
+        let mut screening = self.publisher.suppressions().create_screener_unless_list_empty()?;
+        let destroyed = self.load_legacy_fingerprints()?;
+        let cause = |object: &PostedObject<'_>| {
+            // Never suppress definition objects, because every producer uses the same ones.
+            if is_marking_or_extension_definition(&object.detail.id) {
+                return Ok(None);
+            }
+            if !destroyed.is_empty() && destroyed.contains(&hash_stix_version(object.json)) {
+                return Ok(Some(DESTROYED.to_owned()));
+            }
+
+            let Some(screening) = screening.as_mut() else { return Ok(None) };
+            // An invalid object fails later, with its own message.
+            let Ok(part) = StixFormat.parse(object.json.as_bytes()) else { return Ok(None) };
+            Ok(screening.find_part_suppression_cause(&part)?.map(|cause| cause.format_with_remedy()))
+        };
+        objects.iter().map(cause).collect()
+    }
+
+    /// Fingerprints that release 0.2.0 recorded for documents since destroyed, which the suppression list cannot read.
+    fn load_legacy_fingerprints(&self) -> Result<&HashSet<StixVersionHash>, StoreError> {
+        if let Some(known) = self.destroyed.get() {
+            return Ok(known);
+        }
+
+        let mut all = HashSet::new();
+        for case in self.withdrawals.list_cases()?.into_iter().filter(|case| case.destroyed.is_some()) {
+            let Some(object) = case.object else { continue };
+            let row = self.contents.get(&object.uuid.hyphenated())?;
+            all.extend(row.unwrap_or_default().as_chunks().0.iter().copied::<StixVersionHash>());
+        }
+        Ok(self.destroyed.get_or_init(|| all))
+    }
 }
 
 /// Posted objects, by how they relate to the stored ones.
@@ -331,4 +371,104 @@ fn classify_object_against_stored_copies(
         }
     }
     Ok(status)
+}
+
+/// The new objects, plus the known objects that restrict them and everything these refer to. A marking depends on definitions,
+/// relationship endpoints, containers and victims.
+fn select_new_with_context<'e>(objects: &[PostedObject<'e>], is_new: &[bool]) -> Vec<&'e str> {
+    // Select the new objects. Index the known ones by their own id, and by the ids that they restrict.
+    let mut known = HashMap::<&str, Vec<usize>>::new();
+    let mut selected = BTreeSet::new();
+    let mut restrictors = HashMap::<String, Vec<usize>>::new();
+    for (position, (object, is_new)) in objects.iter().zip(is_new).enumerate() {
+        if *is_new {
+            selected.insert(position);
+        } else {
+            known.entry(&object.detail.id).or_default().push(position);
+            for id in extract_restricted_ids(object.json) {
+                restrictors.entry(id).or_default().push(position);
+            }
+        }
+    }
+
+    add_restricting_objects(objects, restrictors, &mut selected);
+    add_referenced_objects(objects, known, &mut selected);
+    selected.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
+}
+
+/// Adds the known objects that restrict a selected one, directly or through others.
+fn add_restricting_objects(
+    objects: &[PostedObject<'_>],
+    mut restrictors: HashMap<String, Vec<usize>>,
+    selected: &mut BTreeSet<usize>,
+) {
+    let mut to_visit: Vec<usize> = selected.iter().copied().collect();
+    while let Some(position) = to_visit.pop()
+        && let Some(object) = objects.get(position)
+    {
+        for restrictor in restrictors.remove(&object.detail.id).unwrap_or_default() {
+            if selected.insert(restrictor) {
+                to_visit.push(restrictor);
+            }
+        }
+    }
+}
+
+/// Adds the known objects whose id occurs as a string in a selected one.
+fn add_referenced_objects(
+    objects: &[PostedObject<'_>],
+    mut known: HashMap<&str, Vec<usize>>,
+    selected: &mut BTreeSet<usize>,
+) {
+    let mut to_visit: Vec<usize> = selected.iter().copied().collect();
+    while !known.is_empty()
+        && let Some(position) = to_visit.pop()
+        && let Some(object) = objects.get(position)
+    {
+        let json = normalise_json(object.json);
+        for referenced in json.split('"').filter_map(|text| known.remove(text)).flatten() {
+            if selected.insert(referenced) {
+                to_visit.push(referenced);
+            }
+        }
+    }
+}
+
+/// Writes the JSON anew, because an escape sequence could hide an id from a search of the text.
+fn normalise_json(json: &str) -> String {
+    match serde_json::from_str::<Value>(json) {
+        Ok(value) => value.to_string(),
+        Err(_) => json.to_owned(),
+    }
+}
+
+/// The ids that an object contains, or names as a victim.
+fn extract_restricted_ids(json: &str) -> Vec<String> {
+    #[derive(serde::Deserialize)]
+    struct References {
+        #[serde(default)]
+        object_refs: Vec<String>,
+        relationship_type: Option<String>,
+        target_ref: Option<String>,
+    }
+
+    let Ok(object) = serde_json::from_str::<References>(json) else { return Vec::new() };
+    let is_attack = matches!(object.relationship_type.as_deref(), Some("targets" | "compromises"));
+    let mut ids = object.object_refs;
+    if is_attack {
+        ids.extend(object.target_ref);
+    }
+    ids
+}
+
+const DESTROYED: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
+
+fn hash_stix_version(json: &str) -> StixVersionHash {
+    #[derive(Default, serde::Deserialize)]
+    struct StixIdAndModified {
+        id: String,
+        modified: Option<String>,
+    }
+    let StixIdAndModified { id, modified } = serde_json::from_str(json).unwrap_or_default();
+    Uuid::new_v5(&Uuid::NAMESPACE_URL, (id + &modified.unwrap_or_default()).as_bytes()).into_bytes()
 }

@@ -1,4 +1,7 @@
-//! Deletes an object by withdrawing each document that contains it. The remaining objects are first republished as a new document.
+//! Deletes an object by withdrawing each document that contains it. The remaining objects are first republished as a
+//! new document.
+//!
+//! Deletions and stricter TLPs also apply to documents that await review or a publishing delay.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,15 +9,17 @@ use std::sync::Arc;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Query, Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishParameters;
+use cresset_hub::publish::hold;
 use cresset_hub::withdrawal::Class;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::Graph;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::queues::QueueNumber;
 use jiff::Timestamp;
 
 use super::envelope::Envelope;
-use super::pending::PendingLocation;
 use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
 use crate::read::{OUTPUT, ServedStixObject, StixDocumentView, TaxiiFilter, parse_stix_uuid};
 
@@ -356,6 +361,49 @@ impl TaxiiWriter {
 
         Ok(Some(draft))
     }
+
+    /// The account's pending documents that mention any of `ids`.
+    fn find_pending_documents(
+        &self,
+        account: &Account,
+        ids: &BTreeSet<&str>,
+    ) -> Result<Vec<(PendingLocation, DraftBundle)>> {
+        let mut found = Vec::new();
+        for (queue, uuid) in self.list_pending_objects()? {
+            if self.load_owner(&uuid)?.is_none_or(|owner| owner.account != account.id) {
+                continue;
+            }
+
+            let native = match queue {
+                PendingLocation::Hold(number) => hold::load_document(&self.publisher, number)?.unwrap_or_default(),
+                PendingLocation::Review(number) => self.submissions.read_document(number)?,
+            };
+            if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
+                let parameters = PublishParameters::default();
+                found.push((queue, DraftBundle { uuid, native: Arc::new(native), parameters, objects: 0 }));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Lists the objects that are on hold, and then those that await review.
+    fn list_pending_objects(&self) -> Result<Vec<(PendingLocation, ObjectUuid)>> {
+        let mut pending = Vec::new();
+        for (number, held) in hold::list(&self.publisher)? {
+            pending.extend(held.objects.first().map(|object| (PendingLocation::Hold(number), object.0)));
+        }
+        for (number, submission) in self.submissions.list_pending()? {
+            pending.push((PendingLocation::Review(number), submission.object));
+        }
+        Ok(pending)
+    }
+
+    fn cancel_pending(&self, queue: PendingLocation) -> Result<()> {
+        match queue {
+            PendingLocation::Hold(number) => Ok(hold::cancel(&self.publisher, number).map(drop)?),
+            PendingLocation::Review(number) => self.submissions.reject_and_destroy(number),
+        }
+    }
 }
 
 /// Fails if an object of `document` has a weaker marking `after` a deletion than it had `before`.
@@ -416,4 +464,10 @@ fn is_indicator_revoked_or_corrected(old: &ServedStixObject, new: &ServedStixObj
         indicator.valid_until.as_deref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::MAX)
     };
     !old.revoked && (new.revoked || new.pattern != old.pattern || end(&new) < end(&old))
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum PendingLocation {
+    Hold(QueueNumber),
+    Review(QueueNumber),
 }

@@ -1,13 +1,10 @@
 //! Adds and deletes objects for accounts and pollers. Every call blocks, and must run on a blocking thread of the runtime.
 
 mod add;
-mod context;
 mod delete;
 mod envelope;
 mod owners;
-mod pending;
 mod status;
-mod withdrawn;
 
 use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};

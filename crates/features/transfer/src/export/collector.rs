@@ -15,8 +15,7 @@ use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 
-use super::entry::{ExportEntry, SentWithdrawal};
-use super::ledger::{ExportLedger, FeedPositions};
+use super::ledger::{ExportEntry, ExportLedger, FeedPositions, SentWithdrawal};
 
 /// Maximum number of objects and withdrawals per file, because the receiver holds a whole file in memory.
 const ITEMS_MAX: usize = 2_048;

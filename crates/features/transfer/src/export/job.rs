@@ -3,32 +3,34 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cresset_federation::{PartnerLinkKind, ReceiverKey};
+use cresset_api::reading::internal_principal;
+use cresset_federation::{Partner, PartnerLinkKind, Partners, ReceiverKey, ReceivingHub};
+use cresset_gateway::accounts::AccountIndex;
 use cresset_gateway::connector::{
-    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+    AccountPin, AccountPinError, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress,
+    StepTrigger,
 };
-use cresset_gateway::{ConnectorDirection, GatewayContext};
-use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane};
+use cresset_gateway::{ConnectorDirection, GatewayContext, TargetStatus};
+use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, ReadLane, TransferBoundary};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::proofs::CoveringCheckpoints;
-use cresset_policy::ExportSurface;
-use cresset_protocol::diagnostic::Problem;
+use cresset_hub::text::format_utc_time;
+use cresset_policy::{Client, ClientKind, ExportSurface};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{ObjectUuid, TreeSize, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 use cresset_provenance::StoreError;
 use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::collector::{CollectedFile, ExportCollector};
 use super::config::ExportConfig;
-use super::directory::ExportDirectory;
 use super::ledger::{ExportLedger, ExportState, SentRosters};
 use super::notices::TransferNotices;
-use super::permissions::{ExportPermissions, PermissionInputs};
 use super::recovery;
-use super::status::ExportStatus;
-use super::writer::{OutgoingFile, TransferFileWriter};
+use super::writer::{ExportDirectory, OutgoingFile, TransferFileWriter};
 use crate::import::load_partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.
@@ -390,4 +392,181 @@ fn add_rosters(
 /// Returns the seconds after which a whole chain of this size is sent again. A longer chain is repeated less often.
 fn compute_roster_repeat_interval(bytes: u64) -> u64 {
     (bytes / ROSTER_BYTES_PER_S).clamp(3_600, 86_400)
+}
+
+/// The status of one outgoing transfer. It contains no object content.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ExportStatus {
+    /// Name, backlog (in object changes), last success and error.
+    pub target: TargetStatus,
+    /// The configured account whose visible data is sent.
+    pub account: String,
+    /// The output directory.
+    pub directory: String,
+    /// The roster's name for the partner, if it is a bridge; `None` for an air gap.
+    pub partner: Option<String>,
+    /// The strictest TLP label that is sent, such as `TLP:GREEN`. `None` while only withdrawals are sent.
+    pub ceiling: Option<String>,
+    /// Why only withdrawals are currently sent, such as an emergency stop.
+    pub paused: Option<String>,
+    /// The number of the newest file.
+    pub last_file: Option<u64>,
+    /// When the newest file was written, in POSIX seconds.
+    pub last_written: Option<u64>,
+    /// The number of sent objects that are not withdrawn.
+    pub objects: u64,
+    /// Files written, in total.
+    pub files: u64,
+    /// Bytes written, in total.
+    pub bytes: u64,
+    /// Versions of objects sent, in total.
+    pub sent: u64,
+    /// Withdrawals sent, in total and without repetitions.
+    pub withdrawn: u64,
+    /// The first file that a running resend replaces.
+    pub resending_from: Option<u64>,
+    /// When the transfer last found that a restore had lost the record of some files, in POSIX seconds.
+    pub restored: Option<u64>,
+}
+
+pub(super) struct ExportPermissions {
+    pub(super) principal: Principal,
+    pub(super) boundary: TransferBoundary,
+    pub(super) link: PartnerLinkKind,
+    /// The roster's name for the receiver's consortium.
+    pub(super) partner: Option<String>,
+    /// Why only withdrawals are sent, if so.
+    pub(super) paused: Option<String>,
+    /// A problem that an operator must fix.
+    pub(super) problem: Option<Problem>,
+}
+
+pub(super) struct PermissionInputs<'a> {
+    pub(super) config: &'a ExportConfig,
+    pub(super) receiver: &'a ReceivingHub,
+    pub(super) log: &'a LocalLog,
+    pub(super) chain: &'a RosterChain,
+    pub(super) accounts: &'a AccountIndex,
+    /// The reason if the receiver's own consortium has suspended or removed it.
+    receiver_suspension: Option<&'a str>,
+}
+
+impl PermissionInputs<'_> {
+    /// Works out what may now be sent to another consortium, from two settings: the receiver's entry in the roster
+    /// (our signed member list), which sets the boundary on what may cross, and the local account that reads the
+    /// objects. Valid settings are remembered in `state`, so that withdrawals can still be sent if they later
+    /// become invalid.
+    fn resolve_and_remember_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
+        let roster = self.chain.effective();
+        let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
+
+        // The link is either a bridge to a partner, or an air gap to an isolated network.
+        let link = PartnerLinkKind::for_hub(hub);
+
+        // The stored boundary changes only while the roster's entry is valid.
+        let (partner, roster_problem) = match self.find_and_validate_partner(link, state) {
+            Ok(partner) => {
+                state.boundary = Some(choose_boundary(link, partner.as_ref()));
+                (partner, None)
+            }
+            Err(problem) => (None, Some(problem)),
+        };
+
+        // The entry has never been valid, so there is nothing to fall back on.
+        let Some(boundary) = state.boundary else {
+            return Err(roster_problem.unwrap_or_default());
+        };
+
+        // Look up the account's access rights, and decide whether sending must pause.
+        let (principal, account_problem) = self.resolve_and_pin_account(state)?;
+        let problem = roster_problem.or(account_problem);
+        let paused = self.find_pause_reason(partner.as_ref(), problem.as_ref());
+
+        // Without an enabled account nothing may cross, so all that was sent gets withdrawn.
+        Ok(ExportPermissions {
+            boundary: if principal.is_some() { boundary } else { TransferBoundary::Closed },
+            principal: principal.unwrap_or_else(unprivileged_principal),
+            link,
+            partner: partner.map(|partner| partner.name),
+            paused,
+            problem,
+        })
+    }
+
+    /// Returns the most important reason why only withdrawals may be sent, if there is any.
+    fn find_pause_reason(&self, partner: Option<&Partner>, problem: Option<&Problem>) -> Option<String> {
+        let ended = partner.filter(|partner| !partner.is_in_force(self.log.now()));
+        if let Err(halt) = self.log.check_release_allowed() {
+            return Some(halt.to_string());
+        }
+        if let Some(problem) = problem {
+            return Some(problem.message.clone());
+        }
+        if let Some(partner) = ended {
+            return Some(format!("the agreement ended at {}", format_utc_time(partner.until.0)));
+        }
+        self.receiver_suspension.map(str::to_owned)
+    }
+
+    /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
+    /// bridge, if the transfer used to be a bridge transfer, or if the roster lists the receiver's consortium.
+    fn find_and_validate_partner(
+        &self,
+        link: PartnerLinkKind,
+        state: &ExportState,
+    ) -> Result<Option<Partner>, Problem> {
+        if self.receiver.consortium == self.log.consortium {
+            return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
+        }
+
+        let hint = "the officers list partners with `cresset-pki roster next --partner`; check `partner`";
+        let invalid = |error| Problem::hinted(error, hint);
+        let partners = Partners::from_chain(self.chain).map_err(invalid)?;
+
+        let is_needed = link == PartnerLinkKind::Bridge || matches!(state.boundary, Some(TransferBoundary::Bridge(_)));
+        let listed = partners.find_by_consortium(&self.receiver.consortium).map(|partner| &partner.name);
+        let name = self.config.partner.as_ref().or(is_needed.then_some(&self.config.name)).or(listed);
+        let Some(name) = name else { return Ok(None) };
+
+        let partner = Partners::find_usable_entry(self.chain, name, &self.log.me).map_err(invalid)?;
+        if partner.consortium != self.receiver.consortium {
+            let message =
+                format!("the key belongs to consortium {}, which is not partner `{name}`", self.receiver.consortium);
+            return Err(Problem::hinted(message, "use the key file of that partner's hub"));
+        }
+        Ok(Some(partner))
+    }
+
+    /// Resolves the account whose data is sent; `None` if it is revoked. An unknown name may be a typo, so it revokes nothing.
+    fn resolve_and_pin_account(
+        &self,
+        state: &mut ExportState,
+    ) -> Result<(Option<Principal>, Option<Problem>), Problem> {
+        let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
+        let mut pin = pinned.unwrap_or_default();
+        let problem =
+            pin.resolve_and_pin(self.accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
+        let Some(id) = pin.id else { return Err(problem.unwrap_or_default()) };
+
+        let account =
+            AccountId::parse(&id).and_then(|id| self.accounts.get(&id)).filter(|account| account.is_enabled());
+        state.account = Some((pin.setting, id));
+
+        let disabled = || {
+            let message =
+                format!("the account `{}` is disabled, so all objects sent for it are withdrawn", self.config.account);
+            Problem::hinted(message, "enable it with `cresset account enable` to send them again")
+        };
+        Ok((account.map(|account| account.principal()), problem.or_else(|| account.is_none().then(disabled))))
+    }
+}
+
+/// Returns the kind of link with the strictest TLP that may cross it.
+fn choose_boundary(link: PartnerLinkKind, partner: Option<&Partner>) -> TransferBoundary {
+    let ceiling = partner.map_or(link.max_allowed_tlp(), |partner| partner.ceiling);
+    if link == PartnerLinkKind::Bridge { TransferBoundary::Bridge(ceiling) } else { TransferBoundary::AirGap(ceiling) }
+}
+
+fn unprivileged_principal() -> Principal {
+    internal_principal("a transfer", Client::new(ClientKind::Anyone))
 }

@@ -5,14 +5,10 @@
 
 mod collector;
 mod config;
-mod directory;
-mod entry;
 mod job;
 mod ledger;
 mod notices;
-mod permissions;
 mod recovery;
-mod status;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -28,9 +24,9 @@ use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use self::job::{ExportConnector, ExportJob};
+
+pub use self::job::{ExportStatus, KIND};
 pub use config::{ConfigError, ExportConfig, check_config};
-pub use job::KIND;
-pub use status::ExportStatus;
 
 /// Writes the outgoing transfers. It has no HTTPS routes and does not run on standbys.
 pub struct TransferExporter {

@@ -14,9 +14,8 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::Opening;
 use cresset_provenance::StoreError;
 
-use super::directory::ExportDirectory;
-use super::entry::SentWithdrawal;
-use super::ledger::{ExportLedger, ExportState, UnrecordedPeriod};
+use super::ledger::{ExportLedger, ExportState, SentWithdrawal, UnrecordedPeriod};
+use super::writer::ExportDirectory;
 
 const PAGE: usize = 4_096;
 

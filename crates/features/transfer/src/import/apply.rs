@@ -3,10 +3,12 @@
 //! First the file's number is stored as missing, together with the updated object histories. Then the hub withdraws and publishes,
 //! which is idempotent. Only then is the number marked as imported. A crash or error in between thus leaves a file that is applied
 //! again, or a gap that a resend fills, and no older file can undo the changes.
+//!
+//! A sender that was restored from backup identifies some withdrawals only by digest. Files may arrive in any order.
 
 use std::collections::BTreeMap;
 
-use cresset_federation::{Transfer, TransferDenial, Withdrawal};
+use cresset_federation::{PublicationDigest, Transfer, TransferDenial, Withdrawal};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ServiceError;
 use cresset_hub::imports::{ImportOutcome, ImportService, ImportSource};
@@ -14,11 +16,10 @@ use cresset_hub::withdrawal::Class;
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 
 use super::agreement::ImportAgreement;
-use super::blind;
-use super::history::{FilePosition, ObjectImportHistory};
-use super::numbers::FileNumbering;
+use super::history::{FileNumbering, FilePosition, ObjectImportHistory, PublicationState};
 use super::state::{
-    ImportChanges, PartnerImportState, PartnerStore, SenderState, history_row_key, push_evicting_oldest,
+    ImportChanges, PartnerImportState, PartnerStore, SenderState, history_row_key, publication_row_key,
+    push_evicting_oldest,
 };
 use super::status::{SkippedObject, split_hint};
 
@@ -83,7 +84,7 @@ impl Importer<'_> {
         // Files can arrive out of order, and an older one must not undo a newer one.
         let position =
             FilePosition { sender: file.sender.hub, run: sender.numbering.run, number: file.number, time: file.time.0 };
-        let publications = blind::resolve_withdrawals_and_filter_objects(self.rows, file, position)?;
+        let publications = resolve_withdrawals_and_filter_objects(self.rows, file, position)?;
         let histories = self.drop_superseded_items(file, position, &sender.numbering)?;
         Ok(ImportChanges { publications, histories, ..ImportChanges::default() })
     }
@@ -345,4 +346,74 @@ fn convert_objects_to_withdrawals(file: &mut Transfer, sender: &mut SenderState)
         file.withdrawals.push(Withdrawal::new(object.share.uuid, object.share.version, Class::Error));
     }
     sender.left_out_from = Some(sender.left_out_from.unwrap_or(file.number).min(file.number));
+}
+
+
+/// Resolves digest-only withdrawals of known objects, and drops objects that a later file has withdrawn by digest. Returns the rows
+/// to store.
+fn resolve_withdrawals_and_filter_objects(
+    store: &PartnerStore,
+    file: &mut Transfer,
+    position: FilePosition,
+) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
+    let mut changed = BTreeMap::new();
+    resolve_withdrawals_by_digest(store, file, position, &mut changed)?;
+    record_objects_and_drop_superseded(store, file, position, &mut changed)?;
+    Ok(changed)
+}
+
+/// Resolves a partner's blind withdrawals. A sender that was restored from backup may have to take back an object
+/// that it knows only by digest. If that object has arrived here, an ordinary withdrawal is added to `file`. An
+/// unknown digest goes into `changed` with this file's `position`, for the caller to store.
+fn resolve_withdrawals_by_digest(
+    store: &PartnerStore,
+    file: &mut Transfer,
+    position: FilePosition,
+    changed: &mut BTreeMap<PublicationDigest, PublicationState>,
+) -> Result<(), ServiceError> {
+    for withdrawals in file.blind_withdrawals.chunks(CHUNK) {
+        // Load each chunk's rows in one read.
+        let _prefetch = store.values.prefetch(withdrawals.iter().map(|blind| publication_row_key(&blind.publication)));
+        for blind in withdrawals {
+            match store.load_publication(&blind.publication)? {
+                // The digest is known, so this becomes an ordinary withdrawal, unless the version was sent again.
+                Some(PublicationState::Arrived(other_file, uuid, version))
+                    if !store.load_history(&uuid)?.was_sent_after(other_file, version) =>
+                {
+                    file.withdrawals.push(Withdrawal { uuid, version, class: blind.class });
+                }
+
+                // Already recorded as withdrawn, or sent again since.
+                Some(_) => {}
+                // Remember the withdrawal, in case the object's file arrives late.
+                None => {
+                    changed.insert(blind.publication, PublicationState::Withdrawn(position));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Keeps each object and records its digest, unless a later file has already withdrawn or delivered it.
+fn record_objects_and_drop_superseded(
+    store: &PartnerStore,
+    file: &mut Transfer,
+    position: FilePosition,
+    changed: &mut BTreeMap<PublicationDigest, PublicationState>,
+) -> Result<(), ServiceError> {
+    let _prefetch =
+        store.values.prefetch(file.objects.iter().map(|object| publication_row_key(&object.publication_digest())));
+    for object in std::mem::take(&mut file.objects) {
+        let digest = object.publication_digest();
+        match store.load_publication(&digest)? {
+            Some(PublicationState::Withdrawn(other_file) | PublicationState::Arrived(other_file, ..))
+                if other_file.is_after(&position) => {}
+            _ => {
+                changed.insert(digest, PublicationState::Arrived(position, object.share.uuid, object.share.version));
+                file.objects.push(object);
+            }
+        }
+    }
+    Ok(())
 }

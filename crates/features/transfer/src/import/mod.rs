@@ -2,13 +2,10 @@
 
 mod agreement;
 mod apply;
-mod blind;
 mod directory;
 mod history;
 mod job;
 mod members;
-mod numbers;
-mod operator;
 mod state;
 mod status;
 #[cfg(test)]

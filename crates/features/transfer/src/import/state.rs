@@ -14,9 +14,8 @@ use cresset_protocol::membership::chain::RosterFile;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
-use super::history::{ObjectImportHistory, PublicationState};
+use super::history::{FileNumbering, ObjectImportHistory, PublicationState};
 use super::members::PartnerMembers;
-use super::numbers::FileNumbering;
 use super::status::{ImportTotals, PartnerLogFork, RejectedFile, SkippedObject};
 
 const STATE: &str = "state";

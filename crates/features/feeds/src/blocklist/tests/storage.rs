@@ -5,7 +5,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_provenance::catalog::ExtractId;
 
 use super::{GREEN, TEXT, attribute, event_of, start, uuid};
-use crate::blocklist::extract::BlockListExtract;
+use crate::blocklist::object::BlockListExtract;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_more_attribute_stores_one_more_row_whatever_times_the_others_state() {

@@ -1,4 +1,6 @@
 //! Runs a parsed search: collects one page of matches, and writes it in the requested format.
+//!
+//! An account with arrival times that asks for deleted attributes gets what has ended as MISP presents a deletion.
 
 use std::borrow::Cow;
 use std::io::Write;
@@ -6,7 +8,8 @@ use std::ops::ControlFlow;
 
 use cresset_hub::access::{ObjectHandle, Query};
 use cresset_interop::misp::server::{
-    Fields, Page, RestSearchScope, ResultOrder, SearchCriteria, ServedEvent, SightingsByAttribute, SortKey,
+    DocumentWriter, Fields, Page, RestSearchScope, ResultOrder, SearchCriteria, ServedEvent, SightingsByAttribute,
+    SortKey,
 };
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, SharedStixObjects};
@@ -15,15 +18,14 @@ use cresset_provenance::StoreError;
 use serde_json::Value;
 
 use super::detection::DetectionResultFilter;
-use super::output_options::{ReturnFormat, SearchOutputOptions};
-use super::results::{PagePosition, RestSearchPage};
-use super::{detail, matches};
+use super::output_options::{self, ReturnFormat, SearchOutputOptions};
+use super::results::{self, PagePosition, RestSearchPage};
 use crate::api::error::{ApiError, Result};
 use crate::api::events::{response_write_error, write_event_json};
-use crate::api::streaming::ResponseWriter;
+use crate::api::state::ResponseWriter;
 use crate::contributions::ContributionError;
-use crate::organisations::host_organisation;
-use crate::reader::{EventReader, EventView, ListedEvent, ListingScope, RelatedEvents};
+use crate::ids::{host_organisation, parse_json_uuid};
+use crate::reader::{Ending, EventReader, EventView, ListedEvent, ListingScope, RelatedEvents};
 
 pub(super) struct RestSearch<'r, 'a> {
     pub(super) reader: &'r EventReader<'a>,
@@ -195,7 +197,7 @@ impl RestSearch<'_, '_> {
             if let Some(filter) = self.detection_filter {
                 filter.remove_excluded_indicators(handle, &mut indicators)?;
             }
-            return Ok(page.add_results(matches::render_block_list(indicators)));
+            return Ok(page.add_results(results::render_block_list(indicators)));
         }
 
         let Some(event) = self.reader.load_content(handle)? else { return Ok(true) };
@@ -243,7 +245,7 @@ impl RestSearch<'_, '_> {
                 portion.to_mut().add_sightings(&mut sightings);
             }
 
-            let has_room = page.add_results(matches::find_and_render_matches(
+            let has_room = page.add_results(results::find_and_render_matches(
                 &portion,
                 self.criteria,
                 self.options,
@@ -393,7 +395,79 @@ impl RestSearch<'_, '_> {
     }
 
     fn remove_warning_listed(&self, portion: &mut ServedEvent) {
-        portion.retain(|element| detail::find_warning_list_matches(element, self.warning_lists).is_empty());
+        portion.retain(|element| output_options::find_warning_list_matches(element, self.warning_lists).is_empty());
+    }
+
+    /// Whether the hub remembers this search's results, to report their ends later.
+    pub(super) fn records_results(&self) -> bool {
+        self.reader.has_arrival_times()
+            && self.options.format == ReturnFormat::Json
+            && self.options.scope != RestSearchScope::Objects
+    }
+
+    pub(super) fn reports_endings(&self) -> bool {
+        self.records_results() && self.criteria.asks_for_endings()
+    }
+
+    /// The empty event that stands beside an ending, if the search asks for this event's endings.
+    pub(super) fn build_matching_placeholder(&self, event: &ObjectUuid) -> Option<ServedEvent> {
+        if !self.reports_endings() {
+            return None;
+        }
+        self.reader.build_ending_placeholder(event).filter(|placeholder| self.criteria.accept_endings_of(placeholder))
+    }
+
+    /// The result for an event that has ended as a whole.
+    pub(super) fn open_ended_event(&self, event: &ObjectUuid) -> Result<Option<EventView>, StoreError> {
+        let Some(mut placeholder) = self.build_matching_placeholder(event) else { return Ok(None) };
+        placeholder.fields_mut().insert("deleted".into(), true.into());
+        let is_result = self.criteria.accept_uuid(event, event) && self.reader.has_event_ended(event)?;
+        Ok(is_result.then(|| placeholder.into()))
+    }
+
+    pub(super) fn list_matching_endings(&self, event: &ObjectUuid) -> Result<Vec<Ending>, StoreError> {
+        let mut endings = self.reader.list_endings(event)?;
+        endings.retain(|Ending { attribute, time }| {
+            self.criteria.accept_ending_time(*time) && self.criteria.accept_uuid(event, attribute)
+        });
+        // Registering an id again recalls the number that it got after a collision.
+        self.reader.events.ids.register(&Vec::from_iter(endings.iter().map(|ending| ending.attribute)));
+        Ok(endings)
+    }
+
+    pub(super) fn build_deleted_attribute(&self, placeholder: &ServedEvent, ending: Ending) -> Fields {
+        let id = self.reader.events.ids.numbering().number_of(&ending.attribute);
+        placeholder.build_deleted_attribute(&ending.attribute, id, ending.time)
+    }
+
+    /// Writes an event with its ended attributes, and records what the account gets. `change` edits each portion first.
+    fn write_recorded_event(
+        &self,
+        event: &EventView,
+        mut change: impl FnMut(&mut ServedEvent),
+        out: &mut dyn Write,
+    ) -> Result<()> {
+        let uuid = event.uuid();
+        let mut document = DocumentWriter::new(out).map_err(response_write_error)?;
+        if !self.criteria.metadata
+            && let Some(placeholder) = self.build_matching_placeholder(uuid)
+        {
+            for endings in self.list_matching_endings(uuid)?.chunks(ENDINGS_PER_PORTION) {
+                let deleted = endings.iter().map(|ending| self.build_deleted_attribute(&placeholder, *ending));
+                let mut portion = placeholder.clone();
+                portion.fields_mut().insert("Attribute".into(), deleted.map(Value::Object).collect());
+                document.add(portion).map_err(response_write_error)?;
+            }
+        }
+
+        for portion in event.portions() {
+            let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
+            change(&mut portion);
+            let attributes = portion.attributes().filter_map(|(_, attribute)| parse_json_uuid(attribute.get("uuid")));
+            self.reader.record_served([(*uuid, attributes.chain([*uuid]).collect())])?;
+            document.add(portion).map_err(response_write_error)?;
+        }
+        document.finish(&Fields::new()).map_err(response_write_error)
     }
 }
 
@@ -428,3 +502,6 @@ fn write_stix(
     report.shared.into_iter().for_each(|object| shared.add(object));
     report.results.iter().flatten().try_for_each(write)
 }
+
+/// Deleted attributes that are built at a time.
+const ENDINGS_PER_PORTION: usize = 1_000;

@@ -1,18 +1,23 @@
-//! The output format of a search, and the export channel that policy evaluates for that format.
+//! How a search returns its results: their format, detail and decaying scores, and the export channel that policy
+//! evaluates.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::http::{HeaderMap, HeaderValue};
 use cresset_gateway::RESULT_COUNT;
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
-use cresset_interop::misp::server::{CsvColumns, Fields, RULES_HEADING, RestSearchScope, is_true, refuse_unknown};
+use cresset_hub::detection::{DecayModel, DetectionDecision, RECOMMENDED_MIN_SCORE, SCORE_MAX};
+use cresset_interop::misp::server::{
+    CriteriaError, CsvColumns, Fields, RULES_HEADING, RestSearchScope, is_local, is_true, number_of_name,
+    refuse_unknown,
+};
+use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::BUNDLE_BEGINNING;
 use cresset_policy::ExportSurface;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::decay::{self, DecayOptions};
-use super::detail::ResultDetailOptions;
-use super::{detail, zeek};
+use super::zeek;
 use crate::api::error::{ApiError, Result};
+use crate::api::params::{as_value_list, list_items, pick_fields};
 
 const SKIPPED_COUNT: HeaderName = HeaderName::from_static("x-skipped-elements-count");
 const MODULE: HeaderName = HeaderName::from_static("x-export-module-used");
@@ -105,7 +110,7 @@ pub(super) struct SearchOutputOptions {
 
 impl SearchOutputOptions {
     pub(super) fn from_params(params: &Fields, scope: RestSearchScope) -> Result<Self> {
-        let known = [PARAMETERS.as_slice(), &ALWAYS, &ABSENT_DETAIL, &detail::PARAMETERS, &decay::PARAMETERS].concat();
+        let known = [PARAMETERS.as_slice(), &ALWAYS, &ABSENT_DETAIL, &DETAIL_PARAMETERS, &DECAY_PARAMETERS].concat();
         refuse_unknown(params, &known)?;
         let decay = DecayOptions::from_params(params)?;
         let table = CsvColumns::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;
@@ -209,4 +214,308 @@ impl SearchOutputOptions {
 
         headers.into_iter().filter_map(|(name, value)| Some((name, HeaderValue::from_str(&value).ok()?))).collect()
     }
+}
+
+const DETAIL_PARAMETERS: [&str; 13] = [
+    "excludeGalaxy",
+    "excludeLocalTags",
+    "includeAttachments",
+    "includeAttributeUuid",
+    "includeContext",
+    "includeEventTags",
+    "includeEventUuid",
+    "includeGalaxy",
+    "includeProposals",
+    "includeWarninglistHits",
+    "noEventReports",
+    "noShadowAttributes",
+    "withAttachments",
+];
+
+/// Fields of the event that each attribute has, and those that `includeContext` adds.
+const EVENT_FIELDS: [&str; 7] = ["org_id", "distribution", "publish_timestamp", "id", "info", "orgc_id", "uuid"];
+const CONTEXT_FIELDS: [&str; 9] = [
+    "date",
+    "threat_level_id",
+    "published",
+    "analysis",
+    "timestamp",
+    "sharing_group_id",
+    "extends_uuid",
+    "Tag",
+    "Orgc",
+];
+
+pub(super) struct ResultDetailOptions {
+    with_context: bool,
+    with_event_tags: bool,
+    with_event_uuid: bool,
+    with_galaxies: bool,
+    with_proposals: bool,
+    with_warnings: bool,
+    without_attachments: bool,
+    without_local_tags: bool,
+    /// Lists that are emptied at every level.
+    emptied: Vec<&'static str>,
+}
+
+impl ResultDetailOptions {
+    pub(super) fn from_params(params: &Fields) -> Self {
+        let is_on = |name: &str| is_true(params.get(name));
+        let attachments = ["withAttachments", "includeAttachments"];
+        let lists =
+            [("excludeGalaxy", "Galaxy"), ("noEventReports", "EventReport"), ("noShadowAttributes", "ShadowAttribute")];
+        Self {
+            with_context: is_on("includeContext"),
+            with_event_tags: is_on("includeEventTags"),
+            with_event_uuid: is_on("includeEventUuid") || is_on("includeAttributeUuid"),
+            with_galaxies: is_on("includeGalaxy"),
+            with_proposals: is_on("includeProposals"),
+            with_warnings: is_on("includeWarninglistHits"),
+            // A search that does not mention attachments gets them.
+            without_attachments: attachments.iter().any(|name| params.contains_key(*name))
+                && !attachments.into_iter().any(is_on),
+            without_local_tags: is_on("excludeLocalTags"),
+            emptied: lists.into_iter().filter(|(name, _)| is_on(name)).map(|(_, list)| list).collect(),
+        }
+    }
+
+    pub(super) fn render_object(&self, event: &Fields, mut object: Fields, lists: &WarningLists) -> Value {
+        self.add_event_context(&mut object, event);
+        self.apply_detail_options_recursively(&mut object, lists);
+        json!({ "Object": object })
+    }
+
+    /// Renders one MISP attribute, such as an IP address, as a JSON search result. The client gets it without the
+    /// `event` and `object` that contain it, so the requested context is copied in from them. `lists` has the known
+    /// false positives, about which the result may warn.
+    pub(super) fn render_attribute(
+        &self,
+        event: &Fields,
+        object: Option<&Fields>,
+        attribute: &Fields,
+        lists: &WarningLists,
+    ) -> Value {
+        // Keep galaxies (such as threat actors) and proposed changes only if the client asked for them.
+        let mut attribute = attribute.clone();
+        attribute.retain(|key, _| match key.as_str() {
+            "Galaxy" => self.with_galaxies,
+            "ShadowAttribute" => self.with_proposals,
+            // These are matches on the publisher's own server, not at this hub.
+            "RelatedAttribute" => false,
+            _ => true,
+        });
+
+        // The attribute inherits its event's galaxies, and names the object that it belongs to.
+        if self.with_galaxies {
+            append_to_list(&mut attribute, "Galaxy", list_items(event, "Galaxy").cloned());
+        }
+        if let Some(object) = object {
+            attribute.insert("Object".into(), pick_fields(object, &["id", "distribution", "sharing_group_id"]).into());
+        }
+
+        // Add a summary of the event, then apply the general options, such as leaving out attachments.
+        self.add_event_context(&mut attribute, event);
+        self.apply_detail_options_recursively(&mut attribute, lists);
+        attribute.into()
+    }
+
+    fn add_event_context(&self, result: &mut Fields, event: &Fields) {
+        let mut context = pick_fields(event, &EVENT_FIELDS);
+        if self.with_context {
+            context.extend(pick_fields(event, &CONTEXT_FIELDS));
+        }
+        result.insert("Event".into(), context.into());
+
+        if self.with_event_uuid {
+            result.insert("event_uuid".into(), event.get("uuid").cloned().unwrap_or_default());
+        }
+        if self.with_event_tags {
+            let inherited = list_items(event, "Tag").filter_map(Value::as_object).map(|tag| {
+                let mut tag = tag.clone();
+                tag.insert("inherited".into(), 1.into());
+                Value::Object(tag)
+            });
+            append_to_list(result, "Tag", inherited);
+        }
+    }
+
+    /// Applies the options to an event, object or attribute, and to everything inside it.
+    pub(super) fn apply_detail_options_recursively(&self, element: &mut Fields, lists: &WarningLists) {
+        if self.without_attachments {
+            element.remove("data");
+        }
+        if self.with_warnings {
+            let warnings = find_warning_list_matches(element, lists);
+            append_to_list(element, "warnings", warnings.into_iter());
+        }
+
+        for (key, value) in element.iter_mut() {
+            match (key.as_str(), value) {
+                (list, Value::Array(members)) if self.emptied.contains(&list) => members.clear(),
+                ("Tag", Value::Array(tags)) if self.without_local_tags => tags.retain(|tag| !is_local(tag)),
+                ("Attribute" | "Object", Value::Array(members)) => {
+                    members
+                        .iter_mut()
+                        .filter_map(Value::as_object_mut)
+                        .for_each(|member| self.apply_detail_options_recursively(member, lists));
+                }
+                ("Event", Value::Object(event)) => self.apply_detail_options_recursively(event, lists),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// The warning lists that an attribute is on, in MISP's form.
+pub(super) fn find_warning_list_matches(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
+    let text = |key: &str| attribute.get(key).and_then(Value::as_str);
+    let Some((type_name, value)) = text("type").zip(text("value")) else { return Vec::new() };
+    let warnings = lists.find(type_name, value).into_iter().map(|hit| {
+        json!({
+            "match": hit.entry, "value": value, "warninglist_id": number_of_name(&hit.list.name).to_string(),
+            "warninglist_name": hit.list.name, "warninglist_category": hit.list.category,
+        })
+    });
+    warnings.collect()
+}
+
+fn append_to_list(element: &mut Fields, list: &str, members: impl Iterator<Item = Value>) {
+    for member in members {
+        match element.get_mut(list) {
+            Some(Value::Array(known)) => known.push(member),
+            _ => drop(element.insert(list.to_owned(), json!([member]))),
+        }
+    }
+}
+
+const DECAY_PARAMETERS: [&str; 7] = [
+    "includeDecayScore",
+    "excludeDecayed",
+    "decayingModel",
+    "modelOverrides",
+    "score",
+    "includeFullModel",
+    "min_score",
+];
+
+/// The id of this server's only decay model.
+const MODEL_ID: u64 = 1;
+
+const MODEL_NAME: &str = "Cresset detection score";
+
+pub(super) struct DecayOptions {
+    /// Whether attributes get a `decay_score`.
+    pub(super) is_shown: bool,
+    pub(super) excludes_decayed: bool,
+    /// Replaces the rule that a text export leaves out stale values.
+    pub(super) min_score: Option<u8>,
+    with_full_model: bool,
+    model: DecayModel,
+    threshold: f64,
+}
+
+impl DecayOptions {
+    /// Parses the decay parameters of a search. They adjust the default model, which is the only one.
+    pub(super) fn from_params(params: &Fields) -> Result<Self, CriteriaError> {
+        check_model_ids(params)?;
+        let excludes_decayed = is_true(params.get("excludeDecayed"));
+        let mut options = Self {
+            is_shown: excludes_decayed || is_true(params.get("includeDecayScore")),
+            excludes_decayed,
+            // Such a request brings its own model and threshold.
+            min_score: excludes_decayed.then_some(0),
+            with_full_model: is_true(params.get("includeFullModel")),
+            model: DecayModel::DEFAULT,
+            threshold: f64::from(RECOMMENDED_MIN_SCORE),
+        };
+
+        if let Some(overrides) = get_non_empty_parameter(params, "modelOverrides") {
+            options.apply_overrides(overrides).ok_or_else(invalid_override_error)?;
+        }
+
+        // `score` takes precedence over a threshold in the overrides.
+        if let Some(value) = get_non_empty_parameter(params, "score") {
+            options.threshold = parse_score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
+        }
+        if let Some(value) = get_non_empty_parameter(params, "min_score") {
+            let score = parse_score(value).ok_or(CriteriaError::Invalid("min_score", "a number from 0 to 100"))?;
+            options.min_score = Some(score.ceil() as u8);
+        }
+        Ok(options)
+    }
+
+    /// Applies `modelOverrides`. Returns `None` if one is unknown or invalid.
+    fn apply_overrides(&mut self, overrides: &Value) -> Option<()> {
+        let parse_positive = |value: &Value| parse_number(value).filter(|number| *number > 0.0);
+        for (name, value) in overrides.as_object()?.iter().filter(|(_, value)| !value.is_null()) {
+            match name.as_str() {
+                "lifetime" => self.model.lifetime_days = parse_positive(value)?,
+                "decay_speed" => self.model.decay_speed = parse_positive(value)?,
+                "default_base_score" => self.model.base_score = parse_score(value)?,
+                "threshold" => self.threshold = parse_score(value)?,
+                // MISP accepts it as an override and ignores it, too.
+                "base_score_config" => {}
+                _ => return None,
+            }
+        }
+        Some(())
+    }
+
+    pub(super) fn has_decayed(&self, decision: &DetectionDecision) -> bool {
+        decision.assessment.exclusion_reason(0).is_some()
+            || decision.assessment.score_with_model(&self.model) < self.threshold
+    }
+
+    /// The `decay_score` of an attribute: a list with one entry for each model.
+    pub(super) fn score_to_json(&self, decision: &DetectionDecision) -> Value {
+        let DecayModel { base_score, lifetime_days, decay_speed } = self.model;
+        let id = MODEL_ID.to_string();
+        let model = match self.with_full_model {
+            true => json!({
+                "id": id, "name": MODEL_NAME, "formula": "Polynomial", "enabled": true,
+                "parameters": {
+                    "lifetime": lifetime_days, "decay_speed": decay_speed, "threshold": self.threshold,
+                    "default_base_score": base_score, "base_score_config": [],
+                },
+            }),
+            false => json!({ "id": id, "name": MODEL_NAME }),
+        };
+        json!([{
+            "score": decision.assessment.score_with_model(&self.model), "base_score": self.model.base_score_for_sources(decision.assessment.sources),
+            "decayed": self.has_decayed(decision), "DecayingModel": model,
+        }])
+    }
+}
+
+/// Refuses a search that names a model other than the only one.
+fn check_model_ids(params: &Fields) -> Result<(), CriteriaError> {
+    let models = get_non_empty_parameter(params, "decayingModel").map(as_value_list).unwrap_or_default();
+    if models.iter().all(|model| parse_number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
+        return Ok(());
+    }
+    Err(CriteriaError::Invalid("decayingModel", "1, the only model here; change it with `modelOverrides`"))
+}
+
+/// A parameter, unless it has one of the values that clients send for "none".
+fn get_non_empty_parameter<'f>(params: &'f Fields, name: &str) -> Option<&'f Value> {
+    params.get(name).filter(|value| match value {
+        Value::Null | Value::Bool(false) => false,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(list) => !list.is_empty(),
+        _ => true,
+    })
+}
+
+fn parse_number(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| value.as_str()?.trim().parse::<f64>().ok()).filter(|number| number.is_finite())
+}
+
+fn parse_score(value: &Value) -> Option<f64> {
+    parse_number(value).filter(|score| (0.0..=f64::from(SCORE_MAX)).contains(score))
+}
+
+fn invalid_override_error() -> CriteriaError {
+    let expected = "an object with `lifetime` in days and `decay_speed` above 0, `threshold` and `default_base_score` from 0 to 100";
+    CriteriaError::Invalid("modelOverrides", expected)
 }

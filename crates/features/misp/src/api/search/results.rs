@@ -1,15 +1,25 @@
-//! The page of results that a search asks for.
+//! The page of results that a search asks for, filled with the matches in each portion (a subset of the elements) of an
+//! event.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher;
 
-use cresset_interop::misp::server::{Page, SearchCriteria, SortKey};
-use cresset_interop::stix::SharedStixObjects;
+use cresset_interop::indicator::Indicator;
+use cresset_interop::misp::server::{
+    Fields, Page, RestSearchScope, SearchCriteria, ServedEvent, SortKey, suricata_rules,
+};
+use cresset_interop::misp::warninglist::WarningLists;
+use cresset_interop::observable::{Observable, plain_value};
+use cresset_interop::stix::{ConvertedResults, SharedStixObjects, convert_attributes, convert_objects};
 use cresset_protocol::ids::ObjectUuid;
+use data_encoding::HEXLOWER;
+use md5::{Digest, Md5};
+use serde_json::Value;
 
-use super::matches::PortionMatches;
-use super::output_options::ReturnFormat;
-use crate::api::read::RESPONSE_BYTES_MAX;
+use super::output_options::{ReturnFormat, SearchOutputOptions};
+use super::zeek;
+use crate::api::params::list_items;
+use crate::api::state::RESPONSE_BYTES_MAX;
 
 /// Estimated memory overhead per result while it is buffered for sorting.
 const SORTED_OVERHEAD_BYTES: usize = 256;
@@ -133,4 +143,183 @@ impl RestSearchPage {
         let sorted = self.sorted.as_ref().map_or(0, |sorted| sorted.bytes);
         large + sorted + self.text.len() + self.shared.len() > RESPONSE_BYTES_MAX
     }
+}
+
+pub(super) struct PortionMatches<'e> {
+    /// Sort key and rendered text of each match (`None` if the format cannot express it). Lazy, as each may repeat a long title.
+    pub(super) results: Box<dyn Iterator<Item = (SortKey, Option<String>)> + 'e>,
+    /// STIX objects that results of other events may refer to as well.
+    pub(super) shared: Vec<Value>,
+}
+
+/// An attribute with its enclosing object. For an object match, both fields are the object.
+type ElementMatch<'e> = (Option<&'e Fields>, &'e Fields);
+
+/// Finds the matching attributes or objects of an event, and pairs the sort key of each with its rendered text.
+pub(super) fn find_and_render_matches<'e>(
+    event: &'e ServedEvent,
+    criteria: &'e SearchCriteria,
+    options: &'e SearchOutputOptions,
+    lists: &'e WarningLists,
+) -> PortionMatches<'e> {
+    render_matches(event, select_elements(event, criteria, options), criteria, options, lists)
+}
+
+/// Pairs the sort key of each of some matches with its rendered text.
+pub(super) fn render_matches<'e>(
+    event: &'e ServedEvent,
+    matches: Vec<ElementMatch<'e>>,
+    criteria: &'e SearchCriteria,
+    options: &'e SearchOutputOptions,
+    lists: &'e WarningLists,
+) -> PortionMatches<'e> {
+    let fields = event.fields();
+    let keys: Vec<SortKey> =
+        matches.iter().map(|element| compute_sort_key(fields, *element, criteria, options.scope)).collect();
+
+    let (texts, shared) = match options.format {
+        ReturnFormat::Stix if returns_objects(options) => {
+            let objects: Vec<Fields> =
+                matches.iter().map(|(_, object)| filter_object_attributes(object, criteria)).collect();
+            render_stix(convert_objects(event, objects.iter()))
+        }
+        ReturnFormat::Json if returns_objects(options) => render_each_match(matches, move |(_, object)| {
+            Some(options.detail.render_object(fields, filter_object_attributes(object, criteria), lists).to_string())
+        }),
+        _ => render_attributes(event, matches, options, lists),
+    };
+    PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
+}
+
+/// Renders matching attributes in the requested format.
+fn render_attributes<'e>(
+    event: &'e ServedEvent,
+    matches: Vec<ElementMatch<'e>>,
+    options: &'e SearchOutputOptions,
+    lists: &'e WarningLists,
+) -> RenderedMatches<'e> {
+    let fields = event.fields();
+    match options.format {
+        ReturnFormat::Stix => render_stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
+        ReturnFormat::Json => render_each_match(matches, move |(object, attribute)| {
+            Some(options.detail.render_attribute(fields, object, attribute, lists).to_string())
+        }),
+        ReturnFormat::Csv => {
+            render_each_match(matches, move |(object, attribute)| Some(options.table.row(fields, object, attribute)))
+        }
+        ReturnFormat::Text => render_each_match(matches, |(_, attribute)| {
+            render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
+        }),
+        ReturnFormat::Suricata => render_each_match(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
+        ReturnFormat::Zeek => render_each_match(matches, move |(_, attribute)| zeek::render_lines(fields, attribute)),
+        ReturnFormat::Cache => {
+            render_each_match(matches, move |(_, attribute)| render_cache_line(fields, attribute, options))
+        }
+    }
+}
+
+/// Whether the results are whole objects. Formats that cannot express objects list their attributes instead.
+fn returns_objects(options: &SearchOutputOptions) -> bool {
+    options.scope == RestSearchScope::Objects && matches!(options.format, ReturnFormat::Json | ReturnFormat::Stix)
+}
+
+/// Selects the matching attributes, or the objects that have one.
+pub(super) fn select_elements<'e>(
+    event: &'e ServedEvent,
+    criteria: &SearchCriteria,
+    options: &SearchOutputOptions,
+) -> Vec<ElementMatch<'e>> {
+    let accepts = |object: Option<&Fields>, attribute: &Fields| match options.scope {
+        RestSearchScope::Events => !criteria.metadata && criteria.keeps(attribute) && criteria.accept_type(attribute),
+        RestSearchScope::Attributes | RestSearchScope::Objects => criteria.accept_attribute(event, object, attribute),
+    };
+    if !returns_objects(options) {
+        return event.attributes().filter(|(object, attribute)| accepts(*object, attribute)).collect();
+    }
+
+    let mut matches = Vec::new();
+    for object in event.objects() {
+        let mut attributes = list_items(object, "Attribute").filter_map(Value::as_object);
+        if attributes.any(|attribute| accepts(Some(object), attribute)) {
+            matches.push((Some(object), object));
+        }
+    }
+    matches
+}
+
+/// The sort key of a match. In a search for objects, an attribute sorts by its object.
+pub(super) fn compute_sort_key(
+    event: &Fields,
+    (object, element): ElementMatch<'_>,
+    criteria: &SearchCriteria,
+    scope: RestSearchScope,
+) -> SortKey {
+    let Some(order) = &criteria.order else { return SortKey::default() };
+    match object {
+        Some(object) if scope == RestSearchScope::Objects => order.key(event, object),
+        _ => order.key(event, element),
+    }
+}
+
+/// The lines of a block list.
+pub(super) fn render_block_list(found: Vec<Indicator>) -> PortionMatches<'static> {
+    let line = |indicator: Indicator| {
+        let text = if is_canonical(&indicator) {
+            Some(indicator.value + "\n")
+        } else {
+            render_value_line(&indicator.type_name, &indicator.value)
+        };
+        (SortKey::default(), text)
+    };
+    PortionMatches { results: Box::new(found.into_iter().map(line)), shared: Vec::new() }
+}
+
+/// Whether a value is known to be written as it is exported, so that it need not be parsed a second time.
+fn is_canonical(indicator: &Indicator) -> bool {
+    match (indicator.type_name.as_str(), indicator.observables.as_slice()) {
+        ("domain" | "hostname", [parsed @ Observable::Domain(_)])
+        | ("ip-src" | "ip-dst", [parsed @ Observable::Address(_)])
+        | ("md5" | "sha1" | "sha256", [parsed @ Observable::Digest(_)]) => parsed.to_string() == indicator.value,
+        _ => false,
+    }
+}
+
+/// The rendered results, and the STIX objects that they share.
+type RenderedMatches<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
+
+fn render_each_match<'e>(
+    found: Vec<ElementMatch<'e>>,
+    text: impl Fn(ElementMatch<'e>) -> Option<String> + 'e,
+) -> RenderedMatches<'e> {
+    (Box::new(found.into_iter().map(text)), Vec::new())
+}
+
+fn render_stix(ConvertedResults { results, shared }: ConvertedResults) -> RenderedMatches<'static> {
+    let text = |objects: Vec<Value>| Some(objects.iter().map(Value::to_string).collect::<Vec<_>>().join(","));
+    (Box::new(results.into_iter().map(text)), shared)
+}
+
+fn filter_object_attributes(object: &Fields, criteria: &SearchCriteria) -> Fields {
+    let mut object = object.clone();
+    if criteria.metadata {
+        object.remove("Attribute");
+    }
+    if let Some(Value::Array(attributes)) = object.get_mut("Attribute") {
+        attributes.retain(|attribute| attribute.as_object().is_some_and(|attribute| criteria.keeps(attribute)));
+    }
+    object
+}
+
+/// A line of a block list. A value with a line break would become two, so it is skipped.
+fn render_value_line(type_name: &str, value: &str) -> Option<String> {
+    let value = plain_value(type_name, value)?;
+    (!value.contains(['\n', '\r'])).then(|| format!("{value}\n"))
+}
+
+fn render_cache_line(event: &Fields, attribute: &Fields, options: &SearchOutputOptions) -> Option<String> {
+    let hash = HEXLOWER.encode(&Md5::digest(attribute.get("value")?.as_str()?));
+    if !options.with_event_uuid {
+        return Some(hash + "\n");
+    }
+    Some(format!("{hash},{}\n", event.get("uuid")?.as_str()?))
 }

@@ -4,9 +4,8 @@ use cresset_federation::limits::REPEAT_SECONDS;
 use cresset_hub::state::orders;
 
 use super::*;
-use crate::export::entry::{ExportEntry, SentWithdrawal};
 use crate::export::job::HEARTBEAT_S;
-use crate::export::ledger::{ExportLedger, REPEATS};
+use crate::export::ledger::{ExportEntry, ExportLedger, REPEATS, SentWithdrawal};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_crosses_with_its_class_and_is_repeated() {

@@ -6,10 +6,12 @@ use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::startup::fixture::settled_counters;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
+use super::*;
 use crate::MispGateway;
 use crate::contributions::Contributions;
 
@@ -103,5 +105,43 @@ async fn the_index_lists_other_formats_from_their_extracts() {
     let event = post(&hub, &key, &format!("/events/view/{UUID}"), json!({})).await.json()["Event"].take();
     for field in ["id", "uuid", "info", "date", "timestamp", "attribute_count", "Orgc"] {
         assert!(!line[field].is_null() && line[field] == event[field], "{field}: {line}");
+    }
+}
+
+fn uuid(number: u8) -> String {
+    format!("0b1c2d3e-0000-4000-8000-{number:012}")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_has_related_events_and_a_search_only_on_request() {
+    let mut hub = TestGateway::start().await;
+    let context = hub.context.clone();
+    let queue = context.storage.contribution_queue();
+    let contributions = Arc::new(Contributions::new(context.hub.clone(), context.publisher.clone(), queue));
+    let gateway = MispGateway::open(&context, contributions, hub.directory(), None, Vec::new()).unwrap();
+    hub.mount(Arc::new(gateway));
+    let key = hub.account(AccountKind::Constituent, &[]);
+    for (number, label) in [(1, "tlp:green"), (2, "tlp:green"), (3, "tlp:amber+strict")] {
+        let event = json!({ "Event": {
+            "uuid": uuid(number), "timestamp": "1790000000", "info": format!("Wave {number}"), "Tag": [{ "name": label }],
+            "Attribute": [{ "type": "domain", "category": "Network activity", "value": "lure.example" }],
+        }});
+        hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
+    }
+    let view = format!("/events/view/{}", uuid(1));
+    let search = format!("/events/restSearch/uuid:{}", uuid(1));
+    for (target, expected) in [
+        (view.clone(), &["Wave 2"][..]),
+        (format!("{view}/includeEventCorrelations:0"), &[]),
+        (format!("{view}/excludeLocalTags:1"), &[]),
+        (search.clone(), &[]),
+        (format!("{search}/includeEventCorrelations:1"), &["Wave 2"]),
+    ] {
+        let answer = hub.get(&key, &target).await.json();
+        let related = &answer.pointer("/response/0").unwrap_or(&answer)["Event"]["RelatedEvent"];
+        let related = related.as_array().unwrap_or_else(|| panic!("{target}: {answer}"));
+        let titles = Vec::from_iter(related.iter().map(|it| it["Event"]["info"].as_str().unwrap()));
+        assert_eq!(titles, expected, "{target}");
+        assert!(related.iter().all(|it| it["Event"]["id"].is_string() && it["Event"]["Orgc"].is_object()));
     }
 }
