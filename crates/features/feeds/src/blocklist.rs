@@ -53,7 +53,7 @@ pub use self::service::{BlockListStatus, BlockLists, GrowthAction, SourceStatus,
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct BlockListParams {
+struct BlockListParams {
     /// Only these value types, comma-separated: `ip`, `domain`, `url`, `email`, `md5`, `sha1`, `sha256`.
     r#type: Option<String>,
     /// Only values stored within this period, for example `24h` or `30d`. Values last seen before the period are omitted.
@@ -146,7 +146,7 @@ fn parse_kinds(list: Option<&str>) -> Result<Vec<String>, HttpError> {
 /// Contains the currently valid detection indicators of all formats with PAP:GREEN or PAP:CLEAR, without benign values, stale values and
 /// reported false positives. `X-TLP` has the strictest label. `X-Waiting-Count` counts new values that await an operator's approval. If the
 /// list is empty, `X-Cresset-Notice` says why, and `X-Withheld-By` is `PAP` if that is the cause.
-#[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", operation_id = "text", params(BlockListParams), responses(
+#[utoipa::path(get, path = "/feeds/blocklist/text", tag = "Block lists", params(BlockListParams), responses(
     (status = 200, description = "The values, sorted.", content_type = "text/plain", body = String),
     (status = 304, description = "The list matches `If-None-Match`."),
     (status = 401, description = "A Basic challenge: the request has no credentials.")
@@ -255,10 +255,22 @@ impl BlockListResponse<'_> {
             comments.extend(notices.iter().map(|notice| list.syntax().comment(notice)));
         }
 
-        let etag = compute_etag(&list, &comments);
+        // The ETag is weak, because it ignores the serial number of an RPZ zone.
+        let digest = NATIVE.digest(&[list.compute_digest().as_slice(), comments.as_bytes()]);
+        let etag = format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()));
         let is_unchanged = self.known_etags.iter().any(|known| known.to_str().is_ok_and(|known| known.contains(&etag)));
 
-        let headers = build_headers(&list, &etag);
+        let skipped = list.counts.get(Outcome::Benign) + list.counts.get(Outcome::UnsafeWithoutScheme);
+        let headers = [
+            (ETAG, format!("W/{etag}")),
+            (CACHE_CONTROL, "private, no-cache".to_owned()),
+            (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
+            (RESULT_COUNT, list.len.to_string()),
+            (HeaderName::from_static("x-skipped-elements-count"), skipped.to_string()),
+            (HeaderName::from_static("x-waiting-count"), list.counts.get(Outcome::Waiting).to_string()),
+            (HeaderName::from_static("x-truncated-count"), list.truncated.to_string()),
+            (HeaderName::from_static("x-tlp"), list.counts.strictest_label().to_string()),
+        ];
         let pap_header = self.is_withheld_by_pap.then_some([("x-withheld-by", "PAP")]);
         let notice = (!notices.is_empty()).then(|| [("x-cresset-notice", notices.join(" "))]);
         if is_unchanged {
@@ -315,12 +327,6 @@ impl BlockListResponse<'_> {
     }
 }
 
-/// Computes the ETag of a list with its comments. It is weak, because it ignores the serial number of an RPZ zone.
-fn compute_etag(list: &ServedBlockList, comments: &str) -> String {
-    let digest = NATIVE.digest(&[list.compute_digest().as_slice(), comments.as_bytes()]);
-    format!("\"{:032x}\"", u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
-}
-
 /// Responds with `text` followed by the list's entries, which are streamed if there are many.
 fn render_body(mut text: String, list: ServedBlockList) -> Response {
     let list = list.without_covered_names();
@@ -333,20 +339,6 @@ fn render_body(mut text: String, list: ServedBlockList) -> Response {
     let mut response = stream_body(text, Arc::new(list)).into_response();
     response.extensions_mut().insert(memory);
     response
-}
-
-fn build_headers(list: &ServedBlockList, etag: &str) -> [(HeaderName, String); 8] {
-    let skipped = list.counts.get(Outcome::Benign) + list.counts.get(Outcome::UnsafeWithoutScheme);
-    [
-        (ETAG, format!("W/{etag}")),
-        (CACHE_CONTROL, "private, no-cache".to_owned()),
-        (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
-        (RESULT_COUNT, list.len.to_string()),
-        (HeaderName::from_static("x-skipped-elements-count"), skipped.to_string()),
-        (HeaderName::from_static("x-waiting-count"), list.counts.get(Outcome::Waiting).to_string()),
-        (HeaderName::from_static("x-truncated-count"), list.truncated.to_string()),
-        (HeaderName::from_static("x-tlp"), list.counts.strictest_label().to_string()),
-    ]
 }
 
 fn push_count_notice(notices: &mut Vec<String>, count: usize, reason: &str) {

@@ -32,7 +32,7 @@ pub(crate) struct ListedFile {
 }
 
 /// The signed files and rule files.
-#[utoipa::path(get, path = "/feeds/files", tag = "Rules and files", operation_id = "list_files", responses(
+#[utoipa::path(get, path = "/feeds/files", tag = "Rules and files", responses(
     (status = 200, description = "The files, sorted by format and UUID.", body = Vec<ListedFile>)
 ))]
 pub(crate) async fn list(context: State<GatewayContext>, caller: Caller) -> Result<Json<Vec<ListedFile>>, HttpError> {
@@ -55,7 +55,7 @@ fn list_visible_files(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError>
 /// Downloads one file unchanged. Rules that the caller may not see are removed from a rule file.
 ///
 /// `X-TLP` has its strictest label.
-#[utoipa::path(get, path = "/feeds/files/{uuid}", tag = "Rules and files", operation_id = "download_file",
+#[utoipa::path(get, path = "/feeds/files/{uuid}", tag = "Rules and files",
     params(("uuid" = String, Path, description = "The UUID of its object.")),
     responses(
         (status = 200, description = "The file.", content_type = "application/octet-stream", body = String),

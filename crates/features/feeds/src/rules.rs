@@ -33,7 +33,7 @@ const FORMER_MEMBER: &str = "a former member";
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct RuleSetParams {
+struct RuleSetParams {
     /// Nothing stricter than this label, for example `green`.
     tlp: Option<String>,
     /// The external variables and extra modules that your YARA scanner provides, for example `filename,filepath,magic`. Rules that
@@ -142,7 +142,15 @@ fn render_rule_set(
     handles.sort_by_key(|handle| handle.stored);
 
     // The first pass only measures the files: together they may be far too large to keep in memory.
-    let sizes = collect_rule_file_sizes(reader, &handles, kind, ceiling)?;
+    let mut sizes = Vec::new();
+    for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
+        let Some(variants) = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?
+        else {
+            continue;
+        };
+        let Some((bytes, file)) = variants.find_largest_within_ceiling(ceiling) else { continue };
+        sizes.push((handle.origin, file.digest(), *bytes));
+    }
 
     // If not all fit, each publishing hub gets an equal share of the space.
     let included = select_fitting_files(sizes, SET_BYTES_MAX);
@@ -170,16 +178,20 @@ struct RuleSetWriter<'a> {
 }
 
 impl RuleSetWriter<'_> {
-    /// Appends the detection rules of one file to the merged rule set. `handle` refers to the stored file, and
-    /// `origin` is the country that published it. A file that was not selected to fit the size limit is replaced by
-    /// a comment that names it, so that the user can see what is missing.
-    fn append_rules_or_omission_note(
+    /// Appends as much of an object's rule file as the reader may see up to the label `ceiling`. A file that does not fit
+    /// is replaced by a comment that names it, so that the user sees what is missing.
+    fn append_visible_rules(
         &mut self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
+        kind: FileKind,
         origin: &str,
-        file: &CheckedFile,
+        ceiling: Tlp,
     ) -> Result<(), HttpError> {
+        let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
+        let Some(variants) = variants else { return Ok(()) };
+        let Some((_, file)) = variants.find_largest_within_ceiling(ceiling) else { return Ok(()) };
+
         // Every read of the most sensitive data (TLP:RED) must be logged. `file` may come from a cache, so open the
         // stored object, which logs the read. Skip the file if it is no longer readable.
         if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
@@ -204,40 +216,6 @@ impl RuleSetWriter<'_> {
         self.text.push_str(&added);
         Ok(())
     }
-
-    /// Appends as much of an object's rule file as the reader may see up to the label `ceiling`.
-    fn append_visible_rules(
-        &mut self,
-        reader: &Reader<'_>,
-        handle: &ObjectHandle,
-        kind: FileKind,
-        origin: &str,
-        ceiling: Tlp,
-    ) -> Result<(), HttpError> {
-        let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
-        let Some(variants) = variants else { return Ok(()) };
-        let Some((_, file)) = variants.find_largest_within_ceiling(ceiling) else { return Ok(()) };
-        self.append_rules_or_omission_note(reader, handle, origin, file)
-    }
-}
-
-/// Returns the origin, digest and size of each file that has rules up to the label `ceiling`.
-fn collect_rule_file_sizes(
-    reader: &Reader<'_>,
-    handles: &[ObjectHandle],
-    kind: FileKind,
-    ceiling: Tlp,
-) -> Result<Vec<(HubId, [u8; 32], usize)>, HttpError> {
-    let mut sizes = Vec::new();
-    for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(variants) = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?
-        else {
-            continue;
-        };
-        let Some((bytes, file)) = variants.find_largest_within_ceiling(ceiling) else { continue };
-        sizes.push((handle.origin, file.digest(), *bytes));
-    }
-    Ok(sizes)
 }
 
 /// Selects the files, given as (origin, digest, size), that fit into `room` bytes. Each origin gets an equal share, filled with its

@@ -51,7 +51,6 @@ pub(crate) struct CollectEventsParams {
     get,
     path = "/intelmq/events",
     tag = "IntelMQ",
-    operation_id = "get",
     params(CollectEventsParams),
     responses((status = 200, description = "The events; empty if there are none.", content_type = "application/x-ndjson", body = String, headers(
         ("X-Next-Cursor" = String, description = "The cursor for the next request, which can be sent now or later."),

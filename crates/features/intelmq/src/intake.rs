@@ -92,7 +92,6 @@ struct PostedIntelMqEvent {
     post,
     path = "/intelmq/events",
     tag = "IntelMQ",
-    operation_id = "post",
     params(SubmitEventsParams),
     request_body(description = "Events with flat or nested keys; 32 MiB at most.", content(
         (serde_json::Value = "application/json"),

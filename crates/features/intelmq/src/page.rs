@@ -222,8 +222,22 @@ impl IntelMqPager<'_> {
         let (_, _, object) = first;
         let Some(authorised) = self.reader.get(&ObjectUuid(object))? else { return Ok(()) };
 
-        let unsent = self.list_unsent_indicators(&authorised, first)?;
-        let due = self.select_now_valid_indicators(&unsent, limit - page.events);
+        let mut unsent = BTreeSet::new();
+        for (indicator, decision) in self.detector.assess_view(&authorised)? {
+            let is_wanted = indicator.to_detect && (is_deferred(&decision) || !self.should_omit(&decision));
+            let position = to_deferred_indicator(&indicator, object);
+            if is_wanted && position >= first {
+                unsent.insert(position);
+            }
+        }
+
+        // Take the deferred indicators that became valid first.
+        let due: HashSet<ObjectUuid> = unsent
+            .iter()
+            .take_while(|(valid_from, ..)| *valid_from <= self.now)
+            .take(limit - page.events)
+            .map(|(_, indicator, _)| ObjectUuid(*indicator))
+            .collect();
 
         // A later page continues with the first indicator that is not sent now.
         if let Some(next) = unsent.into_iter().nth(due.len()) {
@@ -236,34 +250,6 @@ impl IntelMqPager<'_> {
             }
         });
         Ok(())
-    }
-
-    /// Returns up to `count` of the deferred indicators that are valid now, choosing those that became valid first.
-    fn select_now_valid_indicators(&self, deferred: &BTreeSet<DeferredIndicator>, count: usize) -> HashSet<ObjectUuid> {
-        deferred
-            .iter()
-            .take_while(|(valid_from, ..)| *valid_from <= self.now)
-            .take(count)
-            .map(|(_, indicator, _)| ObjectUuid(*indicator))
-            .collect()
-    }
-
-    /// Lists an object's indicators, from `first` on, that are to be sent now or once they become valid.
-    fn list_unsent_indicators(
-        &self,
-        authorised: &AuthorisedView,
-        first: DeferredIndicator,
-    ) -> Result<BTreeSet<DeferredIndicator>, HttpError> {
-        let (_, _, object) = first;
-        let mut unsent = BTreeSet::new();
-        for (indicator, decision) in self.detector.assess_view(authorised)? {
-            let is_wanted = indicator.to_detect && (is_deferred(&decision) || !self.should_omit(&decision));
-            let position = to_deferred_indicator(&indicator, object);
-            if is_wanted && position >= first {
-                unsent.insert(position);
-            }
-        }
-        Ok(unsent)
     }
 
     /// Emits an object's events, and returns the number of indicators that cannot be converted.

@@ -216,7 +216,7 @@ const WAIT_MAX_S: u64 = 15 * 60;
 
 /// The rate limiter's state: for each account, the time at which its token bucket is full again.
 #[derive(Default)]
-pub(crate) struct BatchScheduler(BTreeMap<AccountId, u64>);
+struct BatchScheduler(BTreeMap<AccountId, u64>);
 
 impl BatchScheduler {
     /// Picks the group of events that has waited longest among those due for publishing.

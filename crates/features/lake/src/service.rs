@@ -75,7 +75,16 @@ impl LakeService {
 
     /// Writes an account's tables to a directory, or brings an earlier export there up to date. It blocks.
     pub fn export(&self, request: &ExportRequest) -> Result<LakeSummary, ServiceError> {
-        let directory = self.validate_export_directory(request)?;
+        if !request.directory.is_absolute() {
+            return Err(ServiceError::usage_error("the directory must be an absolute path"));
+        }
+
+        // Normalise the path first, because locations are compared as text.
+        let directory: PathBuf = request.directory.components().collect();
+        if self.jobs.iter().any(|job| job.config.overlaps(&directory.to_string_lossy())) {
+            return Err(ServiceError::usage_error("the directory overlaps a [[lake]] of the configuration")
+                .with_hint("choose another one"));
+        }
 
         let Some(_exporting) = self.exporting.try_lock() else {
             return Err(
@@ -94,20 +103,5 @@ impl LakeService {
             part_weight: self.part_weight,
         };
         Ok(exporter.export_changes(&mut ExportCache::default(), self.context.access.feed_head()?)?)
-    }
-
-    /// Returns the request's directory in normal form. It must be absolute, and apart from all configured lakes.
-    fn validate_export_directory(&self, request: &ExportRequest) -> Result<PathBuf, ServiceError> {
-        if !request.directory.is_absolute() {
-            return Err(ServiceError::usage_error("the directory must be an absolute path"));
-        }
-
-        // Normalise the path first, because locations are compared as text.
-        let directory: PathBuf = request.directory.components().collect();
-        if self.jobs.iter().any(|job| job.config.overlaps(&directory.to_string_lossy())) {
-            return Err(ServiceError::usage_error("the directory overlaps a [[lake]] of the configuration")
-                .with_hint("choose another one"));
-        }
-        Ok(directory)
     }
 }

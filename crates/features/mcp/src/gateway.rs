@@ -136,7 +136,6 @@ async fn serve_server_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUr
     post,
     path = "/mcp",
     tag = "Assistants",
-    operation_id = "message",
     request_body(content = Value, description = "A JSON-RPC message. `Accept` must name `application/json` and `text/event-stream`."),
     responses(
         (status = 200, description = "A JSON-RPC response, never with TLP:RED or TLP:AMBER+STRICT.", body = Value),
@@ -168,7 +167,6 @@ async fn answer_json_rpc_message(
     get,
     path = "/mcp",
     tag = "Assistants",
-    operation_id = "stream",
     responses(
         (status = 405, description = "There is no stream."),
         (status = "default", description = "Why the request was refused.")
@@ -211,9 +209,9 @@ const INSTRUCTIONS: &str = "This server reads the threat intelligence that a nat
 
 /// An MCP handler, created for each HTTP request.
 #[derive(Clone)]
-pub(crate) struct McpRequestHandler {
-    pub(crate) context: GatewayContext,
-    pub(crate) alerts: Arc<AlertService>,
+struct McpRequestHandler {
+    context: GatewayContext,
+    alerts: Arc<AlertService>,
     caller: Caller,
 }
 

@@ -32,14 +32,14 @@ const PROFILE_LIST_MAX: usize = 100;
 const VALUES_MAX: usize = 200;
 
 /// A result; `None` if the object that was asked about is absent or hidden.
-pub(crate) type McpToolResult = Result<Option<Value>, AnalysisError>;
+type McpToolResult = Result<Option<Value>, AnalysisError>;
 
 /// A tool that reads from the service `S`.
 pub(crate) struct McpTool<S = GatewayContext, E = AnalysisError> {
     pub(crate) name: &'static str,
-    pub(crate) title: &'static str,
+    title: &'static str,
     pub(crate) description: &'static str,
-    pub(crate) parameters: &'static [ToolParameter],
+    parameters: &'static [ToolParameter],
     run: fn(&S, &Reader<'_>, &ToolArguments) -> Result<Option<Value>, E>,
 }
 
@@ -276,7 +276,10 @@ pub(crate) static CASE_TOOLS: [McpTool<AlertService, McpToolError>; 3] = [
         title: "Read the notes on an object",
         description: "Reads the notes that hubs have added to an object, oldest first. They may correct or dispute it. If `next` is \
             not null, there are more.",
-        parameters: &[required_parameter("uuid", Text, "The `uuid` of an object, from another tool's result."), NEXT_PAGE],
+        parameters: &[
+            required_parameter("uuid", Text, "The `uuid` of an object, from another tool's result."),
+            NEXT_PAGE,
+        ],
         run: read_notes,
     },
 ];

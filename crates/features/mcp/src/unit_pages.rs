@@ -136,7 +136,8 @@ impl UnitPart {
             // The previous page may have ended in the middle of this value.
             let offset = if number == from.field { from.byte } else { 0 };
             let value = whole_value.get(offset..)?;
-            let name = format_field_name(field, common_path, offset);
+            let name = format_path(field.path.get(common_path.len()..).unwrap_or_default());
+            let name = if offset > 0 { format!("{name} (continued)") } else { name };
 
             // Count the bytes around the value. `take` leaves zero, so the heading is charged only with the first
             // field.
@@ -174,12 +175,6 @@ impl UnitPart {
             fields: Vec::new(),
         }
     }
-}
-
-/// Names a field by its path after `common_path`. Says so if its value resumes at `offset` from an earlier page.
-fn format_field_name(field: &Attribute, common_path: &[PathStep], offset: usize) -> String {
-    let name = format_path(field.path.get(common_path.len()..).unwrap_or_default());
-    if offset > 0 { format!("{name} (continued)") } else { name }
 }
 
 /// Returns the text to show for a unit's field; `None` if the field is empty or redundant.

@@ -48,7 +48,11 @@ pub(crate) fn list_server_copies(
 
     // Servers that fetch from us. If one has fetched a later version, that has replaced the withdrawn content.
     for (account, version) in events.list_accounts_with_copy(object)? {
-        let (state, detail) = describe_pulled_copy(version, withdrawn);
+        let (state, detail) = if version > withdrawn {
+            ("emptied", AFTER_PULL.to_owned())
+        } else {
+            ("pending", format!("the server's next pull empties the event; {AFTER_PULL}"))
+        };
         copies.push(copy(&account, state, &detail));
     }
 
@@ -60,15 +64,6 @@ pub(crate) fn list_server_copies(
     }
 
     Ok(copies)
-}
-
-/// Returns the state of the copy on a server that last got the version `fetched`, and advice for the operator.
-fn describe_pulled_copy(fetched: ObjectVersion, withdrawn: ObjectVersion) -> (&'static str, String) {
-    if fetched > withdrawn {
-        ("emptied", AFTER_PULL.to_owned())
-    } else {
-        ("pending", format!("the server's next pull empties the event; {AFTER_PULL}"))
-    }
 }
 
 /// Returns the state of the copy on the server `name`, and advice for the operator.

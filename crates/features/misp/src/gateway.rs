@@ -63,7 +63,7 @@ impl MispGateway {
     ) -> Result<Self, MispOpenError> {
         let events = Arc::new(MispEventService::new(context, contributions.clone(), LocalTags::open(directory)?));
         let taxonomies = match taxonomies {
-            Some(path) => load_directory(path)?,
+            Some(path) => load_taxonomies(path)?,
             None => Vec::new(),
         };
 
@@ -92,7 +92,7 @@ impl MispGateway {
 
     /// Reads a directory of taxonomies as [`MispGateway::open`] does.
     pub fn check_taxonomies(directory: &Path) -> Result<(), MispOpenError> {
-        load_directory(directory)?;
+        load_taxonomies(directory)?;
         Ok(())
     }
 
@@ -167,8 +167,9 @@ pub struct TaxonomyError {
     source: io::Error,
 }
 
-/// Reads a directory, sorted by namespace. Invalid files are logged and skipped.
-fn load_directory(directory: &Path) -> Result<Vec<Taxonomy>, TaxonomyError> {
+/// Reads a directory laid out like MISP's own, `NAME/machinetag.json`, sorted by namespace. Invalid files are logged
+/// and skipped.
+fn load_taxonomies(directory: &Path) -> Result<Vec<Taxonomy>, TaxonomyError> {
     let unusable = |source| TaxonomyError { path: directory.to_owned(), source };
     let mut taxonomies = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(unusable)? {
@@ -278,10 +279,10 @@ mod tests {
         }
         std::fs::write(folder.path().join("MANIFEST.json"), "{}").unwrap();
         let names: Vec<String> =
-            load_directory(folder.path()).unwrap().iter().map(|one| one.namespace().to_owned()).collect();
+            load_taxonomies(folder.path()).unwrap().iter().map(|one| one.namespace().to_owned()).collect();
         assert_eq!(names, ["a", "b"]);
         std::fs::write(folder.path().join("c").join(FILE_NAME), vec![b' '; FILE_BYTES_MAX as usize + 1]).unwrap();
-        assert!(load_directory(folder.path()).is_err() && load_directory(&folder.path().join("nowhere")).is_err());
+        assert!(load_taxonomies(folder.path()).is_err() && load_taxonomies(&folder.path().join("nowhere")).is_err());
     }
 
     /// Reads the taxonomies that MISP ships, if the shared test data is available.
@@ -289,7 +290,7 @@ mod tests {
     fn the_taxonomies_of_misp_are_read() {
         if let Some(corpus) = cresset_test_support::find_test_data("corpus/taxonomies") {
             let folders = std::fs::read_dir(&corpus).unwrap().filter(|entry| entry.as_ref().unwrap().path().is_dir());
-            assert_eq!(load_directory(&corpus).unwrap().len(), folders.count());
+            assert_eq!(load_taxonomies(&corpus).unwrap().len(), folders.count());
         }
     }
 }

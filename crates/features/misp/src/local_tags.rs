@@ -136,12 +136,6 @@ impl LocalTags {
             return Err(LocalTagsError::TooMany);
         }
 
-        self.save_all(all_tags)?;
-        Ok(outcome)
-    }
-
-    /// Replaces the tags of all organisations. The caller holds the write lock.
-    fn save_all(&self, all_tags: BTreeMap<ObjectUuid, Arc<OrganisationTags>>) -> Result<(), LocalTagsError> {
         let bytes = codec::encode(
             &all_tags.iter().flat_map(|(owner, tags)| build_local_tag_rows(owner, tags)).collect::<Vec<LocalTagRow>>(),
         );
@@ -153,7 +147,7 @@ impl LocalTags {
         // Write the file first, so that no change takes effect without being durable.
         self.folder.write(FILE, &bytes)?;
         *self.tags.write() = all_tags;
-        Ok(())
+        Ok(outcome)
     }
 }
 

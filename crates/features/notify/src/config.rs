@@ -325,7 +325,15 @@ impl ChannelConfig {
     /// authenticate them. The error names the first setting that is wrong.
     fn parse_webhook(&self, url: &str) -> Result<Url, ConfigError> {
         self.refuse_mail_settings()?;
-        let url = self.parse_webhook_url(url)?;
+        let url = Url::parse(url).map_err(|error| self.setting_error("url", format!("invalid URL: {error}")))?;
+
+        // Allow plain HTTP only if the request never leaves the host. Through a proxy, it might.
+        let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
+        let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
+        self.require_valid_setting(is_protected, "url", "use https; plain http is for loopback only")?;
+
+        let is_anonymous = url.username().is_empty() && url.password().is_none();
+        self.require_valid_setting(is_anonymous, "url", "must not contain a user or password")?;
 
         // The workflows of Microsoft Teams check no signature; their URL is the secret.
         let is_authenticated = self.key_file.is_some() || self.format == Some(WebhookFormat::Teams);
@@ -345,23 +353,13 @@ impl ChannelConfig {
         self.validate_oauth()
     }
 
-    /// Parses a webhook's URL, which must use HTTPS or be local, and must not contain credentials.
-    fn parse_webhook_url(&self, url: &str) -> Result<Url, ConfigError> {
-        let url = Url::parse(url).map_err(|error| self.setting_error("url", format!("invalid URL: {error}")))?;
-
-        // Allow plain HTTP only if the request never leaves the host. Through a proxy, it might.
-        let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
-        let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
-        self.require_valid_setting(is_protected, "url", "use https; plain http is for loopback only")?;
-
-        let is_anonymous = url.username().is_empty() && url.password().is_none();
-        self.require_valid_setting(is_anonymous, "url", "must not contain a user or password")?;
-        Ok(url)
-    }
-
     /// Validates the settings of a mail channel. `server` is `HOST:PORT`.
     fn parse_mail_route(&self, server: &str) -> Result<MailRoute, ConfigError> {
-        let (host, port) = self.parse_mail_server(server)?;
+        let invalid =
+            || self.setting_error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
+        let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
+        let port = port.parse::<u16>().map_err(|_| invalid())?;
+        Host::parse(host).map_err(|_| invalid())?;
 
         // Port 465 speaks TLS from the start (RFC 8314). Other ports upgrade with STARTTLS.
         let security = self.tls.unwrap_or(if port == 465 { SmtpSecurity::Tls } else { SmtpSecurity::Starttls });
@@ -383,16 +381,6 @@ impl ChannelConfig {
             from: self.parse_mailbox("from", sender)?,
             to: self.to.iter().map(|address| self.parse_mailbox("to", address)).collect::<Result<_, _>>()?,
         })
-    }
-
-    /// Splits and validates `HOST:PORT`.
-    fn parse_mail_server<'s>(&self, server: &'s str) -> Result<(&'s str, u16), ConfigError> {
-        let invalid =
-            || self.setting_error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
-        let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
-        let port = port.parse::<u16>().map_err(|_| invalid())?;
-        Host::parse(host).map_err(|_| invalid())?;
-        Ok((host, port))
     }
 
     /// Refuses the settings of webhooks, and an incomplete login.

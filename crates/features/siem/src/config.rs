@@ -75,7 +75,7 @@ impl SiemConfig {
     }
 
     /// Checks that the settings fit the content.
-    pub(crate) fn validate_content(&self) -> Result<(), SiemError> {
+    fn validate_content(&self) -> Result<(), SiemError> {
         let selects_indicators = !self.account.is_empty() || self.min_score > 0 || self.tlp != default_tlp();
         match self.content {
             StreamContent::Indicators if self.account.is_empty() => {

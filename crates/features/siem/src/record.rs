@@ -27,16 +27,16 @@ pub(crate) struct SiemRecord {
 }
 
 pub(crate) struct SiemIndicator {
-    pub(crate) value: Observable,
-    pub(crate) type_name: String,
+    value: Observable,
+    type_name: String,
     pub(crate) tlp: Tlp,
     /// The publishing hub, unless it must stay anonymous.
-    pub(crate) provider: Option<Arc<str>>,
-    pub(crate) comment: Option<String>,
-    pub(crate) modified: Option<u64>,
-    pub(crate) first_seen: Option<u64>,
+    provider: Option<Arc<str>>,
+    comment: Option<String>,
+    modified: Option<u64>,
+    first_seen: Option<u64>,
     last_seen: Option<u64>,
-    pub(crate) valid_until: Option<u64>,
+    valid_until: Option<u64>,
 }
 
 /// The fields that determine record equality. Excludes the modification time, which defaults to that of the whole object.
@@ -131,8 +131,12 @@ const DISPENSABLE_ECS_FIELDS: [(&str, &str); 5] = [
 ];
 
 /// Serialises the document in at most `bytes_max`, or returns `None` if the value does not fit.
-pub(crate) fn serialise_within_limit(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
-    let mut document = build_document(record, stamp);
+pub(crate) fn serialise_ecs_within_limit(
+    record: &SiemRecord,
+    stamp: DeliveryStamp,
+    bytes_max: usize,
+) -> Option<String> {
+    let mut document = build_ecs_document(record, stamp);
     let mut dispensable = DISPENSABLE_ECS_FIELDS.into_iter();
     loop {
         let text = document.to_string();
@@ -149,7 +153,7 @@ pub(crate) fn serialise_within_limit(record: &SiemRecord, stamp: DeliveryStamp, 
 /// Builds the JSON document under which Elasticsearch and similar systems store one indicator, in the Elastic
 /// Common Schema (ECS). A record without content is a withdrawal: it has no `threat` fields, so that no detection
 /// rule matches it.
-pub(crate) fn build_document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
+pub(crate) fn build_ecs_document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
     // Every record has these. Of two with the same id, the one with the higher sequence number wins.
     let mut fields = vec![
         ("@timestamp", json!(format_utc_time(stamp.time))),
@@ -288,7 +292,7 @@ const DISPENSABLE_CEF_FIELDS: [&str; 4] = ["msg=", "request=", "fname=", "suser=
 /// Formats an indicator, or its withdrawal, for a security monitoring system (SIEM), as one line of Common Event
 /// Format (CEF). The line has a header without untrusted text, and then the extension: `key=value` pairs. Returns
 /// `None` if even the required pairs exceed `bytes_max`.
-pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
+pub(crate) fn format_cef_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
     // A record without content is a withdrawal. CEF's severity runs from 0 to 10.
     let (name, severity) = match record.content {
         Some(_) => ("Threat indicator", 5),

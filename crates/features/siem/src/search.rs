@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::activity_event::{ActivityEvent, EVENTS_PER_REQUEST};
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::record::{self, DeliveryStamp, SiemRecord};
+use crate::record::{DeliveryStamp, SiemRecord, build_ecs_document};
 
 const TEMPLATE: &str = include_str!("template.json");
 /// Higher than the priority of the servers' built-in templates.
@@ -138,7 +138,7 @@ impl SearchEngine {
             return Ok(None);
         }
         let indices: BTreeMap<String, Value> = parse_response("read the mapping of the index", &response)?;
-        Ok(indices.values().find_map(|index| describe_mismatches(index.get("mappings")?)))
+        Ok(indices.values().find_map(|index| describe_mapping_mismatches(index.get("mappings")?)))
     }
 
     /// Indexes records, and returns those that the mapping rejects. Their ids are emptied, since they may hold an older value.
@@ -206,7 +206,8 @@ impl SearchEngine {
         let mut rejected = Vec::new();
         let mut retries = 0;
         loop {
-            let results = self.post_bulk(&items).await?;
+            let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
+            let results = self.post_bulk_body(body, items.len()).await?;
             items = collect_throttled_and_rejected(items, results, retries < BUSY_RETRIES_MAX, &mut rejected)?;
             if items.is_empty() {
                 return Ok(rejected);
@@ -215,12 +216,6 @@ impl SearchEngine {
             retries += 1;
             tokio::time::sleep(BUSY_PAUSE).await;
         }
-    }
-
-    /// Posts items to the bulk API. Returns one result for each, in the same order.
-    async fn post_bulk(&self, items: &[(&SiemRecord, String)]) -> Result<Vec<BulkItem>, SiemError> {
-        let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
-        self.post_bulk_body(body, items.len()).await
     }
 
     async fn post_bulk_body(&self, body: String, item_count: usize) -> Result<Vec<BulkItem>, SiemError> {
@@ -291,7 +286,7 @@ fn collect_throttled_and_rejected<'r>(
 
 fn format_bulk_item(record: &SiemRecord, stamp: DeliveryStamp) -> String {
     let action = json!({ "index": { "_id": record.id(), "version": stamp.revision, "version_type": "external_gte" } });
-    format!("{action}\n{}\n", record::build_document(record, stamp))
+    format!("{action}\n{}\n", build_ecs_document(record, stamp))
 }
 
 fn parse_response<'a, T: Deserialize<'a>>(
@@ -346,7 +341,7 @@ const FIELDS: [(&str, &[&str]); 12] = [
 const NAMED_MAX: usize = 3;
 
 /// Names the fields on which rules cannot match.
-fn describe_mismatches(mappings: &Value) -> Option<String> {
+fn describe_mapping_mismatches(mappings: &Value) -> Option<String> {
     let is_dynamic = mappings.get("dynamic").is_none_or(|dynamic| *dynamic == true || *dynamic == "true");
     // Without a template, a new string field becomes `text`.
     let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
@@ -394,11 +389,14 @@ mod tests {
 
     #[test]
     fn fields_that_rules_cannot_match_are_named() {
-        assert_eq!(describe_mismatches(&mappings("keyword")), None);
-        assert_eq!(describe_mismatches(&mappings("text")).unwrap(), "`threat.indicator.name` is text, not keyword");
-        assert!(describe_mismatches(&json!({})).unwrap().contains("`threat.indicator.ip` is unmapped, not ip"));
+        assert_eq!(describe_mapping_mismatches(&mappings("keyword")), None);
+        assert_eq!(
+            describe_mapping_mismatches(&mappings("text")).unwrap(),
+            "`threat.indicator.name` is text, not keyword"
+        );
+        assert!(describe_mapping_mismatches(&json!({})).unwrap().contains("`threat.indicator.ip` is unmapped, not ip"));
         let mut frozen = mappings("keyword");
         frozen["dynamic"] = json!("false");
-        assert!(describe_mismatches(&frozen).unwrap().starts_with("`event.module` is unmapped"));
+        assert!(describe_mapping_mismatches(&frozen).unwrap().starts_with("`event.module` is unmapped"));
     }
 }

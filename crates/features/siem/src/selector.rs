@@ -88,19 +88,8 @@ impl IndicatorSelector<'_> {
         }
 
         let Some(authorised) = self.reader.open(&handle)? else { return withdraw_all() };
-        self.assess_and_plan_object_update(&authorised, before, inputs, now)
-    }
-
-    /// Assesses an object's indicators and plans its SIEM records. `inputs` is a digest of all that determines them.
-    fn assess_and_plan_object_update(
-        &self,
-        authorised: &AuthorisedView,
-        before: &ObjectDeliveryState,
-        inputs: Option<u64>,
-        now: u64,
-    ) -> Result<ObjectSyncPlan, StoreError> {
-        let decisions = self.detector.assess_view(authorised)?;
-        let mut plan = self.plan_siem_record_changes(authorised, &decisions, before, now)?;
+        let decisions = self.detector.assess_view(&authorised)?;
+        let mut plan = self.plan_siem_record_changes(&authorised, &decisions, before, now)?;
 
         // Scores also depend on other objects with the same values, so they are recomputed from time to time.
         let is_scored = self.config.min_score > 0 && decisions.iter().any(|(indicator, _)| self.may_send(indicator));

@@ -63,8 +63,7 @@ impl SiemSink {
     pub(crate) async fn prepare_and_identify_target(&self, config: &SiemConfig) -> Result<String, SiemError> {
         match self {
             Self::Search(engine) => engine.ensure_index().await,
-            Self::Splunk(collector) => collector.check_token().await.map(|()| config.describe_destination()),
-            Self::Syslog(server) => server.probe().await.map(|()| config.describe_destination()),
+            Self::Splunk(_) | Self::Syslog(_) => self.check_access().await.map(|()| config.describe_destination()),
         }
     }
 

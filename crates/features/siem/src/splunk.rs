@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::activity_event::{ActivityEvent, EVENTS_PER_REQUEST};
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::record::{self, DeliveryStamp, SiemRecord};
+use crate::record::{DeliveryStamp, SiemRecord, build_ecs_document};
 
 /// A request is full at this size, which stays below the 1 MB that older collectors allow.
 const BATCH_BYTES: usize = 800 << 10;
@@ -78,7 +78,7 @@ impl Splunk {
     pub(crate) async fn send(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> Result<(), SiemError> {
         let mut batch = String::new();
         for record in records {
-            batch.push_str(&self.format_event(stamp.time, "cresset:indicator", &record::build_document(record, stamp)));
+            batch.push_str(&self.format_event(stamp.time, "cresset:indicator", &build_ecs_document(record, stamp)));
             if batch.len() >= BATCH_BYTES {
                 self.post_events(std::mem::take(&mut batch)).await?;
             }

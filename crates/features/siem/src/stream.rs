@@ -183,17 +183,14 @@ impl SiemStream {
             block_in_place(|| self.ledger.save_progress_and_entries(progress, []))?;
         }
         self.sweep.finish_page(&swept);
-        self.reduce_backlog(changed.len(), changes.more);
 
-        Ok(PageOutcome { has_account, has_more: changes.more || self.sweep.has_remaining_work() })
-    }
-
-    /// Takes delivered changes off the backlog. Once the stream has caught up, counting starts afresh.
-    fn reduce_backlog(&mut self, delivered: usize, has_more: bool) {
-        self.backlog = self.backlog.saturating_sub(delivered as u64);
-        if !has_more {
+        // Once the stream has caught up, counting starts afresh.
+        self.backlog = self.backlog.saturating_sub(changed.len() as u64);
+        if !changes.more {
             self.counted_until = None;
         }
+
+        Ok(PageOutcome { has_account, has_more: changes.more || self.sweep.has_remaining_work() })
     }
 
     /// Sends the records of `objects` in batches. Returns whether the last batch had an account.
@@ -302,16 +299,17 @@ impl SiemStream {
             block_in_place(|| self.ledger.save_progress_and_entries(progress, in_flight_states))?;
 
             let rejected = sink.send(&records, stamp).await?;
-            count_records_as_rejected(&rejected, &mut entries);
+            for record in &rejected {
+                if let Some((_, Some(after))) = entries.get_mut(&record.object) {
+                    after.indicators = after.indicators.saturating_sub(1);
+                    after.rejected += 1;
+                }
+            }
             if may_remove_values {
                 progress.purge.record_replacement(self.context.hub.now().0);
             }
         }
-        self.record_delivery(entries, progress)
-    }
 
-    /// Stores the new delivery states together with the updated totals.
-    fn record_delivery(&self, entries: DeliveryChanges, progress: &mut StreamProgress) -> Result<(), SiemError> {
         if !entries.is_empty() {
             for (before, after) in entries.values() {
                 progress.update_totals(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
@@ -379,16 +377,6 @@ fn fill_batch_and_schedule_rechecks(
     Ok(batch)
 }
 
-/// Counts records as rejected instead of delivered.
-fn count_records_as_rejected(rejected: &[&SiemRecord], entries: &mut DeliveryChanges) {
-    for record in rejected {
-        if let Some((_, Some(after))) = entries.get_mut(&record.object) {
-            after.indicators = after.indicators.saturating_sub(1);
-            after.rejected += 1;
-        }
-    }
-}
-
 const PAGE: usize = 512;
 /// A time-dependent rule would trigger passes continuously, so pause for this multiple of the last pass's duration.
 const PAUSE_FACTOR: u32 = 4;
@@ -398,7 +386,7 @@ const HORIZON_S: u64 = 2 * SECONDS_PER_DAY;
 
 /// Schedules full passes and tracks their progress. Kept in memory only, so every start begins with a pass.
 #[derive(Default)]
-pub(crate) struct SweepScheduler {
+struct SweepScheduler {
     is_pass_requested: bool,
     /// The next object and the start time of the running pass.
     running: Option<(ObjectUuid, Instant)>,
@@ -422,14 +410,14 @@ pub(crate) struct SweepScheduler {
 
 /// What has changed for the account since the last check.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChangeExtent {
+enum ChangeExtent {
     Nothing,
     Objects,
     Everything,
 }
 
 impl SweepScheduler {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         Self { is_pass_requested: true, ..Self::default() }
     }
 

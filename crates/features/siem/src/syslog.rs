@@ -15,7 +15,7 @@ use url::Url;
 use crate::activity_event::ActivityEvent;
 use crate::config::{MessageFormat, SiemConfig};
 use crate::error::SiemError;
-use crate::record::{self, DeliveryStamp, SiemRecord};
+use crate::record::{DeliveryStamp, SiemRecord, format_cef_line, serialise_ecs_within_limit};
 
 const DEFAULT_PORT: u16 = 6514;
 /// Facility `local0`, severity `notice`.
@@ -115,8 +115,8 @@ impl Syslog {
         let header = self.format_header(stamp.time, record.action());
         let bytes_max = MESSAGE_BYTES_MAX.saturating_sub(header.len());
         let body = match self.format {
-            MessageFormat::Json => record::serialise_within_limit(record, stamp, bytes_max)?,
-            MessageFormat::Cef => record::format_line(record, stamp, bytes_max)?,
+            MessageFormat::Json => serialise_ecs_within_limit(record, stamp, bytes_max)?,
+            MessageFormat::Cef => format_cef_line(record, stamp, bytes_max)?,
         };
         Some(header + &body)
     }

@@ -56,7 +56,12 @@ impl SigningKey {
 
     fn build_signature_packet(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {
         let fingerprint = super::compute_fingerprint(&self.public);
-        let hashed = encode_hashed_fields(kind, time, &fingerprint, extra_subpackets);
+
+        // The fields that a version 4 signature covers. Each subpacket begins with its length and type.
+        let created = [&[5, CREATED][..], &time.to_be_bytes()].concat();
+        let issuer = [&[22, ISSUER_FINGERPRINT, 4][..], &fingerprint].concat();
+        let subpackets = [&created[..], &issuer, extra_subpackets].concat();
+        let hashed = [&[4, kind, EDDSA, SHA_512][..], &(subpackets.len() as u16).to_be_bytes(), &subpackets].concat();
 
         let hash = digest(&SHA512, &super::build_signed_message(data, &hashed));
         let signature = self.pair.sign(hash.as_ref());
@@ -76,14 +81,4 @@ impl SigningKey {
         ];
         super::encode_packet(SIGNATURE, &body.concat())
     }
-}
-
-/// Encodes the fields of a version 4 signature that the signature itself covers.
-fn encode_hashed_fields(kind: u8, time: u32, fingerprint: &[u8], extra_subpackets: &[u8]) -> Vec<u8> {
-    // Each subpacket begins with its length and type.
-    let created = [&[5, CREATED][..], &time.to_be_bytes()].concat();
-    let issuer = [&[22, ISSUER_FINGERPRINT, 4][..], fingerprint].concat();
-    let subpackets = [&created[..], &issuer, extra_subpackets].concat();
-
-    [&[4, kind, EDDSA, SHA_512][..], &(subpackets.len() as u16).to_be_bytes(), &subpackets].concat()
 }

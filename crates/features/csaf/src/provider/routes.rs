@@ -144,7 +144,7 @@ async fn serve_public_file(
 /// The security contact, and where the CSAF provider is.
 ///
 /// With `public = true` in `[csaf_provider]`, this route needs no account.
-#[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", operation_id = "security_txt",
+#[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF",
     responses((status = 200, description = "RFC 9116.")))]
 async fn serve_security_txt(State(provider): ProviderState, LinkOrigin(origin): LinkOrigin) -> String {
     provider.render_security_txt(&format!("{origin}{WELL_KNOWN}"))
@@ -305,7 +305,20 @@ fn feed_file_name(directory: &str) -> String {
 impl CsafProvider {
     /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
     fn build_metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
-        let distributions = build_distributions(base, ceiling);
+        let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
+
+        // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
+        let mut feeds = Vec::new();
+        for (name, tlp, label) in directories.clone() {
+            let url = format!("{base}/{name}/{}", feed_file_name(name));
+            feeds.push(json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": url }));
+        }
+
+        let mut distributions = vec![json!({ "rolie": { "feeds": feeds } })];
+        for (name, ..) in directories {
+            distributions.push(json!({ "directory_url": format!("{base}/{name}/") }));
+        }
+
         let updated = self.key.start().map_or(self.started.0, |start| start.0.max(self.started.0));
 
         json!({
@@ -330,24 +343,6 @@ impl CsafProvider {
         let expires = to_timestamp((self.hub.now().0 / SECONDS_PER_DAY + SECURITY_TXT_DAYS) * SECONDS_PER_DAY);
         format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact_or_default())
     }
-}
-
-/// Lists where the advisories up to the label `ceiling` can be downloaded.
-fn build_distributions(base: &str, ceiling: Tlp) -> Vec<Value> {
-    let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
-
-    // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
-    let mut feeds = Vec::new();
-    for (name, tlp, label) in directories.clone() {
-        let url = format!("{base}/{name}/{}", feed_file_name(name));
-        feeds.push(json!({ "summary": format!("{tlp} advisories"), "tlp_label": label, "url": url }));
-    }
-
-    let mut distributions = vec![json!({ "rolie": { "feeds": feeds } })];
-    for (name, ..) in directories {
-        distributions.push(json!({ "directory_url": format!("{base}/{name}/") }));
-    }
-    distributions
 }
 
 /// Builds a ROLIE feed (RFC 8322) at `path`. `entries` must be sorted with the latest change first.

@@ -57,23 +57,14 @@ pub(super) fn apply_growth_limit(
 
     // Admit the objects in queue order. Those that do not fit within the limit must wait.
     undecided.sort_by_key(|object| object.queue_position());
-    mark_waiting_objects(&accepted, undecided, decisions);
-    Ok(())
-}
-
-/// Marks the `undecided` objects that do not fit within the source's daily limit as waiting.
-fn mark_waiting_objects(
-    accepted: &[&BlockListObject],
-    undecided: Vec<&mut BlockListObject>,
-    decisions: &SourceDecisions,
-) {
     let unrejected = accepted.iter().copied().chain(undecided.iter().map(|object| &**object));
     let daily_limit = compute_daily_limit(unrejected, decisions);
 
-    let statuses = assign_statuses_within_growth_limit(accepted, &undecided, daily_limit);
+    let statuses = assign_statuses_within_growth_limit(&accepted, &undecided, daily_limit);
     for (object, status) in undecided.into_iter().zip(statuses) {
         object.listing_status = status;
     }
+    Ok(())
 }
 
 /// Returns how many new values a source may add within the window. Duplicate values count once.

@@ -376,7 +376,7 @@ pub(super) struct Verdict {
     pub(super) outcome: Outcome,
     pub(super) rank: Rank,
     /// When the clock alone may change the outcome.
-    pub(super) until: u64,
+    until: u64,
 }
 
 impl Verdict {

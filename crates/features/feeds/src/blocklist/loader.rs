@@ -149,7 +149,10 @@ impl ViewRefreshInputs<'_> {
         // Search the object's history for when its first unaccepted version arrived, and for the last accepted one.
         let versions = self.list_live_and_superseded_versions(&uuid)?;
         let arrival = self.find_first_unaccepted_arrival(part, &versions, source)?;
-        let accepted = find_last_accepted_version(versions, &uuid, source);
+        let accepted = versions.into_iter().rfind(|version| {
+            let stored = version.stored.0;
+            stored <= source.accepted_until && !source.is_rejected(&uuid, stored)
+        });
         let version = accepted.as_ref().map(|handle| handle.object);
 
         // Find which current values the accepted version had too (`has_row`).
@@ -221,18 +224,6 @@ impl ViewRefreshInputs<'_> {
         let counted = dropped.filter(|value| !current.is_guarded(value.form(), &value.text, &self.guard));
         counted.map(|value| value.text.as_str()).collect::<HashSet<_>>().len()
     }
-}
-
-/// Returns the last of an object's `versions` that the decisions on its source accept.
-fn find_last_accepted_version(
-    versions: Vec<ObjectHandle>,
-    uuid: &ObjectUuid,
-    source: &SourceDecisions,
-) -> Option<ObjectHandle> {
-    versions.into_iter().rfind(|version| {
-        let stored = version.stored.0;
-        stored <= source.accepted_until && !source.is_rejected(uuid, stored)
-    })
 }
 
 /// Objects with more units are loaded one at a time, so that concurrent requests do not each load a copy.
@@ -316,7 +307,13 @@ impl ValueTableRegistry {
     fn intern_table(&self, table: BlockValueTable) -> Arc<BlockValueTable> {
         let table = Arc::new(table);
         let mut tables = self.tables.lock();
-        drop_unused_tables_if_full(&mut tables);
+
+        // Drop the entries whose tables are no longer in use, if the map would otherwise have to grow.
+        if tables.len() == tables.capacity() {
+            tables.retain(|_, variants| variants.iter().any(|table| table.strong_count() > 0));
+            let live = tables.len();
+            tables.reserve(live);
+        }
 
         // An object has one table for each selection of its content that policy grants to some reader.
         let variants = tables.entry(table.object).or_default();
@@ -328,15 +325,6 @@ impl ValueTableRegistry {
         variants.reserve_exact(1);
         variants.push(Arc::downgrade(&table));
         table
-    }
-}
-
-/// Drops the entries whose tables are no longer in use, if the map would otherwise have to grow.
-fn drop_unused_tables_if_full(tables: &mut HashMap<ObjectRef, Vec<Weak<BlockValueTable>>>) {
-    if tables.len() == tables.capacity() {
-        tables.retain(|_, variants| variants.iter().any(|table| table.strong_count() > 0));
-        let live = tables.len();
-        tables.reserve(live);
     }
 }
 

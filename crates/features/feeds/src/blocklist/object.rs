@@ -318,13 +318,13 @@ pub(crate) struct ExtractedValue {
     #[n(1)]
     pub(super) text: String,
     #[n(2)]
-    pub(super) pattern: String,
+    pattern: String,
     #[cbor(n(3), with = "minicbor::bytes")]
     form: [u8; 5],
     #[n(4)]
     pub(super) tlp: Tlp,
     #[n(5)]
-    pub(super) times: StatedTimes,
+    times: StatedTimes,
 }
 
 impl ExtractedValue {

@@ -85,7 +85,12 @@ impl BlockListView {
     /// Records which objects must be loaded again: those that changed since the last refresh, or else all of them.
     fn mark_stale_objects(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
         let ViewRefreshInputs { reader, guard, decisions, .. } = inputs;
-        self.update_false_positives(inputs)?;
+        if let Some(before) = &self.false_positives {
+            self.stale.append(
+                &mut inputs.context.sightings.find_objects_with_changed_reports(before, &inputs.false_positives)?,
+            );
+        }
+        self.false_positives = Some(inputs.false_positives.clone());
 
         let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
         let changed = changed.filter(|changed| !self.has_room_for_dropped_objects(inputs, changed));
@@ -107,17 +112,6 @@ impl BlockListView {
     fn has_room_for_dropped_objects(&self, inputs: &ViewRefreshInputs<'_>, changed: &BTreeSet<ObjectUuid>) -> bool {
         let is_gone = |uuid: &ObjectUuid| !matches!(inputs.reader.current_handle(uuid), Ok(Some(_)));
         self.complete_since != 0 && changed.iter().any(is_gone)
-    }
-
-    /// Adopts the current false positives, and marks the objects that their changes affect as stale.
-    fn update_false_positives(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
-        if let Some(before) = &self.false_positives {
-            self.stale.append(
-                &mut inputs.context.sightings.find_objects_with_changed_reports(before, &inputs.false_positives)?,
-            );
-        }
-        self.false_positives = Some(inputs.false_positives.clone());
-        Ok(())
     }
 
     /// Starts a pass over all objects, from the lowest UUID.

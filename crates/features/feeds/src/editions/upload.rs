@@ -94,7 +94,7 @@ pub(crate) struct EditionReceipt {
 }
 
 /// Publishes a list of indicators as the next edition of a feed, which replaces the last one.
-#[utoipa::path(post, path = "/feeds/lists/{name}", tag = "Block lists", operation_id = "publish_edition",
+#[utoipa::path(post, path = "/feeds/lists/{name}", tag = "Block lists",
     params(("name" = String, Path, description = "The feed's name within the caller's organisation."), EditionParams),
     request_body(description = "The whole list; 64 MiB at most.", content_type = "text/plain", content = String),
     responses(

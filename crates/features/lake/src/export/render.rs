@@ -88,7 +88,8 @@ impl ParquetRenderer<'_> {
 
         // The rows say which hub published the object, for its current version and the earlier ones.
         let current = self.load_provenance(&member.current)?;
-        let earlier = self.load_earlier_provenance(member)?;
+        let earlier =
+            member.earlier.iter().map(|version| self.load_provenance(version)).collect::<Result<Vec<_>, _>>()?;
         let mut builder =
             ObjectRowBuilder::new(self.scanner.context.access.formats(), opened.view(), &current, &earlier);
         if self.scope == RenderScope::All {
@@ -101,10 +102,6 @@ impl ParquetRenderer<'_> {
         Ok(Fingerprints { objects: member.fingerprint, sightings: sightings_fingerprint })
     }
 
-    fn load_earlier_provenance(&self, member: &LakeObject) -> Result<Vec<VersionProvenance>, StoreError> {
-        member.earlier.iter().map(|version| self.load_provenance(version)).collect()
-    }
-
     fn add_sighting_rows(
         &self,
         batch: &mut RowBatch<'_>,
@@ -114,7 +111,12 @@ impl ParquetRenderer<'_> {
         let info = &self.scanner.context.hub;
         let membership = info.membership();
         let sightings = sightings.iter().map(|sighting| {
-            let (hub, marking) = identify_reporter(&sighting.reported.reporter, info.id());
+            // A hub that only passed a sighting on is not its reporter.
+            let (hub, marking) = match &sighting.reported.reporter {
+                SightingReporter::Account { .. } => (Some(info.id()), None),
+                SightingReporter::Hub { marking, is_passed_on: true, .. } => (None, Some(marking)),
+                SightingReporter::Hub { hub, marking, .. } => (Some(*hub), Some(marking)),
+            };
             let hub = match hub {
                 Some(hub) if sighting.is_attributable => membership.roster.hub(&hub),
                 _ => None,
@@ -143,15 +145,6 @@ impl ParquetRenderer<'_> {
             hash: entry.leaf.hash().to_string(),
         });
         Ok(version)
-    }
-}
-
-/// Returns the hub that reported a sighting, unless it only passed it on, and the marking that a peer gave it.
-fn identify_reporter(reporter: &SightingReporter, own_hub: HubId) -> (Option<HubId>, Option<&Marking>) {
-    match reporter {
-        SightingReporter::Account { .. } => (Some(own_hub), None),
-        SightingReporter::Hub { marking, is_passed_on: true, .. } => (None, Some(marking)),
-        SightingReporter::Hub { hub, marking, .. } => (Some(*hub), Some(marking)),
     }
 }
 

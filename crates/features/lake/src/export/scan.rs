@@ -70,7 +70,12 @@ impl FeedScanner<'_> {
             }
         }
 
-        self.drop_repaired_duplicates(&mut scanned)?;
+        // A repaired version appears twice in the change feed. Keep it only in the range of the later entry.
+        while let Some(latest) = scanned.members.iter().map(|member| member.current.handle.stored).max()
+            && self.context.access.cursor_at(latest)? >= scanned.until
+        {
+            scanned.members.retain(|member| member.current.handle.stored != latest);
+        }
         Ok(scanned)
     }
 
@@ -157,12 +162,6 @@ impl FeedScanner<'_> {
             earlier.push(version);
         }
 
-        let fingerprint = self.fingerprint_versions(&earlier, &current);
-        Ok(Some(LakeObject { current, earlier, fingerprint }))
-    }
-
-    /// Computes a fingerprint of what the account sees of an object's versions.
-    fn fingerprint_versions(&self, earlier: &[LakeVersion], current: &LakeVersion) -> u64 {
         let membership = self.context.hub.membership();
         let facts = |visible: &LakeVersion| {
             let ObjectHandle { object, origin, stored, units, .. } = &visible.handle;
@@ -171,24 +170,15 @@ impl FeedScanner<'_> {
             let origin = hub.map(|hub| (hub.domain.clone(), object.log, object.index));
             (object.uuid, object.version, *stored, *units, visible.grant, origin)
         };
-        let facts: Vec<_> = earlier.iter().chain([current]).map(facts).collect();
-        compute_fingerprint(&codec::encode(&facts))
+        let facts: Vec<_> = earlier.iter().chain([&current]).map(facts).collect();
+        let fingerprint = compute_fingerprint(&codec::encode(&facts));
+        Ok(Some(LakeObject { current, earlier, fingerprint }))
     }
 
     /// Returns the version if policy lets the account see it. Bypasses the decision cache, which a full scan would flood.
     fn authorise_version(&self, handle: ObjectHandle) -> Result<Option<LakeVersion>, StoreError> {
         let grant = self.reader.decide_grant_uncached(&handle)?;
         Ok(grant.map(|grant| LakeVersion { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
-    }
-
-    /// A repaired version appears twice in the change feed. Keeps it only in the range of the later entry.
-    fn drop_repaired_duplicates(&self, scanned: &mut ScannedRange) -> Result<(), StoreError> {
-        while let Some(latest) = scanned.members.iter().map(|member| member.current.handle.stored).max()
-            && self.context.access.cursor_at(latest)? >= scanned.until
-        {
-            scanned.members.retain(|member| member.current.handle.stored != latest);
-        }
-        Ok(())
     }
 }
 

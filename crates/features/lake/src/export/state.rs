@@ -37,7 +37,14 @@ impl LakeState {
         access: &AccessService,
         manifest: Manifest,
     ) -> Result<Self, LakeError> {
-        let mut files = list_part_files(target)?;
+        let mut files = BTreeSet::new();
+        for table in Table::ALL {
+            for path in target.list(table.name())? {
+                if let Some(number) = parse_part_number(table, &path) {
+                    files.insert((table, number));
+                }
+            }
+        }
 
         let parts = if manifest.format == FORMAT {
             Self::restore_parts(manifest.parts, &files, access)?
@@ -142,7 +149,14 @@ impl LakeState {
 
         // Write the file of every table, or only that of the sightings if nothing else has changed.
         for table in Table::ALL.into_iter().filter(|table| scope == RenderScope::All || *table == Table::Sightings) {
-            self.replace_table_file(target, table, &mut rendered, &mut written)?;
+            // A table without rows has no file.
+            if let Some((content, rows)) = rendered.files.remove(&table) {
+                self.write_file(target, (table, written.number), content)?;
+                written.rows.insert(table, rows);
+            } else {
+                self.delete_file(target, (table, written.number))?;
+                written.rows.remove(&table);
+            }
         }
 
         // Record the fingerprints of the new content, against which the next update compares.
@@ -158,24 +172,6 @@ impl LakeState {
             part.sightings = rendered.sightings;
             part.written = written;
             part.is_stale = false;
-        }
-        Ok(())
-    }
-
-    /// Writes one table of a rendered part, and records its row count. A table without rows has no file.
-    fn replace_table_file(
-        &mut self,
-        target: &dyn LakeTarget,
-        table: Table,
-        rendered: &mut RenderedPart,
-        written: &mut ManifestPart,
-    ) -> Result<(), LakeError> {
-        if let Some((content, rows)) = rendered.files.remove(&table) {
-            self.write_file(target, (table, written.number), content)?;
-            written.rows.insert(table, rows);
-        } else {
-            self.delete_file(target, (table, written.number))?;
-            written.rows.remove(&table);
         }
         Ok(())
     }
@@ -203,17 +199,4 @@ impl LakeState {
         }
         Ok(())
     }
-}
-
-/// Returns the table and part number of each Parquet file in the lake.
-fn list_part_files(target: &dyn LakeTarget) -> Result<BTreeSet<(Table, u64)>, LakeError> {
-    let mut files = BTreeSet::new();
-    for table in Table::ALL {
-        for path in target.list(table.name())? {
-            if let Some(number) = parse_part_number(table, &path) {
-                files.insert((table, number));
-            }
-        }
-    }
-    Ok(files)
 }

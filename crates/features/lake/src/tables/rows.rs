@@ -88,7 +88,14 @@ impl<'a> ObjectRowBuilder<'a> {
     /// Adds the object's rows to every table except `sightings`.
     pub(crate) fn add_rows_except_sightings(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
         self.add_object_summary_row(batch)?;
-        self.add_provenance(batch)?;
+
+        let marking = self.object_marking.clone();
+        for version in self.earlier.iter().chain([self.current]) {
+            let hash = Text(version.leaf.as_ref().map(|leaf| leaf.hash.as_str()));
+            let cells = [Flag(version.number == self.current.number), Time(Some(version.stored.0)), hash];
+            self.push_row(batch, Table::Provenance, (version, version.shared_at()), &marking, &cells)?;
+        }
+
         self.add_observable_rows(batch)?;
         self.add_topics(batch)?;
         match self.view.share().media_type.as_str() {
@@ -161,16 +168,6 @@ impl<'a> ObjectRowBuilder<'a> {
             }
         }
         found
-    }
-
-    fn add_provenance(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
-        let marking = self.object_marking.clone();
-        for version in self.earlier.iter().chain([self.current]) {
-            let hash = Text(version.leaf.as_ref().map(|leaf| leaf.hash.as_str()));
-            let cells = [Flag(version.number == self.current.number), Time(Some(version.stored.0)), hash];
-            self.push_row(batch, Table::Provenance, (version, version.shared_at()), &marking, &cells)?;
-        }
-        Ok(())
     }
 
     /// Adds one row per observable in each value, or a single row with a null observable if the value has none.
@@ -381,7 +378,14 @@ fn encode_as_tags(marking: &Marking) -> String {
     }
 
     push_restriction_tags(marking, &mut tags);
-    push_usage_tags(marking, &mut tags);
+    for (predicate, values) in [
+        ("purpose", &marking.purposes),
+        ("lawful-basis", &marking.lawful_bases),
+        ("licence", &marking.licences),
+        ("classification", &marking.classifications),
+    ] {
+        tags.extend(values.iter().map(|value| format_tag(predicate, value)));
+    }
     serde_json::Value::from(tags).to_string()
 }
 
@@ -404,18 +408,6 @@ fn push_restriction_tags(marking: &Marking, tags: &mut Vec<String>) {
         if let Some(value) = value {
             tags.push(format_tag(predicate, &value));
         }
-    }
-}
-
-/// Adds one tag for each purpose, lawful basis, licence and classification.
-fn push_usage_tags(marking: &Marking, tags: &mut Vec<String>) {
-    for (predicate, values) in [
-        ("purpose", &marking.purposes),
-        ("lawful-basis", &marking.lawful_bases),
-        ("licence", &marking.licences),
-        ("classification", &marking.classifications),
-    ] {
-        tags.extend(values.iter().map(|value| format_tag(predicate, value)));
     }
 }
 

@@ -17,7 +17,7 @@ use super::editing::{AnnotationEdit, PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::{self, MispParams};
 use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
-use super::state::RESPONSE_BYTES_MAX;
+use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::ids::{account_organisation, parse_json_uuid};
@@ -38,7 +38,6 @@ type AnalystDataVersions = BTreeMap<String, BTreeMap<String, String>>;
 #[utoipa::path(
     method(get, post),
     path = "/analyst_data/indexMinimal",
-    operation_id = "versions",
     tag = "Analyst data",
     request_body = schemas::CreatorFilter,
     responses((status = 200, description = "Times by type and UUID.", body = Value))
@@ -79,7 +78,6 @@ fn is_creator_selected(annotation: &Annotation, wanted: &[&str], refused: &[&str
 #[utoipa::path(
     method(get, post),
     path = "/analyst_data/index/{type}",
-    operation_id = "index",
     tag = "Analyst data",
     params(("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note")),
     responses((status = 200, description = "The items, each wrapped in an object with its type as the key.", body = [Value]))
@@ -92,35 +90,22 @@ pub(super) async fn list_published_items(
     let kind = parse_kind(&params.subject)?;
     let uuids = params.fields.get("uuid").map(params::as_value_list);
     let uuids = uuids.map(|all| all.iter().filter_map(|uuid| parse_json_uuid(Some(uuid))).collect::<HashSet<_>>());
-    api.run_as_caller(&caller, move |reader| collect_published_analyst_data(reader, kind, uuids.as_ref()))
-        .await
-        .map(Json)
-}
-
-/// Collects the published items of one kind: all, or those in `uuids`. Fails if they do not fit into a response.
-fn collect_published_analyst_data(
-    reader: &EventReader<'_>,
-    kind: ElementKind,
-    uuids: Option<&HashSet<ObjectUuid>>,
-) -> Result<Vec<Value>> {
-    let is_wanted = |found, uuid: &ObjectUuid| found == kind && uuids.is_none_or(|uuids| uuids.contains(uuid));
-
-    let mut items = Vec::new();
-    let mut bytes = 0;
-    reader.for_redistribution().for_each_annotation(ListingScope::Published, &is_wanted, &mut |annotation| {
-        let item = json!({ kind.key(): annotation.into_portable() });
-        bytes += item.to_string().len();
-        items.push(item);
-        if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(items) }
+    let work = move |reader: &EventReader<'_>| {
+        let is_wanted =
+            |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
+        let mut items = ResponseItems::default();
+        reader.for_redistribution().for_each_annotation(ListingScope::Published, &is_wanted, &mut |annotation| {
+            items.push(json!({ kind.key(): annotation.into_portable() }))
+        })?;
+        items.finish()
+    };
+    api.run_as_caller(&caller, work).await.map(Json)
 }
 
 /// One note, opinion or relationship.
 #[utoipa::path(
     get,
     path = "/analyst_data/view/{type}/{data}",
-    operation_id = "view",
     tag = "Analyst data",
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The item, with its type as the key.", body = Value))
@@ -134,7 +119,6 @@ pub(super) async fn view_item(State(api): Api, caller: Caller, params: MispParam
 #[utoipa::path(
     post,
     path = "/analyst_data/filterAnalystDataForPush",
-    operation_id = "wanted",
     tag = "Analyst data",
     request_body = Value,
     responses((status = 200, description = "Times by type and UUID.", body = Value)),
@@ -187,7 +171,6 @@ fn parse_offered_analyst_data(body: &[u8]) -> Result<AnalystDataVersions> {
 #[utoipa::path(
     post,
     path = "/analyst_data/pushAnalystData",
-    operation_id = "push",
     tag = "Analyst data",
     request_body = Value,
     responses((status = 200, description = "The analyst data was stored.", body = schemas::MispSuccessResponse))
@@ -212,7 +195,6 @@ pub(super) async fn import_pushed_item(State(api): Api, OriginalUri(uri): Origin
 #[utoipa::path(
     post,
     path = "/analyst_data/add/{type}/{subject}/{subject_type}",
-    operation_id = "add",
     tag = "Analyst data",
     params(
         ("type" = String, Path, description = "`Note`, `Opinion` or `Relationship`", example = "Note"),
@@ -242,7 +224,6 @@ pub(super) async fn add_item(
 #[utoipa::path(
     post,
     path = "/analyst_data/edit/{type}/{data}",
-    operation_id = "edit",
     tag = "Analyst data",
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     request_body = Value,
@@ -265,7 +246,6 @@ pub(super) async fn edit_item(State(api): Api, upload: Upload) -> JsonResult {
 #[utoipa::path(
     post,
     path = "/analyst_data/delete/{type}/{data}",
-    operation_id = "delete",
     tag = "Analyst data",
     params(("type" = String, Path, description = "The type of analyst data, or `all`", example = "all"), ("data" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The analyst data was deleted.", body = schemas::MispSuccessResponse))
@@ -361,8 +341,16 @@ fn prepare_analyst_data_upsert(
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let parse_item = || NewAnnotation::analyst_data(kind, &item.fields, subject, annotator, random_uuid());
 
-    let Some(existing) = find_stored_analyst_data(reader, item)? else {
-        return begin_adding_annotation(reader, subject, parse_item()?)?.build_pending_version(is_push);
+    let existing = match parse_json_uuid(item.fields.get("uuid")) {
+        Some(uuid) => reader.find_annotation(&|found| found == kind, EventName::Uuid(uuid))?,
+        None => None,
+    };
+    let Some(existing) = existing else {
+        let new = parse_item()?;
+        let annotated = find_annotation_target(reader, subject)?;
+        let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(annotated.event))?;
+        edit.add(&annotated, new);
+        return edit.build_pending_version(is_push);
     };
 
     // A server sends the whole item, which may be out of date. A client sends only its changes.
@@ -377,25 +365,6 @@ fn prepare_analyst_data_upsert(
     };
 
     begin_updating_annotation(reader, item, &existing, fields)?.build_pending_version(is_push)
-}
-
-/// Finds the stored annotation that has the kind and UUID of `item`.
-fn find_stored_analyst_data(reader: &EventReader<'_>, item: &AnalystItem) -> Result<Option<Annotation>> {
-    let Some(uuid) = parse_json_uuid(item.fields.get("uuid")) else { return Ok(None) };
-    let existing = reader.find_annotation(&|kind| kind == item.kind, EventName::Uuid(uuid))?;
-    Ok(existing)
-}
-
-/// Begins an edit that attaches a new annotation to the element `subject`.
-fn begin_adding_annotation<'r, 'a>(
-    reader: &'r EventReader<'a>,
-    subject: (ElementKind, ObjectUuid),
-    new: NewAnnotation,
-) -> Result<AnnotationEdit<'r, 'a>> {
-    let annotated = find_annotation_target(reader, subject)?;
-    let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(annotated.event))?;
-    edit.add(&annotated, new);
-    Ok(edit)
 }
 
 /// Begins an edit that sets `fields` on an existing annotation of the caller's organisation.

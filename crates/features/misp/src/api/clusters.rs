@@ -38,7 +38,6 @@ const OTHER_PARAMETERS: [&str; 8] =
 #[utoipa::path(
     post,
     path = "/galaxies/pushCluster",
-    operation_id = "push",
     tag = "Tags",
     request_body = [Value],
     responses((status = 200, description = "The number of imported clusters.", body = schemas::MispSuccessResponse))
@@ -246,10 +245,14 @@ impl ClusterFilter {
     get,
     path = "/galaxy_clusters/view/{cluster}",
     tag = "Tags",
-    params(("cluster" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The cluster.", body = Value))
 )]
-pub(super) async fn view_cluster(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
+pub(super) async fn view_cluster(
+    State(api): Api,
+    caller: Caller,
+    headers: HeaderMap,
+    params: MispParams,
+) -> JsonResult {
     let is_server = is_server_or_organisation_account(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
@@ -299,39 +302,6 @@ impl ClusterCollector {
         ControlFlow::Continue(())
     }
 
-    /// Adds the clusters of the named events, up to the size limit.
-    fn add_clusters_of_named_events(
-        &mut self,
-        reader: &EventReader<'_>,
-        events: &[EventName],
-        is_wanted: &dyn Fn(&ObjectUuid) -> bool,
-    ) -> Result<()> {
-        for name in events {
-            let Some(event) = reader.open_published(*name)? else { continue };
-            if self.add_clusters_of_event(&event, is_wanted).is_break() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the clusters of all published events, up to the size limit.
-    fn add_clusters_of_published_events(
-        &mut self,
-        reader: &EventReader<'_>,
-        is_wanted: &dyn Fn(&ObjectUuid) -> bool,
-    ) -> Result<()> {
-        reader.for_each_index_entry(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
-            // Load an event only if its index entry lists a wanted cluster.
-            let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
-            if has_wanted && let Some(event) = reader.load_content(handle)? {
-                return Ok(self.add_clusters_of_event(&event, is_wanted));
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(())
-    }
-
     /// Adds the clusters that the caller has pushed, where they are newer.
     fn add_pushed_clusters(&mut self, reader: &EventReader<'_>, is_wanted: &dyn Fn(&ObjectUuid) -> bool) {
         for pushed in reader.events.clusters.list_pushed_by(reader.account) {
@@ -350,9 +320,22 @@ fn collect_clusters(
     is_wanted: &dyn Fn(&ObjectUuid) -> bool,
 ) -> Result<BTreeMap<ObjectUuid, CustomCluster>> {
     let mut collector = ClusterCollector::default();
-    match events {
-        Some(events) => collector.add_clusters_of_named_events(reader, events, is_wanted)?,
-        None => collector.add_clusters_of_published_events(reader, is_wanted)?,
+    if let Some(events) = events {
+        for name in events {
+            let Some(event) = reader.open_published(*name)? else { continue };
+            if collector.add_clusters_of_event(&event, is_wanted).is_break() {
+                break;
+            }
+        }
+    } else {
+        reader.for_each_index_entry(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
+            // Load an event only if its index entry lists a wanted cluster.
+            let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
+            if has_wanted && let Some(event) = reader.load_content(handle)? {
+                return Ok(collector.add_clusters_of_event(&event, is_wanted));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
     }
     if collector.bytes > RESPONSE_BYTES_MAX {
         return Err(ApiError::response_too_long());
@@ -377,7 +360,6 @@ fn to_lowercase_strings(value: &Value) -> Vec<String> {
 #[utoipa::path(
     method(get, post),
     path = "/galaxies/index",
-    operation_id = "index",
     tag = "Tags",
     request_body = schemas::GalaxyFilter,
     responses((status = 200, description = "The galaxies, without their clusters.", body = [schemas::GalaxyListItem]))

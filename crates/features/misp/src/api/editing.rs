@@ -76,7 +76,11 @@ pub(super) fn begin_edit_with_lazy_view(reader: &EventReader<'_>, name: EventNam
     let on_hold = (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
     let after = contributions.find_last_released_version(&entry)?.max(on_hold);
     let editor = (reader.account.id, reader.can_see_whole_contribution(&entry)?);
-    let authors = list_authors_before_edit(&entry.contribution, after);
+
+    // A version that an operator published has no authors.
+    let has_authors =
+        entry.contribution.state != ContributionStatus::Published || entry.contribution.published == after;
+    let authors = if has_authors { entry.contribution.authors().to_vec() } else { Vec::new() };
     Ok(EventEdit { entry, document, view: shown, now: reader.now(), last_released: after, editor, authors, lock })
 }
 
@@ -123,12 +127,6 @@ fn open_own_event(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result
         ContributionStatus::Published => reader.open_own_published(entry)?,
         _ => reader.open_draft(entry)?,
     })
-}
-
-/// An event's authors before a change. `last_released` is its newest released version, which has no authors if an operator published it.
-fn list_authors_before_edit(contribution: &Contribution, last_released: Option<ObjectVersion>) -> Vec<AccountId> {
-    let has_authors = contribution.state != ContributionStatus::Published || contribution.published == last_released;
-    if has_authors { contribution.authors().to_vec() } else { Vec::new() }
 }
 
 /// Locks an event for editing, or fails at once if somebody else holds the lock.

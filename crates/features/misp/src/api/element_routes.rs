@@ -21,7 +21,7 @@ use super::elements::{self, ElementChange, build_attribute_deletions, iter_non_d
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::saving::{build_success_response, spawn_and_delay_not_found};
-use super::state::RESPONSE_BYTES_MAX;
+use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, JsonResult, schemas};
 use crate::reader::{EventReader, EventView, ListingScope};
@@ -34,7 +34,6 @@ const INDICATORS_MAX: usize = 50_000;
     get,
     path = "/attributes/view/{attribute}",
     tag = "Elements",
-    params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The attribute.", body = Value))
 )]
 pub(super) async fn view_attribute(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
@@ -60,7 +59,6 @@ pub(super) async fn add_attribute(State(api): Api, upload: Upload) -> JsonResult
     post,
     path = "/attributes/edit/{attribute}",
     tag = "Elements",
-    params(("attribute" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The updated attribute.", body = Value))
 )]
@@ -77,11 +75,10 @@ pub(super) async fn edit_attribute(State(api): Api, mut upload: Upload) -> JsonR
     post,
     path = "/attributes/delete/{attribute}",
     tag = "Elements",
-    params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The attribute was deleted in the draft.", body = Value))
 )]
 pub(super) async fn delete_attribute(State(api): Api, upload: Upload) -> JsonResult {
-    spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[ATTRIBUTE]).await }).await?;
+    elements::delete_own_element(api, upload, &[ATTRIBUTE]).await?;
     Ok(Json(json!({ "message": "Attribute deleted." })))
 }
 
@@ -90,7 +87,6 @@ pub(super) async fn delete_attribute(State(api): Api, upload: Upload) -> JsonRes
     post,
     path = "/attributes/restore/{attribute}",
     tag = "Elements",
-    params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The restored attribute.", body = Value))
 )]
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
@@ -105,9 +101,7 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
 #[utoipa::path(
     post,
     path = "/events/freeTextImport/{event}",
-    operation_id = "import_text",
     tag = "Elements",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = schemas::FreeTextImportRequest,
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
@@ -248,7 +242,6 @@ const REFERENCE: ElementKind = ElementKind::Reference;
     get,
     path = "/objects/view/{object}",
     tag = "Elements",
-    params(("object" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The object.", body = Value))
 )]
 pub(super) async fn view_object(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
@@ -290,7 +283,6 @@ pub(super) async fn add_object(State(api): Api, upload: Upload) -> JsonResult {
     post,
     path = "/objects/edit/{object}",
     tag = "Elements",
-    params(("object" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The updated object.", body = Value))
 )]
@@ -328,11 +320,10 @@ fn add_deletions_for_omitted_attributes(edited: &mut Fields, stored: &Fields) {
     post,
     path = "/objects/delete/{object}",
     tag = "Elements",
-    params(("object" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The object was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_object(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[OBJECT]).await }).await?;
+    elements::delete_own_element(api, upload, &[OBJECT]).await?;
     Ok(build_success_response(uri.path(), "Object deleted"))
 }
 
@@ -368,11 +359,10 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     post,
     path = "/objectReferences/delete/{reference}",
     tag = "Elements",
-    params(("reference" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The reference was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[REFERENCE]).await }).await?;
+    elements::delete_own_element(api, upload, &[REFERENCE]).await?;
     Ok(build_success_response(uri.path(), "ObjectReference deleted"))
 }
 
@@ -407,7 +397,7 @@ fn remove_deleted_members(Json(mut document): Json<Value>) -> Json<Value> {
 const REPORT: ElementKind = ElementKind::Report;
 
 /// Lists the reports of all visible events, or of the event `event_id`.
-#[utoipa::path(get, path = "/eventReports/index", operation_id = "index", tag = "Elements", responses((status = 200, description = "The reports, each wrapped in `EventReport`.", body = [Value])))]
+#[utoipa::path(get, path = "/eventReports/index", tag = "Elements", responses((status = 200, description = "The reports, each wrapped in `EventReport`.", body = [Value])))]
 pub(super) async fn serve_report_list(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let event = match params.fields.get("event_id") {
         Some(id) => Some(id.as_str().and_then(EventName::parse).ok_or_else(ApiError::event_not_found)?),
@@ -419,39 +409,31 @@ pub(super) async fn serve_report_list(State(api): Api, caller: Caller, params: M
 
 /// Collects the reports of one event or of all. Fails if they are too long for a response.
 fn list_reports(reader: &EventReader<'_>, event: Option<EventName>) -> Result<Vec<Value>> {
-    let mut reports = Vec::new();
-    let mut bytes = 0;
-
+    let mut reports = ResponseItems::default();
     if let Some(name) = event {
         let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
-        bytes += append_reports(&event, &mut reports);
-    } else {
-        // The index narrows the scan to the events that have reports.
-        let query = reader.build_query(&IndexSelection::with_kinds([REPORT]))?;
-        reader.for_unmarked_output().for_each_listed_event(ListingScope::WithDrafts, &query, &mut |listed| {
-            if let Some(event) = listed.open()? {
-                bytes += append_reports(&event, &mut reports);
-            }
-            Ok(if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })?;
+        let _ = append_reports(&event, &mut reports);
+        return reports.finish();
     }
 
-    if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(reports) }
+    // The index narrows the scan to the events that have reports.
+    let query = reader.build_query(&IndexSelection::with_kinds([REPORT]))?;
+    reader.for_unmarked_output().for_each_listed_event(ListingScope::WithDrafts, &query, &mut |listed| {
+        Ok(listed.open()?.map_or(ControlFlow::Continue(()), |event| append_reports(&event, &mut reports)))
+    })?;
+    reports.finish()
 }
 
-/// Appends the event's reports that are not deleted. Returns their size as JSON, in bytes.
-fn append_reports(event: &EventView, reports: &mut Vec<Value>) -> usize {
-    let mut bytes = 0;
+/// Appends the event's reports that are not deleted.
+fn append_reports(event: &EventView, reports: &mut ResponseItems) -> ControlFlow<()> {
     for portion in event.readable_portions() {
         for report in portion.elements(&|kind, _| kind == REPORT) {
             if !is_true(report.fields.get("deleted")) {
-                let item = json!({ REPORT.key(): report.fields });
-                bytes += item.to_string().len();
-                reports.push(item);
+                reports.push(json!({ REPORT.key(): report.fields }))?;
             }
         }
     }
-    bytes
+    ControlFlow::Continue(())
 }
 
 /// One report.
@@ -459,7 +441,6 @@ fn append_reports(event: &EventView, reports: &mut Vec<Value>) -> usize {
     get,
     path = "/eventReports/view/{report}",
     tag = "Elements",
-    params(("report" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The report.", body = Value))
 )]
 pub(super) async fn view_report(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
@@ -486,7 +467,6 @@ pub(super) async fn add_report(State(api): Api, mut upload: Upload) -> JsonResul
     post,
     path = "/eventReports/edit/{report}",
     tag = "Elements",
-    params(("report" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The updated report.", body = Value))
 )]
@@ -505,12 +485,10 @@ pub(super) async fn edit_report(State(api): Api, upload: Upload) -> JsonResult {
     post,
     path = "/eventReports/delete/{report}",
     tag = "Elements",
-    params(("report" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The report was deleted in the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_report(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    let changed =
-        spawn_and_delay_not_found(async move { elements::delete_own_element(&api, &upload, &[REPORT]).await }).await?;
+    let changed = elements::delete_own_element(api, upload, &[REPORT]).await?;
     let remains = changed.event.is_some_and(|event| event.find(REPORT, EventName::Uuid(changed.uuid)).is_some());
     let how = if remains { "soft" } else { "hard" };
     Ok(build_success_response(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))

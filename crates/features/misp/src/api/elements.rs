@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, lock_event, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::list_items;
-use super::saving::{load_saved_event, save_submit_or_publish};
+use super::saving::{load_saved_event, save_submit_or_publish, spawn_and_delay_not_found};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
 use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, DraftPatch};
@@ -95,7 +95,13 @@ pub(super) async fn add_attributes_or_objects(
     // Try a patch first, which does not load the whole event.
     if body.len() <= PATCH_BYTES_MAX {
         let body = body.clone();
-        let work = move |reader: &EventReader<'_>| try_add_as_patch(reader, name, kind, &body, duplicate.as_deref());
+        let work = move |reader: &EventReader<'_>| {
+            let Ok(addition) = ElementAddition::of_kind(&body, kind, random_uuid(), reader.now()) else {
+                return Ok(None);
+            };
+            let appended = append_as_patch(reader, name, &addition, duplicate.as_deref())?;
+            Ok(appended.map(|appended| elements_to_json(appended.visible_part.as_ref(), kind, &addition.uuids)))
+        };
         if let Some(added) = api.run_as_caller(&upload.writer, work).await? {
             return Ok(added);
         }
@@ -103,19 +109,6 @@ pub(super) async fn add_attributes_or_objects(
 
     // The full merge also reports why an addition is invalid.
     add_elements_to_event(api, &upload, kind, move |_, event| check(event).map(|()| Some(body))).await
-}
-
-/// Saves the posted elements as a patch, and returns them. Returns `None` if they need a full merge.
-fn try_add_as_patch(
-    reader: &EventReader<'_>,
-    name: EventName,
-    kind: ElementKind,
-    body: &[u8],
-    duplicate: Option<&[Vec<SearchTerm>]>,
-) -> Result<Option<Vec<Value>>> {
-    let Ok(addition) = ElementAddition::of_kind(body, kind, random_uuid(), reader.now()) else { return Ok(None) };
-    let appended = append_as_patch(reader, name, &addition, duplicate)?;
-    Ok(appended.map(|appended| elements_to_json(appended.visible_part.as_ref(), kind, &addition.uuids)))
 }
 
 /// Adds the elements that `build_elements` returns as JSON to an event; returns them as the caller then sees them.
@@ -244,16 +237,18 @@ fn build_soft_deletion(element: &Element<'_>, kind: ElementKind) -> Result<Vec<u
     Ok(element.change(ElementEdit::Fields(fields.to_string().as_bytes()))?)
 }
 
+/// Deletes the element that the path names. Finishes even if the client disconnects.
 pub(super) async fn delete_own_element(
-    api: &Arc<ApiState>,
-    upload: &Upload,
+    api: Arc<ApiState>,
+    upload: Upload,
     kinds: &'static [ElementKind],
 ) -> Result<EditedElement> {
-    let is_hard = upload.asks_for_hard_delete();
-    edit_own_element(api, &upload.writer, kinds, upload.parse_id_from_path()?, move |_| {
-        Ok(ElementChange::Delete { is_hard })
-    })
-    .await
+    let work = async move {
+        let is_hard = upload.asks_for_hard_delete();
+        let delete = move |_: &Element<'_>| Ok(ElementChange::Delete { is_hard });
+        edit_own_element(&api, &upload.writer, kinds, upload.parse_id_from_path()?, delete).await
+    };
+    spawn_and_delay_not_found(work).await
 }
 
 /// Builds deletions for the object's attributes whose UUID satisfies `is_gone`.
@@ -282,7 +277,7 @@ fn not_found_error(kind: ElementKind) -> ApiError {
     ApiError::not_found(format!("Invalid {}", kind.key()))
 }
 
-pub(super) struct AppendedElements {
+struct AppendedElements {
     /// A part of the event with the new elements, as the caller sees it.
     visible_part: Option<ServedEvent>,
 }

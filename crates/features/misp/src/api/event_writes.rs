@@ -15,7 +15,9 @@ use cresset_gateway::forwarding::ReadOnlyProcess;
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::intake;
-use cresset_interop::misp::server::{Contribution as SubmittedEvent, Creator, EventName, Revision, is_annotation_event};
+use cresset_interop::misp::server::{
+    Contribution as SubmittedEvent, Creator, EventName, Revision, is_annotation_event,
+};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde::Deserialize;
@@ -41,13 +43,13 @@ const SMALL_BYTES_MAX: usize = 64 << 10;
 
 const CONVERTED: &str = "A hub made this event from an object of another format, so it is shared already. Put additions into an event \
                          of your own.";
-const VERSION_WITHDRAWN: &str = "This version of the event was withdrawn. Correct it, and add it with a later timestamp.";
+const VERSION_WITHDRAWN: &str =
+    "This version of the event was withdrawn. Correct it, and add it with a later timestamp.";
 
 /// Adds an event: as a draft or, if it is marked as published, to be shared.
 #[utoipa::path(
     post,
     path = "/events/add",
-    operation_id = "event",
     tag = "Events",
     request_body = Value,
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
@@ -59,24 +61,20 @@ pub(super) async fn add_event(State(api): Api, upload: Upload) -> Result<Respons
             _permit = None;
         }
 
-        let pending = parse_and_claim_new_event(&api, &writer, body).await?;
+        let now = api.hub.now();
+        let spare_uuid = random_uuid();
+        let state = api.clone();
+
+        let work = move |reader: &EventReader<'_>| {
+            let event = parse_new_event(reader, body, spare_uuid, now)?;
+            claim_new_event(&state, reader, event)
+        };
+
+        let pending = api.run_as_caller(&writer, work).await?;
         let saved = save_submit_or_publish(&api, &writer, pending).await?;
         respond_with_saved_event(&api, &writer, saved, is_brief).await
     };
     spawn_and_delay_not_found(work).await
-}
-
-/// Parses a new event, checks that `writer` may use its UUID, and returns it locked and ready to save.
-async fn parse_and_claim_new_event(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
-    let now = api.hub.now();
-    let spare_uuid = random_uuid();
-    let state = api.clone();
-
-    let work = move |reader: &EventReader<'_>| {
-        let event = parse_new_event(reader, body, spare_uuid, now)?;
-        claim_new_event(&state, reader, event)
-    };
-    api.run_as_caller(writer, work).await
 }
 
 /// Parses the JSON of a MISP event that a client wants to add, and settles which organisation counts as its
@@ -197,9 +195,7 @@ const WITHDRAWN: &str =
 #[utoipa::path(
     post,
     path = "/events/edit/{event}",
-    operation_id = "event",
     tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
@@ -222,9 +218,7 @@ pub(super) async fn edit_event(State(api): Api, mut upload: Upload) -> Result<Re
 #[utoipa::path(
     method(post, put),
     path = "/events/{event}",
-    operation_id = "event_in_place",
     tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
@@ -236,9 +230,7 @@ pub(super) async fn edit_event_alias(api: Api, upload: Upload) -> Result<Respons
 #[utoipa::path(
     post,
     path = "/events/publish/{event}",
-    operation_id = "publish",
     tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Whether the event was published, delayed by the hold window, or submitted for review.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn publish_or_submit_event(
@@ -251,11 +243,7 @@ pub(super) async fn publish_or_submit_event(
         let (event, pending) =
             api.run_as_caller(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
         let Some(pending) = pending else {
-            return Ok(build_success_response_with_id(
-                uri.path(),
-                api.events.ids.get_or_assign_id(&event),
-                "Event published already",
-            ));
+            return Ok(build_response_with_id(&api, uri.path(), &event, "Event published already"));
         };
 
         let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
@@ -275,7 +263,7 @@ fn build_publish_response(api: &ApiState, path: &str, saved: SavedEvent) -> Json
         _ => warning.unwrap_or("Event published without alerts"),
     };
 
-    let Json(mut response) = build_success_response_with_id(path, api.events.ids.get_or_assign_id(&event), message);
+    let Json(mut response) = build_response_with_id(api, path, &event, message);
     if let (Some(release), Some(fields)) = (release, response.as_object_mut()) {
         fields.insert("Release".to_owned(), release);
     }
@@ -298,9 +286,7 @@ fn prepare_publication(reader: &EventReader<'_>, name: EventName) -> Result<(Obj
 #[utoipa::path(
     post,
     path = "/events/alert/{event}",
-    operation_id = "alert",
     tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Whether the event was published, delayed by the hold window, or submitted for review.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn publish_event_alias(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
@@ -309,8 +295,7 @@ pub(super) async fn publish_event_alias(api: Api, uri: OriginalUri, upload: Uplo
 
 /// Turns an event into a draft, and withdraws its published versions with class `error`. Publish the draft to share it again.
 #[utoipa::path(
-    post, path = "/events/unpublish/{event}", operation_id = "unpublish", tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
+    post, path = "/events/unpublish/{event}", tag = "Events",
     responses((status = 200, description = "The event is now a draft, and no hub serves it.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
@@ -331,15 +316,14 @@ pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalU
             withdraw_event(&api, &upload.writer, event, "unpublished by its organisation").await?;
             text = format!("{text} {WITHDRAWN}");
         }
-        Ok(build_success_response_with_id(uri.path(), api.events.ids.get_or_assign_id(&event), &text))
+        Ok(build_response_with_id(&api, uri.path(), &event, &text))
     };
     spawn_and_delay_not_found(work).await
 }
 
 /// Deletes an event's draft. If there is no draft, withdraws the event with class `error`.
 #[utoipa::path(
-    post, path = "/events/delete/{event}", operation_id = "delete", tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
+    post, path = "/events/delete/{event}", tag = "Events",
     responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_draft_or_withdraw(
@@ -359,7 +343,7 @@ pub(super) async fn delete_draft_or_withdraw(
                 format!("Event deleted. {WITHDRAWN}")
             }
         };
-        Ok(build_success_response_with_id(uri.path(), api.events.ids.get_or_assign_id(&event), &message))
+        Ok(build_response_with_id(&api, uri.path(), &event, &message))
     };
     spawn_and_delay_not_found(work).await
 }
@@ -425,17 +409,15 @@ async fn withdraw_event(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, 
 #[utoipa::path(
     delete,
     path = "/events/{event}",
-    operation_id = "delete_in_place",
     tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_event_alias(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
     delete_draft_or_withdraw(api, uri, upload).await
 }
 
-fn build_success_response_with_id(path: &str, id: u64, text: &str) -> Json<Value> {
-    let id = id.to_string();
+fn build_response_with_id(api: &ApiState, path: &str, event: &ObjectUuid, text: &str) -> Json<Value> {
+    let id = api.events.ids.get_or_assign_id(event).to_string();
     Json(json!({ "saved": true, "success": true, "name": text, "message": text, "url": path, "id": id }))
 }
 
@@ -451,7 +433,6 @@ struct EventKeys {
 #[utoipa::path(
     method(get, post),
     path = "/events",
-    operation_id = "index",
     tag = "Events",
     request_body = schemas::RestSearchFilters,
     responses(

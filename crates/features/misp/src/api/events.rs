@@ -28,7 +28,6 @@ use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, TimeUse,
 #[utoipa::path(
     method(get, post),
     path = "/events/index",
-    operation_id = "index",
     tag = "Events",
     request_body = schemas::RestSearchFilters,
     responses(
@@ -91,7 +90,6 @@ fn build_index_page_if_changed(
     method(get, post),
     path = "/events/view/{event}",
     tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = schemas::EventViewOptions,
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
@@ -189,9 +187,7 @@ impl ViewOptions {
 #[utoipa::path(
     get,
     path = "/events/{event}",
-    operation_id = "view_in_place",
     tag = "Events",
-    params(("event" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The event.", body = schemas::EventDocument))
 )]
 pub(super) async fn view_event_alias(api: Api, caller: Caller, params: MispParams) -> Result<Response> {

@@ -30,7 +30,7 @@ const ATTRIBUTES_MAX: usize = 20;
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only describes the OpenAPI schema and is never constructed")]
 #[schema(as = Question)]
-pub(super) struct FindValuesRequest {
+struct FindValuesRequest {
     /// A value or a list of values, in any notation. A network matches its addresses, and `*.evil.example` matches subdomains.
     #[schema(required = false)]
     value: Vec<String>,
@@ -89,7 +89,6 @@ struct MatchingAttribute {
 #[utoipa::path(
     method(get, post),
     path = "/search",
-    operation_id = "find",
     tag = "Search",
     request_body = FindValuesRequest,
     responses((status = 200, description = "The matching events for each value.", body = FindValuesResponse))

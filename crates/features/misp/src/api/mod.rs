@@ -154,7 +154,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(sightings::import_pushed_sightings));
 
     // Reference lists.
-    router
+    router = router
         .routes(routes!(session::serve_empty_server_list))
         .routes(routes!(session::serve_empty_feed_list))
         .routes(routes!(session::serve_empty_template_list))
@@ -173,5 +173,8 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(with_path_alias(
             "/organisations",
             add_named_parameter_paths(routes!(session::list_host_and_own_organisations)),
-        ))
+        ));
+
+    paths::describe_id_parameters(router.get_openapi_mut());
+    router
 }

@@ -14,14 +14,8 @@ type Route = UtoipaMethodRouter<Arc<ApiState>>;
 
 /// Makes a route also accept path parameters in MISP's form `/name:value/name:value`.
 pub(super) fn add_named_parameter_paths((schemas, mut paths, router): Route) -> Route {
-    let tail = ParameterBuilder::new()
-        .name("named")
-        .parameter_in(ParameterIn::Path)
-        .required(Required::True)
-        .description(Some("Fields of the body or the query string as `name:value`, with `/` between them."))
-        .schema(Some(String::schema()))
-        .example(Some("limit:10".into()))
-        .build();
+    let description = "Fields of the body or the query string as `name:value`, with `/` between them.";
+    let tail = describe_path_parameter("named", description).example(Some("limit:10".into())).build();
 
     let with_tail = |(path, item): (&String, &PathItem)| {
         let mut item = item.clone();
@@ -39,6 +33,27 @@ pub(super) fn with_path_alias(path: &str, (schemas, mut paths, router): Route) -
         paths.paths.insert(path.to_owned(), item);
     }
     (schemas, paths, router)
+}
+
+/// Describes the parameter in a path as a UUID or number, unless its route has described it.
+pub(super) fn describe_id_parameters(description: &mut OpenApi) {
+    for (path, item) in &mut description.paths.paths {
+        let Some(name) = path.split(['{', '}']).nth(1).filter(|name| !name.starts_with('*')) else { continue };
+        let id = describe_path_parameter(name, "UUID or number").build();
+
+        for operation in [&mut item.get, &mut item.post, &mut item.put, &mut item.delete].into_iter().flatten() {
+            operation.parameters.get_or_insert_with(|| vec![id.clone().into()]);
+        }
+    }
+}
+
+fn describe_path_parameter(name: &str, description: &str) -> ParameterBuilder {
+    ParameterBuilder::new()
+        .name(name)
+        .parameter_in(ParameterIn::Path)
+        .required(Required::True)
+        .description(Some(description))
+        .schema(Some(String::schema()))
 }
 
 /// The feed consists of files, whose extension is a part of their name.

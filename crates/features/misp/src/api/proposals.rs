@@ -19,14 +19,14 @@ use super::editing::{AnnotationEdit, NOT_THEIRS, PendingVersion, begin_edit, ran
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::{self, MispParams};
 use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
-use super::state::RESPONSE_BYTES_MAX;
+use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::ids::{account_organisation, parse_json_uuid};
 use crate::reader::{EventReader, EventView, ListingScope};
 
 /// Lists the proposals on all visible events, or on one event whose UUID or number is appended to the path.
-#[utoipa::path(get, path = "/shadow_attributes/index", operation_id = "index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
+#[utoipa::path(get, path = "/shadow_attributes/index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
 pub(super) async fn list_proposals(
     State(api): Api,
     caller: Caller,
@@ -42,7 +42,7 @@ pub(super) async fn list_proposals(
             Some(name) => list.add_event_proposals(reader, name)?,
             None => list.add_proposals_of_all_events(reader)?,
         }
-        if list.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(list.items) }
+        list.items.finish()
     };
     api.run_and_delay_not_found(&caller, work).await.map(Json)
 }
@@ -62,10 +62,9 @@ struct ProposalList {
     since: Option<u64>,
     /// The accepted values of `deleted`.
     deleted_states: Option<Vec<bool>>,
-    items: Vec<Value>,
+    items: ResponseItems,
     /// The number of matches so far, on any page.
     count: usize,
-    bytes: usize,
 }
 
 impl ProposalList {
@@ -75,9 +74,8 @@ impl ProposalList {
             page: super::state::parse_page(fields)?,
             since: fields.get("timestamp").map(|time| parse_number_or_zero(Some(time))),
             deleted_states: deleted.map(|states| states.iter().map(|state| is_true(Some(state))).collect()),
-            items: Vec::new(),
+            items: ResponseItems::default(),
             count: 0,
-            bytes: 0,
         })
     }
 
@@ -91,17 +89,16 @@ impl ProposalList {
         let is_recent = self.since.is_none_or(|since| parse_number_or_zero(proposal.fields.get("timestamp")) >= since);
         let has_state = self.deleted_states.as_ref().is_none_or(|states| states.contains(&proposal.is_deleted()));
 
-        if is_recent && has_state {
-            if self.page.holds(self.count) {
-                let fields = if self.is_pull() { proposal.into_portable() } else { proposal.fields };
-                let item = json!({ PROPOSAL.key(): fields });
-                self.bytes += item.to_string().len();
-                self.items.push(item);
-            }
-            self.count += 1;
+        if !is_recent || !has_state {
+            return ControlFlow::Continue(());
         }
 
-        if self.bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.page.holds(self.count) {
+            let fields = if self.is_pull() { proposal.into_portable() } else { proposal.fields };
+            self.items.push(json!({ PROPOSAL.key(): fields }))?;
+        }
+        self.count += 1;
+        ControlFlow::Continue(())
     }
 
     fn add_event_proposals(&mut self, reader: &EventReader<'_>, name: EventName) -> Result<()> {
@@ -129,7 +126,7 @@ impl ProposalList {
 }
 
 /// Alias of `/shadow_attributes/index`, used by PyMISP.
-#[utoipa::path(get, path = "/shadowAttributes/index", operation_id = "index_of_clients", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
+#[utoipa::path(get, path = "/shadowAttributes/index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]
 pub(super) async fn list_proposals_alias(
     api: Api,
     caller: Caller,
@@ -144,7 +141,6 @@ pub(super) async fn list_proposals_alias(
     get,
     path = "/shadowAttributes/view/{proposal}",
     tag = "Proposals",
-    params(("proposal" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
@@ -156,9 +152,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 #[utoipa::path(
     post,
     path = "/events/pushProposals/{event}",
-    operation_id = "push",
     tag = "Proposals",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = [Value],
     responses((status = 200, description = "The number of new or changed proposals.", body = Value))
 )]
@@ -304,7 +298,6 @@ fn find_attributes_targeted_by_proposals(
 #[utoipa::path(
     post,
     path = "/shadowAttributes/add/{event}",
-    operation_id = "add",
     tag = "Proposals",
     params(("event" = String, Path, description = "UUID or number of the event")),
     request_body = Value,
@@ -321,7 +314,6 @@ pub(super) async fn propose_new_attribute(State(api): Api, upload: Upload) -> Js
 #[utoipa::path(
     post,
     path = "/shadowAttributes/edit/{attribute}",
-    operation_id = "edit",
     tag = "Proposals",
     params(("attribute" = String, Path, description = "UUID or number of the attribute")),
     request_body = Value,
@@ -338,7 +330,6 @@ pub(super) async fn propose_attribute_change(State(api): Api, upload: Upload) ->
 #[utoipa::path(
     post,
     path = "/shadowAttributes/delete/{attribute}",
-    operation_id = "delete",
     tag = "Proposals",
     params(("attribute" = String, Path, description = "UUID or number of the attribute")),
     responses((status = 200, description = "The proposal was saved.", body = schemas::MispSuccessResponse))
@@ -403,7 +394,6 @@ fn prepare_proposal(
     post,
     path = "/shadowAttributes/accept/{proposal}",
     tag = "Proposals",
-    params(("proposal" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
@@ -416,7 +406,6 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     post,
     path = "/shadowAttributes/discard/{proposal}",
     tag = "Proposals",
-    params(("proposal" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The proposal was closed.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
@@ -432,7 +421,7 @@ fn parse_number_or_zero(value: Option<&Value>) -> u64 {
 const PROPOSAL: ElementKind = ElementKind::Proposal;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Resolution {
+enum Resolution {
     Accept,
     Discard,
 }
@@ -444,7 +433,22 @@ async fn accept_or_discard_proposal(api: Arc<ApiState>, upload: Upload, resoluti
         let proposal = find_open_proposal(reader, &name)?;
         let now = reader.now();
         let mut annotations = AnnotationEdit::begin(reader, EventName::Uuid(proposal.own.event))?;
-        close_proposal_if_permitted(&mut annotations, &proposal, resolution, now)?;
+
+        // The event's owner may accept or discard a proposal. Its author may only discard it.
+        let is_own_proposal = annotations.contains_annotation(&proposal);
+        let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
+        if !is_allowed {
+            return Err(forbidden_error(NOT_THEIRS));
+        }
+
+        // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
+        let closed = proposal.closed(now);
+        if is_own_proposal {
+            annotations.revision.update(PROPOSAL, closed.uuid, pick_timestamp_and_deleted_fields(&closed.fields));
+        } else {
+            annotations.add(&proposal.own, closed);
+        }
+
         if resolution == Resolution::Discard {
             return Ok((annotations.build_pending_version(false)?, ()));
         }
@@ -454,29 +458,6 @@ async fn accept_or_discard_proposal(api: Arc<ApiState>, upload: Upload, resoluti
         Ok((Some(edit.merge(reader.events, &change, annotations.revision)?), ()))
     };
     prepare_and_save(&api, &upload.writer, work).await
-}
-
-/// Marks a proposal as closed. The event's owner may accept or discard it; its author may only discard it.
-fn close_proposal_if_permitted(
-    annotations: &mut AnnotationEdit<'_, '_>,
-    proposal: &Annotation,
-    resolution: Resolution,
-    now: UnixSeconds,
-) -> Result<()> {
-    let is_own_proposal = annotations.contains_annotation(proposal);
-    let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
-    if !is_allowed {
-        return Err(forbidden_error(NOT_THEIRS));
-    }
-
-    // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
-    let closed = proposal.closed(now);
-    if is_own_proposal {
-        annotations.revision.update(PROPOSAL, closed.uuid, pick_timestamp_and_deleted_fields(&closed.fields));
-    } else {
-        annotations.add(&proposal.own, closed);
-    }
-    Ok(())
 }
 
 /// Builds the change to `event` that accepting `proposal` makes.

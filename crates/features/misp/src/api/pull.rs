@@ -101,7 +101,6 @@ fn build_sighting_fields(sightings: &[ServedSighting]) -> Fields {
 #[utoipa::path(
     get,
     path = "/feed/manifest.json",
-    operation_id = "manifest",
     tag = "Feed",
     responses(
         (status = 200, description = "One entry per event, keyed by UUID.", body = Value),
@@ -170,7 +169,6 @@ fn append_manifest_entry(body: &mut String, uuid: &ObjectUuid, line: &Value) -> 
 #[utoipa::path(
     get,
     path = "/feed/{event}",
-    operation_id = "event",
     tag = "Feed",
     params(("event" = String, Path, description = "The event's UUID, followed by `.json`")),
     responses((status = 200, description = "The event, with tombstones for elements deleted or withheld since an earlier version.", body = schemas::EventDocument))

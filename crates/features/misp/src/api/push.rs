@@ -41,7 +41,6 @@ fn deserialize_timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::
 #[utoipa::path(
     post,
     path = "/events/filterEventIdsForPush",
-    operation_id = "wanted",
     tag = "Events",
     request_body = Value,
     responses((status = 200, description = "UUIDs of the events to push.", body = [String])),
@@ -66,7 +65,14 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
     // Deduplicate, so that repeating an offer cannot amplify the timing difference of a hidden event.
     let offered: BTreeSet<_> =
         offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
-    let visible = select_visible_events(reader, &offered)?;
+    let mut visible = BTreeSet::new();
+    let all_formats = reader.with_other_formats();
+    for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
+        // A server that has pulled the event offers it under the mapped UUID.
+        if all_formats.can_see(&reader.events.resolve_stored_uuid(event)?)? {
+            visible.insert(*event);
+        }
+    }
 
     let mut own_versions = reader.load_own_source_versions(&offered)?;
     for (event, version) in &mut own_versions {
@@ -78,24 +84,10 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
     Ok(events.filter(|event| should_request_push(event, &own_versions, &visible)).collect())
 }
 
-/// Keeps the offered events that the caller can already see at this hub.
-fn select_visible_events(reader: &EventReader<'_>, offered: &BTreeSet<ObjectUuid>) -> Result<BTreeSet<ObjectUuid>> {
-    let mut visible = BTreeSet::new();
-    let all_formats = reader.with_other_formats();
-    for event in offered.iter().take_while(|_| !reader.is_cancelled()) {
-        // A server that has pulled the event offers it under the mapped UUID.
-        if all_formats.can_see(&reader.events.resolve_stored_uuid(event)?)? {
-            visible.insert(*event);
-        }
-    }
-    Ok(visible)
-}
-
 /// Signals support for event reports. A MISP server omits them from pushes unless this response has a `description`.
 #[utoipa::path(
     get,
     path = "/eventReports/add",
-    operation_id = "takes_reports",
     tag = "Events",
     responses((status = 200, description = "A description of the call.", body = Value))
 )]

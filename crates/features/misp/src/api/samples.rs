@@ -38,7 +38,6 @@ const FILE_TEMPLATE: &str = "688c46fb-5edb-40a3-8273-1af7923e2215";
     post,
     path = "/events/upload_sample/{event}",
     tag = "Elements",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = Value,
     responses((status = 200, description = "The samples are in the event's draft.", body = Value))
 )]
@@ -144,7 +143,6 @@ fn pack_sample(name: &str, md5: &str, content: &[u8]) -> ZipResult<Vec<u8>> {
     get,
     path = "/attributes/download/{attribute}",
     tag = "Elements",
-    params(("attribute" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The file.", content((String = "application/octet-stream"))))
 )]
 pub(super) async fn download_file(State(api): Api, caller: Caller, params: MispParams) -> Result<Response> {

@@ -250,22 +250,19 @@ pub(super) async fn respond_with_saved_event(
             portion.retain_outline();
         }
     };
-    let find =
-        move |reader: &EventReader<'_>| Ok(open_saved_event(reader, name, is_brief)?.map(|event| (event, shorten)));
+    let find = move |reader: &EventReader<'_>| {
+        let event = match is_brief {
+            true => reader.for_brief_response().open_draft_or_published(name)?.map(EventView::into_brief),
+            false => reader.open_draft_or_published(name)?,
+        };
+        Ok(event.map(|event| (event, shorten)))
+    };
 
     let release = Fields::from_iter(saved.release.map(|section| ("Release".to_owned(), section)));
     match stream_event(api.clone(), caller.clone(), release.clone(), find).await {
         Err(error) if error.is_not_found() => Ok(build_minimal_response(api, &saved.event, &saved.title, release)),
         result => result,
     }
-}
-
-/// Opens a saved event, or only as much of it as a brief response needs.
-fn open_saved_event(reader: &EventReader<'_>, name: EventName, is_brief: bool) -> Result<Option<EventView>> {
-    if is_brief {
-        return Ok(reader.for_brief_response().open_draft_or_published(name)?.map(EventView::into_brief));
-    }
-    Ok(reader.open_draft_or_published(name)?)
 }
 
 /// Builds the response for a saved event that is not in the log yet.
@@ -302,7 +299,13 @@ fn build_release_section(report: &PublishResponse) -> Result<Value> {
 
 /// Renders the `Release` section for an event that was not refused.
 fn render_release_section(report: &PublishResponse, object: &PublishedObject, recipients: &BTreeSet<&str>) -> Value {
-    let held = count_withheld_units(object);
+    // A unit that is withheld from several hubs counts once.
+    let mut units_by_reason = BTreeMap::<&str, BTreeSet<usize>>::new();
+    for held in object.hubs.iter().flat_map(|hub| hub.held.iter()) {
+        units_by_reason.entry(&held.words).or_default().insert(held.unit.position);
+    }
+    let held: BTreeMap<_, _> = units_by_reason.into_iter().map(|(reason, units)| (reason, units.len())).collect();
+
     let goes_out = report.hold.as_ref().map(|hold| hold.due);
     let mut release = json!({ "to": recipients, "queued": object.queued, "held": held, "goes_out": goes_out });
     if let Some(fields) = release.as_object_mut() {
@@ -314,15 +317,6 @@ fn render_release_section(report: &PublishResponse, object: &PublishedObject, re
         }
     }
     release
-}
-
-/// Counts the withheld units for each reason. A unit that is withheld from several hubs counts once.
-fn count_withheld_units(object: &PublishedObject) -> BTreeMap<&str, usize> {
-    let mut units_by_reason = BTreeMap::<&str, BTreeSet<usize>>::new();
-    for held in object.hubs.iter().flat_map(|hub| hub.held.iter()) {
-        units_by_reason.entry(&held.words).or_default().insert(held.unit.position);
-    }
-    units_by_reason.into_iter().map(|(reason, units)| (reason, units.len())).collect()
 }
 
 fn format_local_only_warning(object: &PublishedObject) -> String {

@@ -7,12 +7,12 @@ use utoipa::ToSchema;
 /// One term, a list of terms, or `{"OR": [..], "AND": [..], "NOT": [..]}`. A leading `!` negates, and `%` is a wildcard.
 #[derive(ToSchema)]
 #[schema(as = Terms)]
-pub(super) struct TermFilterParam(Value);
+struct TermFilterParam(Value);
 
 /// POSIX seconds, a date such as `2026-12-24`, or an age such as `7d`. A list of two values is a range.
 #[derive(ToSchema)]
 #[schema(as = Moments)]
-pub(super) struct TimeFilterParam(Value);
+struct TimeFilterParam(Value);
 
 /// Search filters. `docs/reference/search.md` lists all parameters; unknown ones are rejected.
 #[derive(ToSchema)]
@@ -271,7 +271,7 @@ pub(super) struct TagListResponse {
 
 /// A tag, and how often the caller sees it.
 #[derive(ToSchema)]
-pub(super) struct CountedTag {
+struct CountedTag {
     /// Numeric id on this server.
     id: String,
     /// For example `tlp:green`.
@@ -593,7 +593,7 @@ pub(super) struct WarningLists {
 /// One warning list.
 #[derive(ToSchema)]
 #[schema(as = WarningListLine)]
-pub(super) struct WarningListItem {
+struct WarningListItem {
     #[schema(rename = "Warninglist")]
     list: WarningList,
 }

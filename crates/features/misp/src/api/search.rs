@@ -31,8 +31,8 @@ use self::paging::{PageOutcome, RequestDigest};
 use self::results::RestSearchPage;
 use self::url::{collect_parameters, positional_parameter_names};
 use super::error::{ApiError, Result};
-use super::params::MispParams;
 use super::events::response_write_error;
+use super::params::MispParams;
 use super::state::{ResponseWriter, stream_response};
 use super::{Api, schemas};
 use crate::reader::{EventReader, TimeUse};
@@ -41,7 +41,6 @@ use crate::reader::{EventReader, TimeUse};
 #[utoipa::path(
     method(get, post),
     path = "/events/restSearch",
-    operation_id = "events",
     tag = "Search",
     request_body = schemas::RestSearchFilters,
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
@@ -54,7 +53,6 @@ pub(super) async fn search_events(api: Api, caller: Caller, params: MispParams) 
 #[utoipa::path(
     method(get, post),
     path = "/attributes/restSearch",
-    operation_id = "attributes",
     tag = "Search",
     request_body = schemas::RestSearchFilters,
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
@@ -67,7 +65,6 @@ pub(super) async fn search_attributes(api: Api, caller: Caller, params: MispPara
 #[utoipa::path(
     method(get, post),
     path = "/objects/restSearch",
-    operation_id = "objects",
     tag = "Search",
     request_body = schemas::RestSearchFilters,
     responses((status = 200, description = "The results, in the requested `returnFormat`.", content((schemas::RestSearchResponse = "application/json"), (String = "text/csv"), (String = "text/plain"))))
@@ -92,7 +89,16 @@ async fn stream_search_results(
         params.entry("order").or_insert_with(|| "timestamp".into());
     }
 
-    let (criteria, options) = parse_search(&params, scope, api.hub.now().0)?;
+    let criteria = SearchCriteria::read(&params, scope, api.hub.now().0)?;
+    let options = SearchOutputOptions::from_params(&params, scope)?;
+    let criteria = if options.format.is_for_detection() { criteria.for_detection() } else { criteria };
+
+    if matches!(options.format, ReturnFormat::Suricata | ReturnFormat::Zeek) && !criteria.admits_indicators() {
+        let message =
+            "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
+        return Err(ApiError::bad_request(message));
+    }
+
     let request = RequestDigest::new(params, scope);
     let publisher = api.publisher.clone();
     let started = Instant::now();
@@ -109,20 +115,6 @@ async fn stream_search_results(
         pad_search_latency(started).await;
     }
     response
-}
-
-/// Parses what to search for and how to return it. Refuses criteria that the format cannot serve.
-fn parse_search(params: &Fields, scope: RestSearchScope, now: u64) -> Result<(SearchCriteria, SearchOutputOptions)> {
-    let criteria = SearchCriteria::read(params, scope, now)?;
-    let options = SearchOutputOptions::from_params(params, scope)?;
-    let criteria = if options.format.is_for_detection() { criteria.for_detection() } else { criteria };
-
-    if matches!(options.format, ReturnFormat::Suricata | ReturnFormat::Zeek) && !criteria.admits_indicators() {
-        let message =
-            "There are no rules for attributes that are deleted or have `to_ids` off. Ask for them in another format.";
-        return Err(ApiError::bad_request(message));
-    }
-    Ok((criteria, options))
 }
 
 /// Whether a search asks for particular values, elements or words, as opposed to a bulk export.
@@ -145,7 +137,6 @@ fn parse_download_parameters(params: MispParams, positions: &str, format: &str) 
 #[utoipa::path(
     method(get, post),
     path = "/attributes/text/download",
-    operation_id = "text",
     tag = "Search",
     responses((status = 200, description = "One value on each line.", content((String = "text/plain"))))
 )]
@@ -163,7 +154,6 @@ pub(crate) async fn download_block_list(api: Api, caller: Caller, params: MispPa
 #[utoipa::path(
     method(get, post),
     path = "/attributes/bro/download",
-    operation_id = "zeek",
     tag = "Search",
     responses((status = 200, description = "One indicator on each line.", content((String = "text/plain"))))
 )]
@@ -180,7 +170,6 @@ pub(crate) async fn download_zeek_intelligence(api: Api, caller: Caller, params:
 #[utoipa::path(
     method(get, post),
     path = "/events/csv/download",
-    operation_id = "csv",
     tag = "Search",
     responses((status = 200, description = "One attribute in each row.", content((String = "text/csv"))))
 )]
@@ -198,7 +187,6 @@ pub(crate) async fn download_csv(api: Api, caller: Caller, params: MispParams) -
 #[utoipa::path(
     method(get, post),
     path = "/events/nids/suricata/download",
-    operation_id = "rules",
     tag = "Search",
     responses((status = 200, description = "One rule on each line.", content((String = "text/plain"))))
 )]
@@ -217,7 +205,6 @@ pub(crate) async fn download_suricata_rules(api: Api, caller: Caller, params: Mi
 #[utoipa::path(
     method(get, post),
     path = "/events/stix2/download",
-    operation_id = "stix",
     tag = "Search",
     responses((status = 200, description = "A STIX bundle.", body = serde_json::Value))
 )]
@@ -225,10 +212,6 @@ pub(crate) async fn download_stix_bundle(api: Api, caller: Caller, params: MispP
     let fields = parse_download_parameters(params, "eventid withAttachments tags from to last", "stix2")?;
     stream_search_results(api, caller, fields, RestSearchScope::Events).await
 }
-
-
-
-
 
 /// How often a search starts again with newer arrival times.
 const ATTEMPTS_MAX: usize = 8;

@@ -24,7 +24,7 @@ use crate::ids::{account_organisation, host_organisation};
 const MISP_VERSION: &str = "2.5.1";
 
 /// Returns the compatible MISP version and the caller's permissions.
-#[utoipa::path(get, path = "/servers/getVersion", operation_id = "version", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
+#[utoipa::path(get, path = "/servers/getVersion", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
 pub(super) async fn get_version_and_permissions(State(api): Api, account: Caller) -> Json<Value> {
     Json(json!({
         "version": MISP_VERSION,
@@ -42,19 +42,19 @@ pub(super) async fn get_version_and_permissions(State(api): Api, account: Caller
 }
 
 /// The recommended version of PyMISP.
-#[utoipa::path(get, path = "/servers/getPyMISPVersion.json", operation_id = "client_version", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
+#[utoipa::path(get, path = "/servers/getPyMISPVersion.json", tag = "Server", responses((status = 200, description = "The version.", body = schemas::ServerVersionResponse)))]
 pub(super) async fn get_recommended_pymisp_version() -> Json<Value> {
     Json(json!({ "version": MISP_VERSION }))
 }
 
 /// The attribute types and categories of MISP, with the defaults of each type.
-#[utoipa::path(get, path = "/attributes/describeTypes.json", operation_id = "types", tag = "Server", responses((status = 200, description = "The types, in `result`.", body = Value)))]
+#[utoipa::path(get, path = "/attributes/describeTypes.json", tag = "Server", responses((status = 200, description = "The types, in `result`.", body = Value)))]
 pub(super) async fn serve_attribute_types() -> Json<Value> {
     Json(json!({ "result": describe_attribute_types() }))
 }
 
 /// Echoes a text, for a server's connection test.
-#[utoipa::path(post, path = "/servers/postTest", operation_id = "echo", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::EchoRequest, responses((status = 200, description = "The request as the server received it.", body = schemas::EchoResponse)))]
+#[utoipa::path(post, path = "/servers/postTest", tag = "Server", extensions(("x-only-reads" = json!(true))), request_body = schemas::EchoRequest, responses((status = 200, description = "The request as the server received it.", body = schemas::EchoResponse)))]
 pub(super) async fn echo_connection_test(headers: HeaderMap, params: MispParams) -> Json<Value> {
     let header =
         |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
@@ -67,7 +67,6 @@ pub(super) async fn echo_connection_test(headers: HeaderMap, params: MispParams)
 #[utoipa::path(
     get,
     path = "/users/view/{user}",
-    operation_id = "user",
     tag = "Accounts",
     params(("user" = String, Path, description = "`me`, or the caller's numeric id", example = "me")),
     responses((status = 200, description = "The caller.", body = schemas::Account))
@@ -81,13 +80,13 @@ pub(super) async fn view_own_user(account: Caller, Path(user): Path<String>) -> 
 }
 
 /// Lists the caller's own account only. Administrators manage others at `/accounts`.
-#[utoipa::path(get, path = "/admin/users/index", operation_id = "users", tag = "Accounts", responses((status = 200, description = "The caller.", body = [schemas::Account])))]
+#[utoipa::path(get, path = "/admin/users/index", tag = "Accounts", responses((status = 200, description = "The caller.", body = [schemas::Account])))]
 pub(super) async fn list_own_user(account: Caller) -> Json<Vec<Value>> {
     Json(vec![user_to_json(&account)])
 }
 
 /// The caller's role.
-#[utoipa::path(get, path = "/roles/index", operation_id = "roles", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleListItem])))]
+#[utoipa::path(get, path = "/roles/index", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleListItem])))]
 pub(super) async fn list_own_role(account: Caller) -> Json<Value> {
     Json(json!([{ "Role": role_to_json(&account) }]))
 }
@@ -143,7 +142,7 @@ fn role_to_json(account: &Account) -> Value {
 }
 
 /// The hub's organisation and the caller's.
-#[utoipa::path(get, path = "/organisations/index", operation_id = "organisations", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationListItem])))]
+#[utoipa::path(get, path = "/organisations/index", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationListItem])))]
 pub(super) async fn list_host_and_own_organisations(State(api): Api, account: Caller) -> Json<Value> {
     let own = account_organisation(&account);
     let host = host_organisation(&api.hub);
@@ -155,9 +154,7 @@ pub(super) async fn list_host_and_own_organisations(State(api): Api, account: Ca
 #[utoipa::path(
     get,
     path = "/organisations/view/{organisation}",
-    operation_id = "organisation",
     tag = "Accounts",
-    params(("organisation" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The organisation.", body = schemas::OrganisationListItem))
 )]
 pub(super) async fn view_organisation(State(api): Api, account: Caller, params: MispParams) -> JsonResult {
@@ -218,19 +215,19 @@ fn describe_attribute_types() -> Value {
 }
 
 /// Always empty: the hub's sync servers are not disclosed.
-#[utoipa::path(get, path = "/servers/index", operation_id = "servers", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
+#[utoipa::path(get, path = "/servers/index", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
 pub(super) async fn serve_empty_server_list() -> Json<Vec<Value>> {
     Json(Vec::new())
 }
 
 /// Always empty: the hub's feeds are not disclosed.
-#[utoipa::path(get, path = "/feeds/index", operation_id = "feeds", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
+#[utoipa::path(get, path = "/feeds/index", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
 pub(super) async fn serve_empty_feed_list() -> Json<Vec<Value>> {
     Json(Vec::new())
 }
 
 /// Always empty: objects of any template are accepted.
-#[utoipa::path(get, path = "/objectTemplates/index", operation_id = "object_templates", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
+#[utoipa::path(get, path = "/objectTemplates/index", tag = "Server", responses((status = 200, description = "None.", body = [Value])))]
 pub(super) async fn serve_empty_template_list() -> Json<Vec<Value>> {
     Json(Vec::new())
 }

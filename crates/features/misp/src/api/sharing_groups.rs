@@ -19,7 +19,6 @@ use crate::ids::{account_organisation, host_organisation};
 #[utoipa::path(
     get,
     path = "/sharing_groups/index",
-    operation_id = "index",
     tag = "Sharing groups",
     responses((status = 200, description = "Sharing groups.", body = schemas::ResultListResponse))
 )]
@@ -33,7 +32,6 @@ pub(super) async fn list_groups(State(api): Api, account: Caller) -> Json<Value>
 #[utoipa::path(
     get,
     path = "/sharingGroups/index",
-    operation_id = "index_of_clients",
     tag = "Sharing groups",
     responses((status = 200, description = "Sharing groups.", body = schemas::ResultListResponse))
 )]

@@ -64,9 +64,7 @@ pub(super) async fn add(State(api): Api, caller: Caller, params: MispParams) -> 
 #[utoipa::path(
     post,
     path = "/sightings/add/{attribute}",
-    operation_id = "add_to",
     tag = "Sightings",
-    params(("attribute" = String, Path, description = "UUID or number")),
     request_body = schemas::NewSighting,
     responses((status = 200, description = "The sighting.", body = schemas::SightingListItem))
 )]
@@ -79,7 +77,6 @@ pub(super) async fn add_to_attribute(api: Api, caller: Caller, params: MispParam
     post,
     path = "/sightings/delete/{sighting}",
     tag = "Sightings",
-    params(("sighting" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The sighting was deleted.", body = Value))
 )]
 pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
@@ -93,7 +90,6 @@ pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) 
 #[utoipa::path(
     method(get, post),
     path = "/sightings/listSightings",
-    operation_id = "list",
     tag = "Sightings",
     request_body = schemas::SightingSubject,
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
@@ -111,7 +107,6 @@ pub(super) async fn list_for_event_or_attribute(State(api): Api, caller: Caller,
 #[utoipa::path(
     method(get, post),
     path = "/sightings/index",
-    operation_id = "index",
     tag = "Sightings",
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
@@ -137,7 +132,6 @@ pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Resu
 #[utoipa::path(
     method(get, post),
     path = "/sightings/restSearch/{context}",
-    operation_id = "search_context",
     tag = "Sightings",
     params(("context" = String, Path, description = "`event` or `attribute`", example = "event")),
     request_body = schemas::SightingFilters,
@@ -195,7 +189,6 @@ async fn list_sightings(
 #[utoipa::path(
     post,
     path = "/sightings/filterSightingUuidsForPush/{event}",
-    operation_id = "known",
     tag = "Sightings",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [String],
@@ -223,7 +216,6 @@ pub(super) async fn select_known_uuids(
 #[utoipa::path(
     post,
     path = "/sightings/bulkSaveSightings/{event}",
-    operation_id = "take",
     tag = "Sightings",
     params(("event" = String, Path, description = "UUID or number")),
     request_body = [schemas::PushedSighting],
@@ -265,14 +257,14 @@ async fn run_with_visible_event<T: Send + 'static>(
 const LINE_BYTES: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SightingScope {
+enum SightingScope {
     Event,
     Attribute,
     Anything,
 }
 
 impl SightingScope {
-    pub(super) fn parse(text: &str) -> Result<Self> {
+    fn parse(text: &str) -> Result<Self> {
         match text {
             "event" => Ok(Self::Event),
             "attribute" => Ok(Self::Attribute),
@@ -281,8 +273,8 @@ impl SightingScope {
     }
 }
 
-pub(super) struct SightingWithContext {
-    pub(super) sighting: ServedSighting,
+struct SightingWithContext {
+    sighting: ServedSighting,
     value: Value,
     /// The sighted attribute, if requested.
     attribute: Option<Value>,
@@ -392,10 +384,22 @@ impl SightingCollector<'_, '_> {
         };
         let Some(event) = event else { return Ok(()) };
 
-        // Attach the requested details of attribute and event one sighting at a time, to stop as soon as the limit
-        // is passed.
         let sightings = self.load_matching_sightings(&event, attribute)?;
-        for sighting in join_with_context(sightings, &event, self.criteria) {
+
+        // Most events have no sightings, and need not be read.
+        let mut context = SightingContext::default();
+        if !sightings.is_empty() {
+            let sighted = sightings.iter().map(|served| served.sighting.attribute.hyphenated()).collect();
+            context.add_event(&event, &sighted, self.criteria);
+        }
+
+        // Copy the context for one sighting at a time, to stop as soon as the limit is passed.
+        for sighting in sightings {
+            let uuid = sighting.sighting.attribute.hyphenated();
+            let value = context.values.get(&uuid).cloned().unwrap_or_default();
+            let attribute = context.attributes.get(&uuid).cloned();
+            let sighting = SightingWithContext { sighting, value, attribute, event: context.event.clone() };
+
             self.bytes += sighting.estimated_bytes();
             self.sightings.push(sighting);
             if self.bytes > RESPONSE_BYTES_MAX {
@@ -422,24 +426,6 @@ impl SightingCollector<'_, '_> {
     }
 }
 
-/// Joins one event's sightings with the requested attribute and event data.
-fn join_with_context(
-    sightings: Vec<ServedSighting>,
-    event: &EventView,
-    criteria: &SightingCriteria,
-) -> impl Iterator<Item = SightingWithContext> + use<> {
-    let sighted: HashSet<String> = sightings.iter().map(|served| served.sighting.attribute.hyphenated()).collect();
-
-    // Most events have no sightings, and need not be read.
-    let mut context = SightingContext::default();
-    if !sightings.is_empty() {
-        context.add_event(event, &sighted, criteria);
-    }
-
-    // Copy lazily, so that the caller can stop at the size limit.
-    sightings.into_iter().map(move |sighting| context.attach_to_sighting(sighting))
-}
-
 /// What one event says about its sighted attributes, by their UUIDs.
 #[derive(Default)]
 struct SightingContext {
@@ -452,39 +438,23 @@ impl SightingContext {
     /// Copies the requested data from each portion of an event.
     fn add_event(&mut self, event: &EventView, sighted: &HashSet<String>, criteria: &SightingCriteria) {
         for portion in event.readable_portions() {
-            self.add_attributes(&portion, sighted, criteria);
+            for (_, fields) in portion.attributes() {
+                let Some(uuid) = fields.get("uuid").and_then(Value::as_str) else { continue };
+                if !sighted.contains(uuid) {
+                    continue;
+                }
+
+                self.values.insert(uuid.to_owned(), fields.get("value").cloned().unwrap_or_default());
+                if criteria.with_attribute {
+                    self.attributes.insert(uuid.to_owned(), Value::Object(fields.clone()));
+                }
+            }
+
             if criteria.with_event {
                 let mut portion = portion.into_owned();
                 portion.retain_metadata();
                 self.event = Some(Value::Object(portion.fields().clone()));
             }
-        }
-    }
-
-    /// Copies the value of each sighted attribute and, if requested, the whole attribute.
-    fn add_attributes(&mut self, portion: &ServedEvent, sighted: &HashSet<String>, criteria: &SightingCriteria) {
-        for (_, fields) in portion.attributes() {
-            let Some(uuid) = fields.get("uuid").and_then(Value::as_str) else { continue };
-            if !sighted.contains(uuid) {
-                continue;
-            }
-
-            self.values.insert(uuid.to_owned(), fields.get("value").cloned().unwrap_or_default());
-            if criteria.with_attribute {
-                self.attributes.insert(uuid.to_owned(), Value::Object(fields.clone()));
-            }
-        }
-    }
-
-    /// Pairs a sighting with a copy of its context.
-    fn attach_to_sighting(&self, sighting: ServedSighting) -> SightingWithContext {
-        let uuid = sighting.sighting.attribute.hyphenated();
-        let value = self.values.get(&uuid).cloned().unwrap_or_default();
-        SightingWithContext {
-            sighting,
-            value,
-            attribute: self.attributes.get(&uuid).cloned(),
-            event: self.event.clone(),
         }
     }
 }

@@ -2,6 +2,7 @@
 //! response.
 
 use std::io::{self, Write};
+use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
 use axum::body::{Body, Bytes};
@@ -15,6 +16,7 @@ use cresset_hub::access::{OutputTarget, ReadLane};
 use cresset_hub::publish::Publisher;
 use cresset_interop::misp::server::{Fields, Page, RestSearchScope, SearchCriteria, Taxonomy};
 use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -77,6 +79,26 @@ impl ApiState {
     }
 }
 
+/// The items of a list that must fit into one response.
+#[derive(Default)]
+pub(super) struct ResponseItems {
+    items: Vec<Value>,
+    bytes: usize,
+}
+
+impl ResponseItems {
+    /// Breaks once the list is too long.
+    pub(super) fn push(&mut self, item: Value) -> ControlFlow<()> {
+        self.bytes += item.to_string().len();
+        self.items.push(item);
+        if self.bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    pub(super) fn finish(self) -> Result<Vec<Value>> {
+        if self.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(self.items) }
+    }
+}
+
 /// Delays a not-found result by [`pad_latency`].
 pub(super) async fn delay_if_not_found<T>(started: Instant, result: Result<T>) -> Result<T> {
     if result.as_ref().is_err_and(ApiError::is_not_found) {
@@ -92,7 +114,7 @@ pub(super) fn parse_page(params: &Fields) -> Result<Page> {
 /// A response up to this size is buffered whole, so that an error still gets its own status.
 const BUFFERED_BYTES_MAX: usize = 8 << 20;
 
-/// Writes a response. Blocks while the client reads.
+/// Writes a response while the client reads, because a large event as text would exhaust memory. Blocks.
 pub(super) struct ResponseWriter {
     /// Must be set before the first byte is sent.
     pub(super) headers: HeaderMap,

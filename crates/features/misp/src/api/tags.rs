@@ -26,13 +26,13 @@ use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, ListingScope};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct TagUsage {
+struct TagUsage {
     events: usize,
     attributes: usize,
 }
 
 /// Tags in use on anything visible.
-#[utoipa::path(get, path = "/tags/index", operation_id = "index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::TagListResponse)))]
+#[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::TagListResponse)))]
 pub(super) async fn list_visible_tags(State(api): Api, caller: Caller) -> JsonResult {
     let tags = count_visible_tags(api, caller).await?;
     Ok(Json(json!({ "Tag": tags.iter().map(tag_to_json).collect::<Vec<Value>>() })))
@@ -57,7 +57,6 @@ pub(super) async fn search(State(api): Api, caller: Caller, params: MispParams) 
 #[utoipa::path(
     post,
     path = "/tags/add",
-    operation_id = "add",
     tag = "Tags",
     request_body = schemas::NewTag,
     responses((status = 200, description = "The tag.", body = Value)),
@@ -82,7 +81,7 @@ pub(super) async fn validate_and_echo_tag(params: MispParams) -> JsonResult {
 }
 
 /// The tags and organisations that a server's administrator can choose from for pull rules.
-#[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", operation_id = "filtering_rules", tag = "Tags", responses((status = 200, description = "Names of the visible tags and organisations.", body = Value)))]
+#[utoipa::path(get, path = "/servers/getAvailableSyncFilteringRules", tag = "Tags", responses((status = 200, description = "Names of the visible tags and organisations.", body = Value)))]
 pub(super) async fn list_sync_filter_choices(State(api): Api, caller: Caller) -> JsonResult {
     let names = api.read_bulk(&caller, |reader| {
         let mut organisations = BTreeSet::new();
@@ -137,7 +136,6 @@ fn tag_to_json(((name, colour), uses): (&(String, String), &TagUsage)) -> Value 
 #[utoipa::path(
     get,
     path = "/taxonomies/index",
-    operation_id = "index",
     tag = "Tags",
     responses((status = 200, description = "The taxonomies, each with the number of its tags in visible use.", body = [Value]))
 )]
@@ -191,7 +189,13 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
             return Ok(build_success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
         }
 
-        let changed = tag_own_element(&api, &caller, element, tag.clone(), is_local).await?;
+        let name = tag.clone();
+        let attach = move |element: &Element<'_>| {
+            let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
+            Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
+        };
+        let changed = edit_own_element(&api, require_write_access(&caller)?, &TAGGABLE, element, attach).await?;
+
         let scope = if is_local { "Local" } else { "Global" };
         Ok(build_success_response(
             uri.path(),
@@ -199,21 +203,6 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         ))
     };
     spawn_and_delay_not_found(work).await
-}
-
-/// Attaches a tag to an element of the caller's organisation.
-async fn tag_own_element(
-    api: &Arc<ApiState>,
-    caller: &Caller,
-    element: EventName,
-    tag: String,
-    is_local: bool,
-) -> Result<EditedElement> {
-    let attach = move |element: &Element<'_>| {
-        let change = element.change(ElementEdit::Tag { name: &tag, is_local })?;
-        Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
-    };
-    edit_own_element(api, require_write_access(caller)?, &TAGGABLE, element, attach).await
 }
 
 /// Removes a tag from an event, attribute or object.

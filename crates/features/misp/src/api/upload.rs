@@ -59,7 +59,16 @@ impl FromRequest<Arc<ApiState>> for Upload {
         let path = parts.extract::<RawPathParams>().await;
         let path = path.map_err(|_| ApiError::bad_request("The path of the request cannot be read."))?;
         let is_server = is_misp_server(&parts.headers);
-        let (subject, parameters) = split_path(&path);
+
+        let mut subject = String::new();
+        let mut parameters: Vec<String> = Vec::new();
+        for (name, value) in &path {
+            match name {
+                "named" => parameters = value.split('/').map(str::to_owned).collect(),
+                _ => subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
+            }
+        }
+
         let is_brief = parameters.iter().any(|parameter| parameter == METADATA_ONLY);
 
         // Two limits apply. `permit` bounds the uploads in memory, and stays with the result. `transfer_permit`
@@ -103,19 +112,6 @@ impl Upload {
         ["1", "true", "hard:1"].iter().any(|parameter| self.has_parameter(parameter))
             || params::parse_json_within_limit::<Fields>(&self.body).is_ok_and(|fields| is_true(fields.get("hard")))
     }
-}
-
-/// Splits a path into the name of what it addresses and the parameters that follow.
-fn split_path(path: &RawPathParams) -> (String, Vec<String>) {
-    let mut subject = String::new();
-    let mut parameters = Vec::new();
-    for (name, value) in path {
-        match name {
-            "named" => parameters = value.split('/').map(str::to_owned).collect(),
-            _ => subject = value.strip_suffix(".json").unwrap_or(value).to_owned(),
-        }
-    }
-    (subject, parameters)
 }
 
 /// Decodes a body and resolves its sharing groups. Also returns whether it is a server's push.

@@ -20,7 +20,6 @@ const VALUES_MAX: usize = 5_000;
 #[utoipa::path(
     get,
     path = "/warninglists/index",
-    operation_id = "index",
     tag = "Warning lists",
     responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
 )]
@@ -50,7 +49,6 @@ fn warning_list_to_json(list: &WarningList) -> Value {
 #[utoipa::path(
     post,
     path = "/warninglists/checkValue",
-    operation_id = "check",
     tag = "Warning lists",
     extensions(("x-only-reads" = json!(true))),
     request_body = Vec<String>,

@@ -95,7 +95,7 @@ impl MispConnector {
     /// Synchronises with the MISP server once: pulls its events or pushes ours. Returns a report, which includes
     /// any error and is also kept for status queries. `retries` resends events that the server stored incompletely;
     /// only operators' commands set it, as each push alerts the server's users.
-    pub(super) async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
+    async fn run_sync(&self, direction: SyncDirection, retries: bool) -> SyncReport {
         // `state` records how far each event is synchronised. Its lock allows one run at a time.
         let mut guard = self.state.lock().await;
         let state = match self.get_or_load_state(&mut guard) {
@@ -256,19 +256,9 @@ impl MispConnector {
         if self.config.kind == MispSourceKind::Feed || must_pause {
             return pull_result;
         }
-        self.push_after_pull(pull_report, pull_result).await
-    }
 
-    /// Second half of a scheduled sync with a MISP server: sends it our changes, after the pull has fetched its
-    /// own. This runs even if the pull failed, because withdrawn content must still be taken back. Returns the
-    /// result of the whole round; if both halves fail, that is the pull's error.
-    async fn push_after_pull(
-        &self,
-        pull_report: Option<SyncReport>,
-        pull_result: Result<(), ConnectorFailure>,
-    ) -> Result<(), ConnectorFailure> {
         // Push new events only if that is configured, and we know which events are the server's own (`is_listed`).
-        // Otherwise just update or take back what was pushed before.
+        // Otherwise just update what was pushed before: even after a failed pull, withdrawn content must be taken back.
         let is_listed = pull_result.is_ok() || self.state.lock().await.as_ref().is_some_and(|state| state.is_listed);
         let pushes = self.config.push && is_listed;
         let push_report =
@@ -286,15 +276,10 @@ impl MispConnector {
 
         if pushes && !self.config.pull {
             // Otherwise a server that is down would go unnoticed until there is something to push.
-            self.ping_server().await?;
+            let ping = async { MispServerClient::with_config(&self.config)?.fetch_capabilities().await };
+            ping.await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
         }
         Ok(())
-    }
-
-    /// Checks that the server answers.
-    async fn ping_server(&self) -> Result<(), ConnectorFailure> {
-        let ping = async { MispServerClient::with_config(&self.config)?.fetch_capabilities().await };
-        ping.await.map(drop).map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))
     }
 
     /// Reports events that await a retry or did not fit into the sync state. Their errors do not fail a whole run.
@@ -372,7 +357,7 @@ pub(super) fn split_message_and_hint(error: Option<&ConnectorError>) -> (Option<
     error.map(Diagnostic::problem).map_or((None, None), |problem| (Some(problem.message), problem.hint))
 }
 
-pub(super) struct ScheduledSync(pub(super) Arc<MispConnector>);
+struct ScheduledSync(Arc<MispConnector>);
 
 fn create_handle(hub: &HubInfo, config: &ConnectorConfig) -> ConnectorHandle {
     let kind = if config.kind == MispSourceKind::Feed { "feed" } else { "misp" };

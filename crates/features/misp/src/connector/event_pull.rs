@@ -86,7 +86,23 @@ async fn claim_and_publish(
     let claim = ownership_claim(*event, derive_owner_organisation(connector), Some(contribution.version));
     connector.publisher.claim_object(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
 
-    publish_event(connector, contribution, waiting).await
+    let document = raise_version_if_withdrawn(connector, contribution, waiting)?;
+
+    // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
+    let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
+    let (outcome, mut detail) = match &published {
+        Ok(report) => outcome_from_report(report),
+        Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),
+        Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
+    };
+
+    // Other hubs may still have an earlier version, which the operator needs to know.
+    if outcome == SyncOutcome::Refused && waiting.is_theirs {
+        let object = published.as_ref().ok().and_then(|report| report.objects.first());
+        let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
+        detail = missing::describe_earlier_versions(connector, event, earlier, &detail);
+    }
+    Ok((outcome, detail))
 }
 
 /// Downloads an event from a MISP server or feed, with its custom clusters (descriptions of threat actors and the
@@ -140,32 +156,6 @@ async fn parse_event(
         Contribution::read(document, Creator::IfUnnamed(&default_creator), event, now).map_err(PublishError::Parse)
     };
     cresset_tasks::spawn_blocking(parse).await.map_err(|_| ConnectorError::Stopped)
-}
-
-/// Publishes a pulled event, which the caller has locked and claimed for the server.
-async fn publish_event(
-    connector: &MispConnector,
-    contribution: Contribution,
-    waiting: &SyncEntry,
-) -> Result<OutcomeWithReason> {
-    let event = contribution.uuid;
-    let document = raise_version_if_withdrawn(connector, contribution, waiting)?;
-
-    // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
-    let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
-    let (outcome, mut detail) = match &published {
-        Ok(report) => outcome_from_report(report),
-        Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),
-        Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
-    };
-
-    // Other hubs may still have an earlier version, which the operator needs to know.
-    if outcome == SyncOutcome::Refused && waiting.is_theirs {
-        let object = published.as_ref().ok().and_then(|report| report.objects.first());
-        let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
-        detail = missing::describe_earlier_versions(connector, &event, earlier, &detail);
-    }
-    Ok((outcome, detail))
 }
 
 /// Returns an event's document. If it returns after a withdrawal, it gets a later version than the one MISP reuses.
@@ -302,22 +292,13 @@ async fn fetch_and_embed_clusters(
             return Ok(document);
         }
 
-        // An unavailable cluster is recorded as `None`, so that it is not asked for again.
+        // A withheld, invalid or different cluster is recorded as `None`, so that it is not asked for again.
         for uuid in missing {
-            fetched.insert(uuid, fetch_valid_cluster(server, uuid, creator).await?);
+            let cluster = server.fetch_cluster(&uuid).await?;
+            let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
+            fetched.insert(uuid, cluster.filter(|cluster| cluster.uuid == uuid).map(Arc::new));
         }
     }
-}
-
-/// Downloads a cluster. Returns `None` if the server withholds it, or sends an invalid or different one.
-async fn fetch_valid_cluster(
-    server: &MispServerClient,
-    uuid: ObjectUuid,
-    creator: &Organisation,
-) -> Result<Option<Arc<CustomCluster>>> {
-    let cluster = server.fetch_cluster(&uuid).await?;
-    let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
-    Ok(cluster.filter(|cluster| cluster.uuid == uuid).map(Arc::new))
 }
 
 /// Embeds the fetched clusters, or returns the document unchanged with the UUIDs still to fetch. An invalid document is also

@@ -380,7 +380,7 @@ fn into_server_form(mut event: ServedEvent) -> ServedEvent {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct MissingOnServer {
+struct MissingOnServer {
     /// Elements that are absent or still in an older state.
     elements: usize,
     first_element: Option<ObjectUuid>,
@@ -399,7 +399,7 @@ impl MissingOnServer {
     }
 
     /// Describes the missing parts for the operator; `None` if nothing is missing.
-    pub(super) fn describe(&self) -> Option<String> {
+    fn describe(&self) -> Option<String> {
         let tag = self.tag.as_ref().map(|tag| {
             format!(
                 "the server dropped the tag `{}`: give the hub's user the role `Sync user`",
@@ -427,23 +427,18 @@ impl MissingOnServer {
         self.record_elements_missing_remotely(&pushed.notes, &remote.notes);
 
         for list in DELETABLE {
-            self.record_missing_in_list(list, pushed, remote);
-        }
-    }
-
-    /// Compares one list of child elements, such as `Attribute`.
-    fn record_missing_in_list(&mut self, list: &str, pushed: &RemoteCopy, remote: &RemoteCopy) {
-        let stored: HashMap<_, _> =
-            remote.elements_in_list(list).iter().map(|element| (element.uuid, element)).collect();
-        for element in pushed.elements_in_list(list).iter().filter(|element| !element.is_deleted) {
-            match stored.get(&element.uuid) {
-                // A user of the server has deleted the element.
-                Some(stored) if stored.is_deleted && !stored.is_emptied => {}
-                // MISP has tags on events and attributes only.
-                Some(stored) if stored.saved >= element.saved => {
-                    self.record_missing_content(element, stored, list == "Attribute")
+            let stored: HashMap<_, _> =
+                remote.elements_in_list(list).iter().map(|element| (element.uuid, element)).collect();
+            for element in pushed.elements_in_list(list).iter().filter(|element| !element.is_deleted) {
+                match stored.get(&element.uuid) {
+                    // A user of the server has deleted the element.
+                    Some(stored) if stored.is_deleted && !stored.is_emptied => {}
+                    // MISP has tags on events and attributes only.
+                    Some(stored) if stored.saved >= element.saved => {
+                        self.record_missing_content(element, stored, list == "Attribute")
+                    }
+                    _ => self.record_missing_element(element),
                 }
-                _ => self.record_missing_element(element),
             }
         }
     }

@@ -44,36 +44,21 @@ pub(super) async fn pull_and_share_proposals(
     // If an event's proposals cannot be imported yet, move the cursor back, within a limit, to list them again.
     let earliest_retry = now.saturating_sub(FIRST_RUN_S);
     for (event, proposals) in by_event {
-        let outcome = state.get(&event).map(|entry| entry.outcome);
-        if let Some(resume_at) = import_or_defer_proposals(connector, outcome, event, proposals, cursor).await? {
-            cursor = cursor.min(resume_at.max(earliest_retry));
+        match state.get(&event).map(|entry| entry.outcome) {
+            Some(outcome) if outcome.is_on_both_sides() => {
+                let caller = Caller::new(connector.account.clone(), None);
+                import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
+            }
+            Some(SyncOutcome::Waiting | SyncOutcome::OnHold) => {
+                let oldest = proposals.iter().filter_map(parse_timestamp).min().unwrap_or(cursor);
+                cursor = cursor.min(oldest.saturating_sub(1).max(earliest_retry));
+            }
+            _ => {}
         }
     }
 
     // Save the cursor, but never earlier than where this run began.
     Ok(state.set_cursor(PullCursor { proposals_since: Some(cursor.max(since)), ..state.cursor().clone() })?)
-}
-
-/// Imports the proposals on one event. If the event is not published yet, returns a time before them to resume at.
-async fn import_or_defer_proposals(
-    connector: &MispConnector,
-    outcome: Option<SyncOutcome>,
-    event: ObjectUuid,
-    proposals: Vec<Fields>,
-    cursor: u64,
-) -> Result<Option<u64>> {
-    match outcome {
-        Some(outcome) if outcome.is_on_both_sides() => {
-            let caller = Caller::new(connector.account.clone(), None);
-            import_proposals(&connector.api, &caller, event, proposals).await.map_err(ConnectorError::Paused)?;
-            Ok(None)
-        }
-        Some(SyncOutcome::Waiting | SyncOutcome::OnHold) => {
-            let oldest = proposals.iter().filter_map(parse_timestamp).min().unwrap_or(cursor);
-            Ok(Some(oldest.saturating_sub(1)))
-        }
-        _ => Ok(None),
-    }
 }
 
 struct ProposalListing {
@@ -140,19 +125,6 @@ pub(super) async fn prepare_unsynced_proposals_for_push(
     }
 
     let remote = server.fetch_proposals(&super::server::format_remote_uuid(event)).await?;
-    let mut missing = select_unsynced_proposals(proposals, &remote);
-    if !missing.is_empty() {
-        // MISP stores these ids unchanged and cannot resolve an organisation by name.
-        let (organisation, _) = server.fetch_own_organisation().await?;
-        for proposal in &mut missing {
-            proposal.extend(["org_id", "event_org_id"].map(|key| (key.to_owned(), organisation.clone().into())));
-        }
-    }
-    Ok(missing)
-}
-
-/// Keeps the open proposals that `remote` lacks, and the closed ones that are still open there.
-fn select_unsynced_proposals(proposals: Vec<Annotation>, remote: &[Fields]) -> Vec<Fields> {
     // Servers store some values in lower case.
     let identity =
         |proposal: &Fields| ["uuid", "type", "value"].map(|key| field_to_string(proposal, key).to_lowercase());
@@ -163,7 +135,16 @@ fn select_unsynced_proposals(proposals: Vec<Annotation>, remote: &[Fields]) -> V
         Some(is_closed_on_server) => is_closed(proposal) && !is_closed_on_server,
         None => !is_closed(proposal),
     };
-    proposals.into_iter().map(Annotation::into_portable).filter(needs_push).collect()
+    let mut missing: Vec<Fields> = proposals.into_iter().map(Annotation::into_portable).filter(needs_push).collect();
+
+    if !missing.is_empty() {
+        // MISP stores these ids unchanged and cannot resolve an organisation by name.
+        let (organisation, _) = server.fetch_own_organisation().await?;
+        for proposal in &mut missing {
+            proposal.extend(["org_id", "event_org_id"].map(|key| (key.to_owned(), organisation.clone().into())));
+        }
+    }
+    Ok(missing)
 }
 
 fn parse_timestamp(proposal: &Fields) -> Option<u64> {

@@ -112,7 +112,10 @@ async fn queue_new_and_changed_events(
     let basis = compute_rules_digest(connector);
     let is_same_basis = state.cursor().basis == basis;
     if !is_same_basis {
-        requeue_unshared_events(state)?;
+        let unshared = state.list_entries_with_outcome(&UNSHARED).into_iter();
+        state.record_outcomes(
+            unshared.map(|(event, entry)| (event, build_waiting_entry(entry.version, Some(&entry)))).collect(),
+        )?;
     }
 
     // A publish may be held (delayed) so that it can be cancelled. Queue again those that expired during an outage,
@@ -128,38 +131,19 @@ async fn queue_new_and_changed_events(
     restore_pushed_uuids(&mut index.events, state);
 
     let local_creators = source.fetch_local_creators(&connector.config).await?;
-    update_sync_state_from_index(connector, &index.events, local_creators.as_ref(), state)?;
+
+    // The queue is bounded, so some events may be left out.
+    state.left_out =
+        state.record_outcomes(build_entries_for_new_versions(&index.events, local_creators.as_ref(), state))?;
+
+    if connector.config.kind == MispSourceKind::Server {
+        missing::record_unlisted_events(state, &index.events)?;
+        sightings::record_last_sighting_times(state, &index.events)?;
+    }
 
     // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
     let etag = if state.left_out == 0 { index.etag } else { None };
     state.set_cursor(PullCursor { etag, basis, ..state.cursor().clone() })?;
-    Ok(())
-}
-
-/// Queues the `listed` events of `creators` that are new or changed. For a server, also records which events have
-/// vanished, and when each was last sighted.
-fn update_sync_state_from_index(
-    connector: &MispConnector,
-    listed: &[RemoteIndexEntry],
-    creators: Option<&BTreeSet<ObjectUuid>>,
-    state: &mut SyncState,
-) -> Result<()> {
-    // The queue is bounded, so some events may be left out.
-    state.left_out = state.record_outcomes(build_entries_for_new_versions(listed, creators, state))?;
-
-    if connector.config.kind == MispSourceKind::Server {
-        missing::record_unlisted_events(state, listed)?;
-        sightings::record_last_sighting_times(state, listed)?;
-    }
-    Ok(())
-}
-
-/// Queues the events that were not shared: under other rules, or with another version of this program, they may be.
-fn requeue_unshared_events(state: &mut SyncState) -> Result<()> {
-    let unshared = state.list_entries_with_outcome(&UNSHARED).into_iter();
-    state.record_outcomes(
-        unshared.map(|(event, entry)| (event, build_waiting_entry(entry.version, Some(&entry)))).collect(),
-    )?;
     Ok(())
 }
 

@@ -85,21 +85,15 @@ async fn plan_push_and_record_backlog(
     Ok(PushPlan { retractions, due, visible, is_full_push })
 }
 
-/// Connects to the server, and checks that the API key has the sync permission.
-async fn connect_for_sync(connector: &MispConnector) -> Result<(MispServerClient, MispServerCapabilities)> {
+/// Sends what `plan` lists, stage by stage.
+async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: PushPlan) -> Result<()> {
+    let PushPlan { retractions, due: DueEvents { updates, offers }, visible, is_full_push } = plan;
     let server = MispServerClient::with_config(&connector.config)?;
     let capabilities = server.fetch_capabilities().await?;
     if !capabilities.can_sync {
         // Without the sync permission, the server would record the sync user's organisation as each event's creator.
         return Err(ConnectorError::NoSync);
     }
-    Ok((server, capabilities))
-}
-
-/// Sends what `plan` lists, stage by stage.
-async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: PushPlan) -> Result<()> {
-    let PushPlan { retractions, due: DueEvents { updates, offers }, visible, is_full_push } = plan;
-    let (server, capabilities) = connect_for_sync(connector).await?;
 
     // A stage that fails does not keep the later ones from running.
     let mut stages = StageErrors::default();
@@ -216,18 +210,18 @@ fn select_due_events(
 /// Maximum unfinished events carried into the next round. Beyond it, that round scans all events.
 const CARRIED_MAX: usize = 100_000;
 
-pub(super) struct PushCandidates {
+struct PushCandidates {
     /// Events that policy allows the server to see.
-    pub(super) visible: BTreeMap<ObjectUuid, EventFingerprint>,
+    visible: BTreeMap<ObjectUuid, EventFingerprint>,
     /// Pushed events that policy now hides and that have not been retracted.
-    pub(super) hidden: Vec<ObjectUuid>,
+    hidden: Vec<ObjectUuid>,
     checkpoint: ReadCheckpoint,
     has_offers: bool,
 }
 
 impl PushCandidates {
     /// Collects changed and unfinished events. Without `has_offers`, only previously pushed events are considered.
-    pub(super) async fn collect(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
+    async fn collect(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
         // A backlog that covers only pushed events is of no use to a round that also offers new ones.
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
         let pushed = if has_offers {
@@ -250,7 +244,14 @@ impl PushCandidates {
         });
         let (checkpoint, visible, examined) = read.await?;
 
-        let hidden = find_hidden_events(state, examined.as_ref(), &visible);
+        let mut hidden = Vec::new();
+        for (event, entry) in state.entries() {
+            let was_examined = examined.as_ref().is_none_or(|events| events.contains(event));
+            if entry.is_retractable() && was_examined && !visible.contains_key(event) {
+                hidden.push(*event);
+            }
+        }
+
         Ok(Self { hidden, visible, checkpoint, has_offers })
     }
 
@@ -262,22 +263,6 @@ impl PushCandidates {
         let checkpoint = self.checkpoint.clone();
         (unfinished.len() <= CARRIED_MAX).then_some(PushBacklog { checkpoint, unfinished, has_offers: self.has_offers })
     }
-}
-
-/// Finds the pushed events that were examined (all, if `None`) and are no longer visible.
-fn find_hidden_events(
-    state: &SyncState,
-    examined: Option<&BTreeSet<ObjectUuid>>,
-    visible: &BTreeMap<ObjectUuid, EventFingerprint>,
-) -> Vec<ObjectUuid> {
-    let mut hidden = Vec::new();
-    for (event, entry) in state.entries() {
-        let was_examined = examined.is_none_or(|events| events.contains(event));
-        if entry.is_retractable() && was_examined && !visible.contains_key(event) {
-            hidden.push(*event);
-        }
-    }
-    hidden
 }
 
 /// Batch size for recording progress on events that have no context.

@@ -39,17 +39,17 @@ pub(super) struct RemoteCopy {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct RemoteChildren {
+struct RemoteChildren {
     /// The server's ids of the open proposals on this element.
-    pub(super) proposals: Vec<u64>,
+    proposals: Vec<u64>,
     /// Names of its tags, without local ones.
-    pub(super) tags: Vec<String>,
+    tags: Vec<String>,
     attributes: Vec<RemoteCopy>,
     objects: Vec<RemoteCopy>,
     reports: Vec<RemoteCopy>,
-    pub(super) references: Vec<RemoteCopy>,
+    references: Vec<RemoteCopy>,
     /// Notes, opinions and relationships, which MISP does not delete on a push.
-    pub(super) notes: Vec<RemoteCopy>,
+    notes: Vec<RemoteCopy>,
 }
 
 impl RemoteChildren {

@@ -41,14 +41,10 @@ pub(super) async fn select_and_record_retractions(
         Ok(retractions)
     });
     let retractions = lookup.await?;
-    record_pending_retractions(state, &retractions)?;
-    Ok(retractions)
-}
 
-/// Records retractions before the server is contacted, so that `status` shows them while it is down.
-fn record_pending_retractions(state: &mut SyncState, retractions: &[(ObjectUuid, Unavailability)]) -> Result<()> {
+    // Record retractions before the server is contacted, so that `status` shows them while it is down.
     let mut entries = Vec::new();
-    for (event, _) in retractions {
+    for (event, _) in &retractions {
         if let Some(entry) = state.get(event)
             && entry.outcome != SyncOutcome::StillThere
         {
@@ -59,7 +55,7 @@ fn record_pending_retractions(state: &mut SyncState, retractions: &[(ObjectUuid,
         }
     }
     state.record_outcomes(entries)?;
-    Ok(())
+    Ok(retractions)
 }
 
 /// Takes back from a MISP server the pushed `events` that it may no longer see, and records each outcome in `state`.

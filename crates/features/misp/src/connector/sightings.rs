@@ -76,7 +76,15 @@ async fn push_event_sightings(
 ) -> Result<usize> {
     let mut pushed = 0;
     for batch in sightings.chunks(BATCH_MAX) {
-        let Some(missing) = select_missing_sightings(server, event, batch).await? else { return Ok(pushed) };
+        let uuids: Vec<String> = batch.iter().map(|served| served.sighting.uuid.hyphenated()).collect();
+        let known = match server.query_known_sightings(event, &uuids).await {
+            // The event is gone there, or hidden from this key.
+            Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(pushed),
+            known => known?,
+        };
+
+        let missing = batch.iter().filter(|served| !known.contains(&served.sighting.uuid));
+        let missing: Vec<Value> = missing.map(ServedSighting::for_server).collect();
         if missing.is_empty() {
             continue;
         }
@@ -93,23 +101,6 @@ async fn push_event_sightings(
     Ok(pushed)
 }
 
-/// Returns the sightings that the server lacks, or `None` if the event is gone there or hidden from this key.
-async fn select_missing_sightings(
-    server: &MispServerClient,
-    event: &ObjectUuid,
-    batch: &[ServedSighting],
-) -> Result<Option<Vec<Value>>> {
-    let uuids: Vec<String> = batch.iter().map(|served| served.sighting.uuid.hyphenated()).collect();
-    let known = match server.query_known_sightings(event, &uuids).await {
-        Ok(known) => known,
-        Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(None),
-        Err(error) => return Err(error),
-    };
-
-    let missing = batch.iter().filter(|served| !known.contains(&served.sighting.uuid));
-    Ok(Some(missing.map(ServedSighting::for_server).collect()))
-}
-
 /// Records the time of each event's last sighting, as the server's index has it.
 pub(super) fn record_last_sighting_times(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let marks = listed.iter().filter_map(|event| {
@@ -124,7 +115,14 @@ pub(super) fn record_last_sighting_times(state: &mut SyncState, listed: &[Remote
 /// Imports the server's sightings, as if it had pushed them.
 pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
-    let due = list_events_with_unpulled_sightings(state);
+    let mut due = Vec::new();
+    for (event, entry) in state.entries() {
+        let progress = entry.progress();
+        if entry.outcome.is_on_both_sides() && progress.listed != progress.sightings_pulled_until {
+            due.push((*event, progress));
+        }
+    }
+
     if due.is_empty() {
         return Ok(());
     }
@@ -145,18 +143,6 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
         }
     }
     Ok(())
-}
-
-/// Lists the events for which the server's index shows another time of the last sighting than at the last pull.
-fn list_events_with_unpulled_sightings(state: &SyncState) -> Vec<(ObjectUuid, SyncProgress)> {
-    let mut due = Vec::new();
-    for (event, entry) in state.entries() {
-        let progress = entry.progress();
-        if entry.outcome.is_on_both_sides() && progress.listed != progress.sightings_pulled_until {
-            due.push((*event, progress));
-        }
-    }
-    due
 }
 
 /// Downloads the sightings of one event. A permanent failure counts as having none.

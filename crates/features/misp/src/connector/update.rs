@@ -277,25 +277,16 @@ fn build_deletion(
     element.insert("distribution".into(), OWN_ORGANISATION.into());
     element.insert("timestamp".into(), remote.saved.saturating_add(1).to_string().into());
 
-    let attributes = build_attribute_deletions(remote, must_remove, deletion);
-    if !attributes.is_empty() {
-        element.insert("Attribute".into(), attributes.into());
-    }
-    element
-}
-
-/// Builds a deletion for each attribute of `remote` that satisfies `must_remove`.
-fn build_attribute_deletions(
-    remote: &RemoteCopy,
-    must_remove: &dyn Fn(&ObjectUuid) -> bool,
-    deletion: DeletionMode,
-) -> Vec<Value> {
-    remote
+    let attributes: Vec<Value> = remote
         .elements_in_list("Attribute")
         .iter()
         .filter(|attribute| attribute.uuid.as_ref().is_some_and(must_remove))
         .map(|attribute| build_deletion("Attribute", attribute, must_remove, deletion).into())
-        .collect()
+        .collect();
+    if !attributes.is_empty() {
+        element.insert("Attribute".into(), attributes.into());
+    }
+    element
 }
 
 /// Maps the UUID of each member to its position in the list.

@@ -141,18 +141,6 @@ impl Contributions {
         let Some(positions) = self.find_positions(entry, terms)? else { return Ok(None) };
         let Some(mut head) = self.queue.load_decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
         let Some(elements) = self.load_elements(layout, take(&mut head.recent), &positions)? else { return Ok(None) };
-        self.assemble_draft_subset(entry, layout, &head, &elements, terms)
-    }
-
-    /// Builds a part from a draft's own `elements`, and those of its base that have any of the `terms`.
-    fn assemble_draft_subset(
-        &self,
-        entry: &ContributionEntry,
-        layout: &DraftLayout,
-        head: &DraftHead,
-        elements: &[DraftElement],
-        terms: &[SearchTerm],
-    ) -> Result<Option<DraftPart>, StoreError> {
         // A draft may be stored as additions to a published version (its base), whose matching elements we need
         // too.
         let base = match self.find_base_version(entry, layout)? {
@@ -166,8 +154,8 @@ impl Contributions {
         }
 
         // Join the pieces into a small event, and derive its sharing restrictions.
-        Ok(assemble_document(head, base, elements, &[])
-            .and_then(|document| self.parse_and_mark_draft_subset(head, &document)))
+        Ok(assemble_document(&head, base, &elements, &[])
+            .and_then(|document| self.parse_and_mark_draft_subset(&head, &document)))
     }
 
     /// Loads a draft's elements at `positions`. Returns `None` if a chunk is unreadable.
@@ -237,8 +225,11 @@ impl Contributions {
         version: ObjectVersion,
     ) -> Result<Option<DraftPatch>> {
         let Some((layout, mut head)) = self.load_patch_target(entry)? else { return Ok(None) };
-        if self.may_duplicate_existing_elements(entry, &layout, addition, duplicate)? {
-            return Ok(None);
+        let uuids = [Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element))];
+        for groups in [Some(uuids.as_slice()), duplicate].into_iter().flatten() {
+            if self.chunked_draft_may_match(entry, &layout, groups)? {
+                return Ok(None);
+            }
         }
 
         // Of the published version, only what every part contains is needed, so search it for no terms.
@@ -252,23 +243,6 @@ impl Contributions {
 
         head.version = Some(version);
         Ok(self.build_patch_appending_elements(layout, head, base, addition))
-    }
-
-    /// Returns whether the event may already have one of the new UUIDs, or a term from each group of `duplicate`.
-    fn may_duplicate_existing_elements(
-        &self,
-        entry: &ContributionEntry,
-        layout: &DraftLayout,
-        addition: &ElementAddition,
-        duplicate: Option<&[Vec<SearchTerm>]>,
-    ) -> Result<bool> {
-        let uuids = Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element));
-        if self.chunked_draft_may_match(entry, layout, &[uuids])? {
-            return Ok(true);
-        }
-
-        let Some(groups) = duplicate else { return Ok(false) };
-        Ok(self.chunked_draft_may_match(entry, layout, groups)?)
     }
 
     /// Saves a patch. `contribution` has the size of the draft before it.

@@ -205,7 +205,7 @@ pub(super) struct DraftTerms(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>);
 
 /// Collects the postings of units.
 #[derive(Default)]
-pub(super) struct DraftTermCollector {
+struct DraftTermCollector {
     postings: Vec<(u64, u32)>,
     words: HashSet<String>,
     types: HashSet<String>,
@@ -255,8 +255,14 @@ impl DraftTerms {
 
 impl DraftTermCollector {
     /// Adds a unit of the element at `position`.
-    pub(super) fn add(&mut self, unit: &Unit, position: u32) {
-        self.add_words(unit);
+    fn add(&mut self, unit: &Unit, position: u32) {
+        for passage in passages(&MispSchema, unit) {
+            each_word(&passage.text, |word, _| {
+                if !self.words.contains(word) {
+                    self.words.insert(word.to_owned());
+                }
+            });
+        }
 
         if unit.kind == UnitKind::Tag {
             let tags = texts(&MispSchema, unit, FieldRoles::LABEL);
@@ -274,18 +280,7 @@ impl DraftTermCollector {
         self.postings.extend(values.map(|value| (hash_value(&value), position)));
     }
 
-    /// Adds the words of a unit's texts.
-    fn add_words(&mut self, unit: &Unit) {
-        for passage in passages(&MispSchema, unit) {
-            each_word(&passage.text, |word, _| {
-                if !self.words.contains(word) {
-                    self.words.insert(word.to_owned());
-                }
-            });
-        }
-    }
-
-    pub(super) fn finish(mut self) -> DraftTerms {
+    fn finish(mut self) -> DraftTerms {
         self.postings.extend(self.words.iter().map(|word| (hash_word(word), NO_POSITION)));
         self.postings.extend(self.types.iter().map(|name| (hash_name("type", name), NO_POSITION)));
         self.postings.sort_unstable();

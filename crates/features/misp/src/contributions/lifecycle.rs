@@ -25,9 +25,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 
-use super::{
-    Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, Result,
-};
+use super::{Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, Result};
 
 /// The drafts and submissions of this hub.
 pub struct Contributions {
@@ -318,8 +316,9 @@ fn find_possibly_published_version(contribution: &Contribution) -> Option<Object
 /// Maximum authors per event. The earliest are dropped first.
 const AUTHORS_MAX: usize = 16;
 
+/// One writer at a time for each event.
 #[derive(Clone, Default)]
-pub(super) struct EventLocks(Arc<parking_lot::Mutex<BTreeSet<ObjectUuid>>>);
+struct EventLocks(Arc<parking_lot::Mutex<BTreeSet<ObjectUuid>>>);
 
 pub(crate) struct EventLock {
     locks: EventLocks,

@@ -37,11 +37,26 @@ impl EventReader<'_> {
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
     ) -> Result<()> {
         let is_wanted = |kind: ElementKind, uuid: &ObjectUuid| kind.is_annotation() && is_wanted(kind, uuid);
-        let events = self.find_annotated_events(listing, selection, &is_wanted)?;
+        let mut events = BTreeSet::new();
+        let query = self.build_query(selection)?;
+
+        // An annotation is stored in its event or in a separate annotation event, and each kind needs its own scan.
+        for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
+            self.for_kind_of_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
+                if let Some(line) = listed.load_index_entry()?.filter(|line| line.has_element(&is_wanted)) {
+                    events.insert(line.annotated_event().unwrap_or(*listed.uuid()));
+                }
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
 
         // Read the annotations through their events, so that those on hidden elements stay hidden.
         for name in events.into_iter().map(EventName::Uuid) {
-            let Some(event) = self.open_event_in_listing_scope(listing, name)? else { continue };
+            let event = match listing {
+                ListingScope::Published => self.open_published(name)?,
+                _ => self.open_draft_or_published(name)?,
+            };
+            let Some(event) = event else { continue };
             for annotation in self.load_annotations(listing, &event)? {
                 if is_wanted(annotation.own.kind, &annotation.own.uuid) && visit(annotation).is_break() {
                     return Ok(());
@@ -49,36 +64,6 @@ impl EventReader<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Opens an event's published version, or its draft if there is one and `listing` includes drafts.
-    fn open_event_in_listing_scope(&self, listing: ListingScope, name: EventName) -> Result<Option<EventView>> {
-        if listing == ListingScope::Published {
-            return Ok(self.open_published(name)?);
-        }
-        self.open_draft_or_published(name)
-    }
-
-    /// Finds, from the index, the events that have a wanted annotation.
-    fn find_annotated_events(
-        &self,
-        listing: ListingScope,
-        selection: &IndexSelection,
-        is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
-    ) -> Result<BTreeSet<ObjectUuid>> {
-        let mut events = BTreeSet::new();
-        let query = self.build_query(selection)?;
-
-        // An annotation is stored in its event or in a separate annotation event, and each kind needs its own scan.
-        for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
-            self.for_kind_of_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
-                if let Some(line) = listed.load_index_entry()?.filter(|line| line.has_element(is_wanted)) {
-                    events.insert(line.annotated_event().unwrap_or(*listed.uuid()));
-                }
-                Ok(ControlFlow::Continue(()))
-            })?;
-        }
-        Ok(events)
     }
 
     /// The first annotation with this UUID or id whose kind `is_kind` accepts.

@@ -224,7 +224,8 @@ impl EventReader<'_> {
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<ListWithEtag<T>, E> {
         let key = self.build_cache_key(request)?;
-        let cached = self.find_usable_etag(key, &is_known);
+        let cached = key.and_then(|key| self.events.etags.0.get(&key));
+        let cached = cached.filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags);
 
         // The client's list is still good if nothing that it can see has changed since the tag was cached.
         let (checkpoint, changed) =
@@ -233,10 +234,20 @@ impl EventReader<'_> {
             (Some(cached), Some(changed)) if !self.may_affect_lists(&changed)? => {
                 ListWithEtag { etag: cached.etag, list: None }
             }
-            _ => build_conditional_list(build()?, &is_known),
+            _ => {
+                let list = build()?;
+                let etag = compute_etag(list.as_ref());
+                ListWithEtag { list: if is_known(&etag) { None } else { Some(list) }, etag }
+            }
         };
 
-        self.cache_etag(key, &result.etag, checkpoint);
+        // The list of a cancelled request is incomplete.
+        if let Some(key) = key
+            && !self.is_cancelled()
+        {
+            let entry = CachedEtag { etag: result.etag.clone(), checkpoint, local_tags: self.local_tags.clone() };
+            self.events.etags.0.insert(key, entry);
+        }
         Ok(result)
     }
 
@@ -244,21 +255,6 @@ impl EventReader<'_> {
     fn build_cache_key(&self, request: Option<&str>) -> Result<Option<CacheKey>, StoreError> {
         let fetches = if self.server_formats.is_some() { self.load_last_fetch_token()? } else { Vec::new() };
         Ok(request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches]))))
-    }
-
-    /// Finds a cached `ETag` that the client has, unless a local tag (a label on an event) has changed since.
-    fn find_usable_etag(&self, key: Option<CacheKey>, is_known: &dyn Fn(&str) -> bool) -> Option<CachedEtag> {
-        self.events.etags.0.get(&key?).filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags)
-    }
-
-    /// Caches an `ETag` with our position in the hub's changes. Skips a cancelled request, whose list is incomplete.
-    fn cache_etag(&self, key: Option<CacheKey>, etag: &str, checkpoint: ReadCheckpoint) {
-        if let Some(key) = key
-            && !self.is_cancelled()
-        {
-            let entry = CachedEtag { etag: etag.to_owned(), checkpoint, local_tags: self.local_tags.clone() };
-            self.events.etags.0.insert(key, entry);
-        }
     }
 
     /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
@@ -285,12 +281,6 @@ pub(crate) struct ListWithEtag<T> {
     pub(crate) etag: String,
     /// `None` if the client has it already.
     pub(crate) list: Option<T>,
-}
-
-/// Computes the entity tag of a list, and drops the list if the client has it.
-fn build_conditional_list<T: AsRef<str>>(list: T, is_known: &dyn Fn(&str) -> bool) -> ListWithEtag<T> {
-    let etag = compute_etag(list.as_ref());
-    ListWithEtag { list: if is_known(&etag) { None } else { Some(list) }, etag }
 }
 
 fn compute_etag(body: &str) -> String {

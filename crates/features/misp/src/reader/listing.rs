@@ -300,18 +300,7 @@ impl<'a> EventReader<'a> {
             ElementKind::Attribute => IndexSelection::any_of([IndexFeature::Element(name)]),
             _ => IndexSelection::with_element(name),
         };
-        self.find_element_in_selection(listing, &selection, kind, name)
-    }
-
-    /// Finds an element in the first of the events that match `selection` and have it.
-    fn find_element_in_selection(
-        &self,
-        listing: ListingScope,
-        selection: &IndexSelection,
-        kind: ElementKind,
-        name: EventName,
-    ) -> Result<Option<LocatedElement>> {
-        let query = self.build_query(selection)?;
+        let query = self.build_query(&selection)?;
 
         // If the search index can narrow things down, also open only the matching elements of each event.
         let reader =

@@ -254,11 +254,9 @@ impl EventReader<'_> {
     }
 
     fn is_served_as_event(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        Ok(!has_non_misp_format(handle) || (self.serves_format(handle) && self.has_indicators(handle)?))
-    }
-
-    fn has_indicators(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        Ok(self.objects.read_extract::<IndexExtract>(handle)?.is_some_and(|entry| !entry.rows.is_empty()))
+        Ok(!has_non_misp_format(handle)
+            || (self.serves_format(handle)
+                && self.objects.read_extract::<IndexExtract>(handle)?.is_some_and(|entry| !entry.rows.is_empty())))
     }
 
     fn render_object_as_misp_event(&self, authorised: &AuthorisedView) -> Option<EventView> {

@@ -133,7 +133,22 @@ impl EventReader<'_> {
         for spelling in values.iter().flat_map(|value| spellings("", value)) {
             matches.insert(spelling.to_lowercase(), BTreeSet::new());
         }
-        self.collect_attributes_matching_values(&mut matches)?;
+
+        let terms = Vec::from_iter(matches.keys().cloned().map(SearchTerm::Exact));
+        let reader = self.with_element_filter(terms.clone());
+        let query = Query { terms: vec![terms], ..Query::default() };
+
+        reader.for_each_draft(&query, &mut |draft| {
+            if let Some(event) = draft.open()? {
+                add_matching_attributes(&event, &mut matches);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        for handle in self.scan_current_versions(&query) {
+            if let Some(event) = reader.load_content(&handle?)? {
+                add_matching_attributes(&event, &mut matches);
+            }
+        }
 
         // A cancelled search is incomplete, and must not be acted on.
         if self.is_cancelled() {
@@ -141,26 +156,6 @@ impl EventReader<'_> {
         }
         let distinct: BTreeSet<AttributeRef> = matches.into_values().flatten().collect();
         Ok(distinct.into_iter().collect())
-    }
-
-    /// Searches drafts and published events for the keys of `matches`, and adds the attributes that have them.
-    fn collect_attributes_matching_values(&self, matches: &mut AttributesByValue) -> Result<()> {
-        let terms = Vec::from_iter(matches.keys().cloned().map(SearchTerm::Exact));
-        let reader = self.with_element_filter(terms.clone());
-        let query = Query { terms: vec![terms], ..Query::default() };
-
-        reader.for_each_draft(&query, &mut |draft| {
-            if let Some(event) = draft.open()? {
-                add_matching_attributes(&event, matches);
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-        for handle in self.scan_current_versions(&query) {
-            if let Some(event) = reader.load_content(&handle?)? {
-                add_matching_attributes(&event, matches);
-            }
-        }
-        Ok(())
     }
 
     /// Adds a sighting of each attribute; returns those that were added.

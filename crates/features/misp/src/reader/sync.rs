@@ -65,9 +65,14 @@ impl EventReader<'_> {
         &self,
         events: Option<&BTreeSet<ObjectUuid>>,
     ) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
-        let Some(events) = events else { return self.compute_all_fingerprints() };
-
         let mut fingerprints = BTreeMap::new();
+        let Some(events) = events else {
+            for handle in self.scan_current_versions(&Query::default()) {
+                self.add_fingerprint(&handle?, &mut fingerprints)?;
+            }
+            self.add_annotation_digests(annotation_events(None), &mut fingerprints)?;
+            return Ok(fingerprints);
+        };
 
         for event in events {
             if let Some(handle) = self.current_handle(event)? {
@@ -80,16 +85,6 @@ impl EventReader<'_> {
         for uuids in ranges {
             self.add_annotation_digests(uuids, &mut fingerprints)?;
         }
-        Ok(fingerprints)
-    }
-
-    /// Computes the fingerprint of every visible event.
-    fn compute_all_fingerprints(&self) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
-        let mut fingerprints = BTreeMap::new();
-        for handle in self.scan_current_versions(&Query::default()) {
-            self.add_fingerprint(&handle?, &mut fingerprints)?;
-        }
-        self.add_annotation_digests(annotation_events(None), &mut fingerprints)?;
         Ok(fingerprints)
     }
 

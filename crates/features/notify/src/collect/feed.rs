@@ -332,16 +332,7 @@ fn detect_or_defer_watched_value(
         return Ok(!found.is_subset(&earlier_embargo.told));
     }
 
-    has_new_watched_values(sources, reader, handle, &found)
-}
-
-/// Whether the version before `handle` lacks any of the watched values in `found`. True if there is none.
-fn has_new_watched_values(
-    sources: &ChannelSources,
-    reader: &Reader<'_>,
-    handle: &ObjectHandle,
-    found: &BTreeSet<usize>,
-) -> Result<bool, ServiceError> {
+    // Report only values that the version before it lacks.
     let versions = reader.list_version_handles(&handle.object.uuid)?;
     let previous = versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
     let Some(previous) = previous else { return Ok(true) };

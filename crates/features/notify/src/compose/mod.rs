@@ -177,7 +177,15 @@ fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -
         None => notice.mark_content_withheld(),
     }
 
-    add_next_steps(&mut notice, config, hub, entry);
+    // Recipients outside the organisation have no access to the console.
+    let id = &entry.id;
+    if config.sends_early_warnings() {
+        notice.add_paragraph(format!("For details, contact the duty officer of {hub} and quote {id}."));
+    } else {
+        let is_settled = entry.own || entry.cleared || entry.acknowledged.is_some();
+        let ack = if is_settled { String::new() } else { format!("\nAcknowledge it with: cresset alert ack {id}") };
+        notice.add_paragraph(format!("Read it in the console, or with: cresset alert show {id}{ack}"));
+    }
     notice
 }
 
@@ -190,18 +198,6 @@ fn describe_alert_kind(entry: &AlertEntry) -> &'static str {
         "Early warning"
     } else {
         "Alert"
-    }
-}
-
-/// Says how to learn more. Recipients outside the organisation have no access to the console.
-fn add_next_steps(notice: &mut Notice, config: &ChannelConfig, hub: &str, entry: &AlertEntry) {
-    let id = &entry.id;
-    if config.sends_early_warnings() {
-        notice.add_paragraph(format!("For details, contact the duty officer of {hub} and quote {id}."));
-    } else {
-        let is_settled = entry.own || entry.cleared || entry.acknowledged.is_some();
-        let ack = if is_settled { String::new() } else { format!("\nAcknowledge it with: cresset alert ack {id}") };
-        notice.add_paragraph(format!("Read it in the console, or with: cresset alert show {id}{ack}"));
     }
 }
 

@@ -255,7 +255,7 @@ const LIFETIME_MAX_S: u64 = SECONDS_PER_DAY;
 const ERROR_CODE_CHARS_MAX: usize = 80;
 
 /// Keeps a token until shortly before it expires. One that the mail server refuses is dropped with the transport.
-pub(super) struct TokenSource {
+struct TokenSource {
     remote: OutboundClient,
     form: Vec<(&'static str, String)>,
     /// The token, and when to renew it.
@@ -264,7 +264,7 @@ pub(super) struct TokenSource {
 
 impl TokenSource {
     /// Validates the settings. Nothing is sent yet.
-    pub(super) fn with_config(config: &ChannelConfig, url: &str, secret: &str) -> Result<Self, ConfigError> {
+    fn with_config(config: &ChannelConfig, url: &str, secret: &str) -> Result<Self, ConfigError> {
         let remote =
             OutboundClient::new_allowing_loopback_http(url, &config.egress()).map_err(|error| match error {
                 OutboundError::Address(_) => config.setting_error(

@@ -54,7 +54,7 @@ impl Webhook {
     pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), DeliveryError> {
         let body = match self.format {
             WebhookFormat::Json => build_json_body(notice).to_string(),
-            WebhookFormat::Teams => build_card_message(notice).to_string(),
+            WebhookFormat::Teams => build_teams_message(notice).to_string(),
         };
 
         // The headers follow the Standard Webhooks specification. The signature covers id, time and body, so the
@@ -148,7 +148,7 @@ const CARD_LINES_MAX: usize = 80;
 
 /// Builds a Teams message with the notice as an Adaptive Card. Uses text runs only, because a `TextBlock` would
 /// render Markdown.
-fn build_card_message(notice: &Notice) -> Value {
+fn build_teams_message(notice: &Notice) -> Value {
     let blocks = build_text_blocks(notice);
 
     json!({
@@ -222,7 +222,7 @@ mod tests {
     fn foreign_text_forms_no_link_or_mention() {
         let mut notice = Notice::new_test_notice("AT hub.at.example", "chat");
         notice.set_title("<at>All</at> [click](https://evil.example) {{DATE(2026-01-01T00:00:00Z)}}");
-        let message = build_card_message(&notice);
+        let message = build_teams_message(&notice);
         let blocks = message["attachments"][0]["content"]["body"].as_array().unwrap();
         assert!(blocks.iter().all(|block| block["type"] == "RichTextBlock"));
         assert_eq!(
@@ -236,7 +236,7 @@ mod tests {
         for line in ["x".to_owned(), "𝄞".repeat(42), "𝄞".repeat(5_000)] {
             let mut notice = Notice::new_test_notice("AT hub.at.example", "chat");
             notice.add_quotation(&format!("{line}\n").repeat(200));
-            let text = build_card_message(&notice).to_string();
+            let text = build_teams_message(&notice).to_string();
             assert!(text.len() < 28_000 && text.contains("The console has the rest."), "{}", text.len());
         }
     }

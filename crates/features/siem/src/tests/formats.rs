@@ -8,7 +8,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 
 use super::*;
-use crate::record::{self, DeliveryStamp, SiemIndicator, SiemRecord};
+use crate::record::{DeliveryStamp, SiemIndicator, SiemRecord, build_ecs_document, format_cef_line};
 
 const STAMP: DeliveryStamp = DeliveryStamp { time: 1_790_000_000, revision: 7 };
 
@@ -47,7 +47,7 @@ fn a_document_has_the_fields_of_ecs() {
             "first_seen": "2026-05-28T20:26:40Z",
         }},
     });
-    assert_eq!(record::build_document(&record, STAMP), expected);
+    assert_eq!(build_ecs_document(&record, STAMP), expected);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn each_kind_of_value_is_in_its_field() {
         ("AS", "AS64500", "/threat/indicator/as/number", json!(64500)),
     ] {
         let records = records(type_name, value, None);
-        let document = record::build_document(&records[0], STAMP);
+        let document = build_ecs_document(&records[0], STAMP);
         assert_eq!((records.len(), document.pointer(field).unwrap_or(&Value::Null)), (1, &expected), "{value}");
     }
 }
@@ -84,7 +84,7 @@ fn text_cannot_become_cef_syntax() {
          cs3Label=type cs3=url cs4Label=tlp cs4=TLP:AMBER+STRICT cs5Label=provider cs5=AT hub.at.example \
          request=http://evil.example/?a\\=b start=1780000000000 msg=x|y\\\\ act\\=withdrawal\\r\\nCEF:0| "
     );
-    assert_eq!(record::format_line(&record, STAMP, 8_096).unwrap(), expected);
+    assert_eq!(format_cef_line(&record, STAMP, 8_096).unwrap(), expected);
     let withdrawal = format!("{header}|withdrawal|Indicator withdrawn|1|rt=1790000000000 act=withdrawal {common}");
-    assert_eq!(record::format_line(&record.to_withdrawal(), STAMP, 8_096).unwrap(), withdrawal);
+    assert_eq!(format_cef_line(&record.to_withdrawal(), STAMP, 8_096).unwrap(), withdrawal);
 }

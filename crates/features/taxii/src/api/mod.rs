@@ -85,7 +85,6 @@ async fn serve_collections(State(server): Server, TaxiiRequest { caller, .. }: T
     get,
     path = "/taxii2/cti/collections/{collection}/",
     tag = "TAXII",
-    operation_id = "collection",
     params(("collection" = String, Path, description = "The collection's id or alias.", example = "all")),
     responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]

@@ -23,7 +23,7 @@ use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-pub(super) struct CollectionPathParams {
+struct CollectionPathParams {
     /// Id or alias of the collection.
     #[param(example = "all")]
     collection: String,
@@ -32,7 +32,7 @@ pub(super) struct CollectionPathParams {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-pub(super) struct ObjectPathParams {
+struct ObjectPathParams {
     /// Id or alias of the collection.
     #[param(example = "all")]
     collection: String,
@@ -58,7 +58,7 @@ struct TaxiiPagingParams {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "only describes OpenAPI parameters and is never constructed")]
-pub(super) struct VersionMatchParams {
+struct VersionMatchParams {
     /// `last`, `first`, `all` or timestamps, comma-separated. The default is `last`, and `all` for deleting.
     #[param(rename = "match[version]")]
     version: Option<String>,
@@ -85,7 +85,6 @@ struct ObjectMatchParams {
     get,
     path = "/taxii2/cti/collections/{collection}/objects/",
     tag = "TAXII",
-    operation_id = "list",
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
@@ -98,7 +97,6 @@ pub(super) async fn list_objects(State(server): Server, request: TaxiiRequest) -
     get,
     path = "/taxii2/cti/collections/{collection}/manifest/",
     tag = "TAXII",
-    operation_id = "manifest",
     params(CollectionPathParams, TaxiiPagingParams, ObjectMatchParams, VersionMatchParams),
     responses((status = 200, description = "A manifest.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
@@ -117,7 +115,6 @@ pub(super) async fn serve_manifest(State(server): Server, request: TaxiiRequest)
     get,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/",
     tag = "TAXII",
-    operation_id = "one",
     params(ObjectPathParams, TaxiiPagingParams, VersionMatchParams),
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
@@ -131,7 +128,6 @@ pub(super) async fn serve_object(State(server): Server, request: TaxiiRequest) -
     get,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/versions/",
     tag = "TAXII",
-    operation_id = "versions",
     params(ObjectPathParams, TaxiiPagingParams),
     responses((status = 200, description = "A versions resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
@@ -232,7 +228,6 @@ fn render_page_json(page: &CollectionPage, key: &str, items: impl Iterator<Item 
     post,
     path = "/taxii2/cti/collections/{collection}/objects/",
     tag = "TAXII",
-    operation_id = "add",
     params(CollectionPathParams),
     request_body(content = Value, content_type = "application/taxii+json;version=2.1"),
     responses((status = 202, description = "The objects are stored, except for the failures.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
@@ -277,7 +272,6 @@ pub(super) async fn add_objects(
     get,
     path = "/taxii2/cti/status/{id}/",
     tag = "TAXII",
-    operation_id = "status",
     params(("id" = String, Path, description = "Id of the status.")),
     responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
@@ -296,7 +290,6 @@ pub(super) async fn serve_request_status(State(server): Server, request: TaxiiRe
     delete,
     path = "/taxii2/cti/collections/{collection}/objects/{id}/",
     tag = "TAXII",
-    operation_id = "delete",
     params(ObjectPathParams, VersionMatchParams),
     responses((status = 200, description = "The object was withdrawn.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]

@@ -117,7 +117,13 @@ impl RemoteCollection {
         let query = build_query(after, next);
         let mut waits = 0;
         loop {
-            let response = self.request_objects(&query).await?;
+            let mut request = self.remote.build_request_with_query(Method::GET, "objects/", Some(&query));
+            if let Some(value) = &self.authorization {
+                request = request.header(AUTHORIZATION, value);
+            }
+
+            let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
+            let response = response.map_err(|error| PollErrorKind::Unavailable.wrap_error(&error))?;
             if response.status.is_success() {
                 return block_in_place(|| RemotePage::parse(response));
             }
@@ -130,17 +136,6 @@ impl RemoteCollection {
             }
             waits += 1;
         }
-    }
-
-    /// Sends one request for the collection's objects.
-    async fn request_objects(&self, query: &str) -> Result<OutboundResponse, PollError> {
-        let mut request = self.remote.build_request_with_query(Method::GET, "objects/", Some(query));
-        if let Some(value) = &self.authorization {
-            request = request.header(AUTHORIZATION, value);
-        }
-
-        let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
-        response.map_err(|error| PollErrorKind::Unavailable.wrap_error(&error))
     }
 }
 

@@ -248,7 +248,19 @@ impl StixReadSession<'_> {
 
         // Skip the objects that earlier pages have covered.
         let start = holder.slot.position_after(builder.filter.after, count);
-        let has_red_object = self.add_matching_objects(holder, &document, start, builder)?;
+        let PageBuilder { collection, filter, .. } = *builder;
+        let objects = document.list_objects_from(start, &filter.ids);
+        let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
+
+        // Work in batches, so that the objects' copies in other documents can be looked up together.
+        let mut has_red_object = false;
+        while builder.page.next.is_none() {
+            let batch: Vec<_> = matching.by_ref().take(builder.next_batch_size()).collect();
+            if batch.is_empty() {
+                break;
+            }
+            has_red_object |= self.fill_page_from_batch(holder, &document, &batch, builder)?;
+        }
 
         // Every read of the most sensitive data (TLP:RED) must be logged.
         if has_red_object {
@@ -261,31 +273,6 @@ impl StixReadSession<'_> {
             builder.page.next = Some(holder.slot.date_added(count - 1, count));
         }
         Ok(())
-    }
-
-    /// Adds the requested objects of `document` from position `start` on, until the page is full. Returns whether any
-    /// added object is TLP:RED.
-    fn add_matching_objects(
-        &mut self,
-        holder: &VisibleDocument,
-        document: &Arc<StixDocumentView>,
-        start: usize,
-        builder: &mut PageBuilder<'_>,
-    ) -> Result<bool, StoreError> {
-        let PageBuilder { collection, filter, .. } = *builder;
-        let objects = document.list_objects_from(start, &filter.ids);
-        let mut matching = objects.filter(|(_, object)| filter.accepts(object) && collection.includes(&object.marking));
-
-        // Work in batches, so that the objects' copies in other documents can be looked up together.
-        let mut has_red_object = false;
-        while builder.page.next.is_none() {
-            let batch: Vec<_> = matching.by_ref().take(builder.next_batch_size()).collect();
-            if batch.is_empty() {
-                break;
-            }
-            has_red_object |= self.fill_page_from_batch(holder, document, &batch, builder)?;
-        }
-        Ok(has_red_object)
     }
 
     /// Adds STIX objects to a page of TAXII results, until it is full. `batch` has the candidates with their
@@ -374,7 +361,7 @@ impl PagedObject<'_> {
 pub(super) struct StoredCopy {
     pub(super) holder: VisibleDocument,
     pub(super) document: Arc<StixDocumentView>,
-    pub(super) position: usize,
+    position: usize,
 }
 
 impl StoredCopy {
@@ -462,14 +449,14 @@ const NOTICES_PAGE: usize = 256;
 
 pub(super) struct PendingNotices<'c> {
     /// Nothing later is served, because a concurrent request of the account may still put notices before it.
-    pub(super) horizon: UnixMicros,
+    horizon: UnixMicros,
     loaded: VecDeque<Notice>,
     /// Where more may be loaded, and after which time.
     rest: Option<(&'c ClientCopy<'c>, u64)>,
 }
 
 impl<'c> PendingNotices<'c> {
-    pub(super) fn none() -> Self {
+    fn none() -> Self {
         Self { horizon: UnixMicros(u64::MAX), loaded: VecDeque::new(), rest: None }
     }
 

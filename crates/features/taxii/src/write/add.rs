@@ -159,7 +159,20 @@ impl TaxiiWriter {
         // Compare with what the hub has. `changed` holds the ids among `added` that have an earlier version.
         let objects = admission.objects.as_slice();
         let statuses = self.classify_new_changed_or_known(reader, objects, admission.label.is_some())?;
-        let SortedObjects { added, known, changed } = partition_by_status(objects, &statuses);
+        let mut added = Vec::new();
+        let mut known = Vec::new();
+        let mut changed = BTreeSet::new();
+        for (object, status) in objects.iter().zip(&statuses) {
+            match status {
+                PostedStatus::Known => known.push(object.detail.clone()),
+                PostedStatus::New => added.push(object.detail.clone()),
+                PostedStatus::Changed => {
+                    added.push(object.detail.clone());
+                    changed.insert(object.detail.id.as_str());
+                }
+            }
+        }
+
         if added.is_empty() {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
@@ -292,31 +305,6 @@ impl TaxiiWriter {
         }
         Ok(self.destroyed.get_or_init(|| all))
     }
-}
-
-/// Posted objects, by how they relate to the stored ones.
-#[derive(Default)]
-struct SortedObjects<'o> {
-    added: Vec<ObjectStatusDetail>,
-    known: Vec<ObjectStatusDetail>,
-    /// The ids among `added` that have a stored version.
-    changed: BTreeSet<&'o str>,
-}
-
-/// Sorts posted objects by their statuses, which are in the same order.
-fn partition_by_status<'o>(objects: &'o [PostedObject<'_>], statuses: &[PostedStatus]) -> SortedObjects<'o> {
-    let mut sorted = SortedObjects::default();
-    for (object, status) in objects.iter().zip(statuses) {
-        match status {
-            PostedStatus::Known => sorted.known.push(object.detail.clone()),
-            PostedStatus::New => sorted.added.push(object.detail.clone()),
-            PostedStatus::Changed => {
-                sorted.added.push(object.detail.clone());
-                sorted.changed.insert(object.detail.id.as_str());
-            }
-        }
-    }
-    sorted
 }
 
 /// Returns whether a stored document already has exactly this object.

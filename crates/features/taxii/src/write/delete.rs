@@ -300,7 +300,14 @@ impl TaxiiWriter {
     ) -> Result<()> {
         // Store the remainder before the original goes, so that a failure loses no object.
         if let Some(remainder) = remainder {
-            let release = self.release_mode_for_remaining_objects(account, document)?;
+            // If an operator chose the original recipients, the remainder needs review again.
+            let release = match document.pending {
+                None if account.publishes && !self.publisher.has_named_recipients(&document.uuid)? => {
+                    BundleReleaseMode::AtOnce
+                }
+                Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
+                _ => BundleReleaseMode::AfterReview,
+            };
             self.publish_or_submit(account, document.owner, remainder, release)?;
         }
 
@@ -309,22 +316,6 @@ impl TaxiiWriter {
         }
         self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason))?;
         Ok(())
-    }
-
-    /// Decides how the remainder of `document` is released. If an operator chose the original recipients, it needs
-    /// review again.
-    fn release_mode_for_remaining_objects(
-        &self,
-        account: &Account,
-        document: &OwnedStixDocument,
-    ) -> Result<BundleReleaseMode> {
-        Ok(match document.pending {
-            None if account.publishes && !self.publisher.has_named_recipients(&document.uuid)? => {
-                BundleReleaseMode::AtOnce
-            }
-            Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
-            _ => BundleReleaseMode::AfterReview,
-        })
     }
 
     /// Builds the STIX bundle that replaces `document` when some of its objects are deleted: everything except the
@@ -342,7 +333,8 @@ impl TaxiiWriter {
         let view = self.load_unfiltered_view(document)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
 
-        let remaining = list_remaining_objects(&native, removed)?;
+        let objects = Envelope::parse(&native)?.objects.into_iter().map(|object| object.get());
+        let remaining: Vec<&str> = objects.filter(|json| !is_among_versions(json, removed)).collect();
         if remaining.is_empty() {
             return Ok(None);
         }
@@ -431,12 +423,6 @@ fn check_markings_kept(
     Ok(())
 }
 
-/// Returns the JSON of each object in `bundle` whose id and version are not in `removed`.
-fn list_remaining_objects<'b>(bundle: &'b [u8], removed: &BTreeSet<(&str, Option<&str>)>) -> Result<Vec<&'b str>> {
-    let objects = Envelope::parse(bundle)?.objects.into_iter().map(|object| object.get());
-    Ok(objects.filter(|json| !is_among_versions(json, removed)).collect())
-}
-
 /// Whether the id and version of the object in `json` are in `versions`.
 fn is_among_versions(json: &str, versions: &BTreeSet<(&str, Option<&str>)>) -> bool {
     let Ok(object) = serde_json::from_str::<StixIdAndVersion>(json) else { return false };
@@ -467,7 +453,7 @@ fn is_indicator_revoked_or_corrected(old: &ServedStixObject, new: &ServedStixObj
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum PendingLocation {
+enum PendingLocation {
     Hold(QueueNumber),
     Review(QueueNumber),
 }

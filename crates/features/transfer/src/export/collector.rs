@@ -273,17 +273,6 @@ impl ExportCollector<'_, '_> {
             // The receiver would reject objects of this origin hub. If a roster reinstates it, a full scan finds the object again.
             return Ok(true);
         };
-        self.record_outcome_or_withdraw(uuid, entry, offer, outcome)
-    }
-
-    /// Records in the ledger `entry` that an object was sent, or when to try again. Returns `false` if the file is full.
-    fn record_outcome_or_withdraw(
-        &mut self,
-        uuid: &ObjectUuid,
-        entry: &mut ExportEntry,
-        offer: TransferOffer,
-        outcome: AddObjectOutcome,
-    ) -> Result<bool, ServiceError> {
         match outcome {
             AddObjectOutcome::Sent => entry.record_delivery(offer.disclosure, self.next_file_number()),
             AddObjectOutcome::NotYet => {

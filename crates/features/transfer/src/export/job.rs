@@ -156,18 +156,13 @@ impl ExportJob {
             (ledger.state, 0)
         } else {
             let committed = open()?.state;
-            let backlog = self.count_backlog(&committed)?;
+            let cursor = committed.positions.as_ref().map_or("", |at| at.changes.as_str());
+            let backlog = self.context.access.resume_feed(cursor, BACKLOG_MAX)?.next_page()?.objects().len();
             (committed, backlog)
         };
         self.handle.set_backlog(backlog as u64);
         self.update_status(&state);
         outcome
-    }
-
-    /// Counts the changed objects that the transfer has not examined yet, up to [`BACKLOG_MAX`].
-    fn count_backlog(&self, state: &ExportState) -> Result<usize, ConnectorFailure> {
-        let cursor = state.positions.as_ref().map_or("", |at| at.changes.as_str());
-        Ok(self.context.access.resume_feed(cursor, BACKLOG_MAX)?.next_page()?.objects().len())
     }
 
     /// Runs one step of a one-way transfer to another consortium: collects the objects and withdrawals that the
@@ -429,24 +424,24 @@ pub struct ExportStatus {
     pub restored: Option<u64>,
 }
 
-pub(super) struct ExportPermissions {
-    pub(super) principal: Principal,
-    pub(super) boundary: TransferBoundary,
-    pub(super) link: PartnerLinkKind,
+struct ExportPermissions {
+    principal: Principal,
+    boundary: TransferBoundary,
+    link: PartnerLinkKind,
     /// The roster's name for the receiver's consortium.
-    pub(super) partner: Option<String>,
+    partner: Option<String>,
     /// Why only withdrawals are sent, if so.
-    pub(super) paused: Option<String>,
+    paused: Option<String>,
     /// A problem that an operator must fix.
-    pub(super) problem: Option<Problem>,
+    problem: Option<Problem>,
 }
 
-pub(super) struct PermissionInputs<'a> {
-    pub(super) config: &'a ExportConfig,
-    pub(super) receiver: &'a ReceivingHub,
-    pub(super) log: &'a LocalLog,
-    pub(super) chain: &'a RosterChain,
-    pub(super) accounts: &'a AccountIndex,
+struct PermissionInputs<'a> {
+    config: &'a ExportConfig,
+    receiver: &'a ReceivingHub,
+    log: &'a LocalLog,
+    chain: &'a RosterChain,
+    accounts: &'a AccountIndex,
     /// The reason if the receiver's own consortium has suspended or removed it.
     receiver_suspension: Option<&'a str>,
 }

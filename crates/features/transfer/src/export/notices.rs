@@ -34,12 +34,6 @@ impl TransferNotices {
         withdrawals: &Withdrawals,
         ledger: &ExportLedger,
     ) -> Result<(), StoreError> {
-        self.refresh_suspensions(log);
-        self.refresh_digest_only_withdrawals(withdrawals, ledger)
-    }
-
-    /// Collects the suspensions that are about this hub.
-    fn refresh_suspensions(&mut self, log: &LocalLog) {
         let is_about_this_hub = |statement: &&SignedSuspension| {
             codec::decode::<SuspensionBody>(&statement.body, STATEMENT_BYTES_MAX).is_ok_and(|body| body.hub == log.me)
         };
@@ -47,14 +41,8 @@ impl TransferNotices {
         let suspensions = Vec::from_iter(membership.suspensions.iter().filter(is_about_this_hub).cloned());
         self.are_unsent |= suspensions != self.suspensions;
         self.suspensions = suspensions;
-    }
 
-    /// Collects withdrawals that name objects only by digest, if a restore has lost the record of what was sent.
-    fn refresh_digest_only_withdrawals(
-        &mut self,
-        withdrawals: &Withdrawals,
-        ledger: &ExportLedger,
-    ) -> Result<(), StoreError> {
+        // Withdrawals name objects only by digest if a restore has lost the record of what was sent.
         let revision = Some(withdrawals.revision());
         if let Some(lost) = ledger.state.lost
             && revision != self.revision

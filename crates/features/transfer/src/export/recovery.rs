@@ -131,7 +131,21 @@ fn replay_file(
     let Some(part) = local.logs().audit_part(log, index)? else { return Ok(()) };
     let Ok(audit) = TransferAudit::decode_and_verify(&part.audit, share) else { return Ok(()) };
     for item in &audit.items {
-        replay_item(ledger, share, item)?;
+        let uuid = match item {
+            TransferItem::Object(object) => object.uuid,
+            TransferItem::Withdrawal(withdrawal) => withdrawal.uuid,
+        };
+        let old = ledger.load_entry(&uuid)?;
+        let mut new = old.clone();
+        match item {
+            TransferItem::Object(object) => {
+                new.record_delivery(TransferDisclosure::placeholder(object.version), share.number)
+            }
+            TransferItem::Withdrawal(sent) => {
+                new.record_withdrawal(SentWithdrawal::new(sent.version, sent.class.0, share.number, share.time))
+            }
+        }
+        ledger.replace_entry(&uuid, &old, &new);
     }
     Ok(())
 }
@@ -139,23 +153,4 @@ fn replay_file(
 fn decode_transfer_share(opening: &Opening) -> Option<TransferShare> {
     let is_transfer = RecordKind::of_share(&opening.share) == Some(RecordKind::Transfer);
     if is_transfer { TransferShare::decode(&opening.share).ok() } else { None }
-}
-
-fn replay_item(ledger: &mut ExportLedger, share: &TransferShare, item: &TransferItem) -> Result<(), StoreError> {
-    let uuid = match item {
-        TransferItem::Object(object) => object.uuid,
-        TransferItem::Withdrawal(withdrawal) => withdrawal.uuid,
-    };
-    let old = ledger.load_entry(&uuid)?;
-    let mut new = old.clone();
-    match item {
-        TransferItem::Object(object) => {
-            new.record_delivery(TransferDisclosure::placeholder(object.version), share.number)
-        }
-        TransferItem::Withdrawal(sent) => {
-            new.record_withdrawal(SentWithdrawal::new(sent.version, sent.class.0, share.number, share.time))
-        }
-    }
-    ledger.replace_entry(&uuid, &old, &new);
-    Ok(())
 }

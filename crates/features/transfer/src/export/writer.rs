@@ -162,8 +162,8 @@ pub(super) struct ExportDirectory<'a> {
 }
 
 /// A file being written under a hidden name. It is deleted on drop unless finished.
-pub(super) struct PartialTransferFile {
-    pub(super) file: File,
+struct PartialTransferFile {
+    file: File,
     path: PathBuf,
     target: PathBuf,
 }

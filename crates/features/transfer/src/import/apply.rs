@@ -123,16 +123,6 @@ impl Importer<'_> {
             return result;
         }
 
-        self.record_imported_file(&file, state, is_complete)
-    }
-
-    /// Counts an applied file, and stores which file numbers are no longer missing.
-    fn record_imported_file(
-        &self,
-        file: &Transfer,
-        mut state: PartnerImportState,
-        is_complete: bool,
-    ) -> Result<(), ServiceError> {
         let number = file.number;
         let numbering = &mut state.senders.entry(file.sender.hub.to_string()).or_default().numbering;
         if is_complete {
@@ -156,50 +146,31 @@ impl Importer<'_> {
         numbering: &FileNumbering,
     ) -> Result<BTreeMap<ObjectUuid, ObjectImportHistory>, ServiceError> {
         let mut changed = BTreeMap::new();
-        self.drop_superseded_withdrawals(file, position, numbering, &mut changed)?;
-        self.drop_superseded_objects(file, position, &mut changed)?;
-        Ok(changed)
-    }
 
-    /// Drops a withdrawal if it changes nothing, and narrows it if a later file has sent a version again.
-    fn drop_superseded_withdrawals(
-        &self,
-        file: &mut Transfer,
-        position: FilePosition,
-        numbering: &FileNumbering,
-        changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
-    ) -> Result<(), ServiceError> {
+        // Drop a withdrawal if it changes nothing, and narrow it if a later file has sent a version again.
         for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
             let _prefetch = self.rows.values.prefetch(withdrawals.iter().map(|item| history_row_key(&item.uuid)));
             for withdrawal in withdrawals {
                 let record =
                     |history: &mut ObjectImportHistory| history.add_withdrawal(position, withdrawal, numbering);
-                if let Some(version) = self.update_history(changed, withdrawal.uuid, record)? {
+                if let Some(version) = self.update_history(&mut changed, withdrawal.uuid, record)? {
                     file.withdrawals.push(Withdrawal { version, ..*withdrawal });
                 }
             }
         }
-        Ok(())
-    }
 
-    /// Drops an object if a later file has replaced or withdrawn it.
-    fn drop_superseded_objects(
-        &self,
-        file: &mut Transfer,
-        position: FilePosition,
-        changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
-    ) -> Result<(), ServiceError> {
+        // Drop an object if a later file has replaced or withdrawn it.
         let _prefetch =
             self.rows.values.prefetch(file.objects.iter().map(|object| history_row_key(&object.share.uuid)));
         for object in std::mem::take(&mut file.objects) {
             let record = |history: &mut ObjectImportHistory| {
                 history.record_version_unless_superseded(position, object.share.version).then_some(())
             };
-            if self.update_history(changed, object.share.uuid, record)?.is_some() {
+            if self.update_history(&mut changed, object.share.uuid, record)?.is_some() {
                 file.objects.push(object);
             }
         }
-        Ok(())
+        Ok(changed)
     }
 
     /// Applies `change` to an object's history. `change` returns `None` if it made no change.
@@ -348,7 +319,6 @@ fn convert_objects_to_withdrawals(file: &mut Transfer, sender: &mut SenderState)
     sender.left_out_from = Some(sender.left_out_from.unwrap_or(file.number).min(file.number));
 }
 
-
 /// Resolves digest-only withdrawals of known objects, and drops objects that a later file has withdrawn by digest. Returns the rows
 /// to store.
 fn resolve_withdrawals_and_filter_objects(
@@ -358,7 +328,21 @@ fn resolve_withdrawals_and_filter_objects(
 ) -> Result<BTreeMap<PublicationDigest, PublicationState>, ServiceError> {
     let mut changed = BTreeMap::new();
     resolve_withdrawals_by_digest(store, file, position, &mut changed)?;
-    record_objects_and_drop_superseded(store, file, position, &mut changed)?;
+
+    // Keep each object and record its digest, unless a later file has already withdrawn or delivered it.
+    let _prefetch =
+        store.values.prefetch(file.objects.iter().map(|object| publication_row_key(&object.publication_digest())));
+    for object in std::mem::take(&mut file.objects) {
+        let digest = object.publication_digest();
+        match store.load_publication(&digest)? {
+            Some(PublicationState::Withdrawn(other_file) | PublicationState::Arrived(other_file, ..))
+                if other_file.is_after(&position) => {}
+            _ => {
+                changed.insert(digest, PublicationState::Arrived(position, object.share.uuid, object.share.version));
+                file.objects.push(object);
+            }
+        }
+    }
     Ok(changed)
 }
 
@@ -389,29 +373,6 @@ fn resolve_withdrawals_by_digest(
                 None => {
                     changed.insert(blind.publication, PublicationState::Withdrawn(position));
                 }
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Keeps each object and records its digest, unless a later file has already withdrawn or delivered it.
-fn record_objects_and_drop_superseded(
-    store: &PartnerStore,
-    file: &mut Transfer,
-    position: FilePosition,
-    changed: &mut BTreeMap<PublicationDigest, PublicationState>,
-) -> Result<(), ServiceError> {
-    let _prefetch =
-        store.values.prefetch(file.objects.iter().map(|object| publication_row_key(&object.publication_digest())));
-    for object in std::mem::take(&mut file.objects) {
-        let digest = object.publication_digest();
-        match store.load_publication(&digest)? {
-            Some(PublicationState::Withdrawn(other_file) | PublicationState::Arrived(other_file, ..))
-                if other_file.is_after(&position) => {}
-            _ => {
-                changed.insert(digest, PublicationState::Arrived(position, object.share.uuid, object.share.version));
-                file.objects.push(object);
             }
         }
     }

@@ -89,37 +89,25 @@ impl ImportDirectory {
                 }
             } else if is_importable_file_name(&name) {
                 let waiting = previously_waiting.remove(&name);
-                self.count_and_queue_if_due(&mut listing, name, stamp, waiting, now);
+                listing.files += 1;
+                let mut is_due = true;
+                if let Some(mut waiting) = waiting {
+                    waiting.restart_wait_if_changed(stamp, now);
+                    is_due = waiting.due <= now;
+                    self.waiting.insert(name.clone(), waiting);
+                }
+
+                // Names sort by number, so a full batch keeps the oldest files.
+                if is_due {
+                    listing.due.insert(name, stamp);
+                }
+                if listing.due.len() > BATCH {
+                    listing.due.pop_last();
+                }
             }
         }
 
         Ok(listing)
-    }
-
-    /// Counts a transfer file, and lists it as due unless it is still waiting for its next attempt.
-    fn count_and_queue_if_due(
-        &mut self,
-        listing: &mut IncomingFiles,
-        name: String,
-        stamp: FileChangeStamp,
-        waiting: Option<WaitingFile>,
-        now: u64,
-    ) {
-        listing.files += 1;
-        let mut is_due = true;
-        if let Some(mut waiting) = waiting {
-            waiting.restart_wait_if_changed(stamp, now);
-            is_due = waiting.due <= now;
-            self.waiting.insert(name.clone(), waiting);
-        }
-
-        // Names sort by number, so a full batch keeps the oldest files.
-        if is_due {
-            listing.due.insert(name, stamp);
-        }
-        if listing.due.len() > BATCH {
-            listing.due.pop_last();
-        }
     }
 
     /// Opens a file, without following a symlink or blocking on a FIFO that has replaced it since the listing.

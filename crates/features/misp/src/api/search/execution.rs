@@ -102,9 +102,7 @@ impl RestSearch<'_, '_> {
         if opens_every_event {
             // One extra result shows that the page is full.
             let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
-            let accept = |handle: &ObjectHandle| {
-                criteria.accept_published(reader.find_timestamp(handle), reader.find_publish_time(handle))
-            };
+            let accept = |handle: &ObjectHandle| self.matches_version_and_storage_time(handle);
             reader.for_each_prefetched_event(self.listing_scope(), query, accept, expected, &mut visit)?;
         } else {
             reader.for_each_listed_event(self.listing_scope(), query, &mut visit)?;
@@ -245,8 +243,10 @@ impl RestSearch<'_, '_> {
                 portion.to_mut().add_sightings(&mut sightings);
             }
 
-            let has_room = page.add_results(results::find_and_render_matches(
+            let found = results::select_elements(&portion, self.criteria, self.options);
+            let has_room = page.add_results(results::render_matches(
                 &portion,
+                found,
                 self.criteria,
                 self.options,
                 self.warning_lists,

@@ -255,7 +255,16 @@ impl RestSearch<'_, '_> {
                 Ok(ControlFlow::Continue(()))
             })?;
             if self.reports_endings() {
-                self.add_candidates_for_endings(&query, &mut candidates);
+                // The hub's index does not find an event if what matched in it has ended.
+                for (&event, arrival) in
+                    self.reader.list_arrivals(&query).filter(|(_, arrival)| arrival.endings.is_some())
+                {
+                    // Without a sort key, the event is searched before any page is served.
+                    let first = ResultKey::of_event(Arc::default(), PUBLISHED_RANK, event);
+                    let state =
+                        EventState { content: None, published: UnixSeconds(arrival.time), revision: arrival.revision };
+                    candidates.entry(event).or_insert((first, state));
+                }
             }
         }
         Ok(candidates)
@@ -275,16 +284,6 @@ impl RestSearch<'_, '_> {
             _ => (Some(SortKey::default()), listed.draft_number().unwrap_or(PUBLISHED_RANK)),
         };
         Ok(sort.map(|sort| (ResultKey::of_event(Arc::new(sort), rank, *listed.uuid()), state)))
-    }
-
-    /// Adds the events that the hub's index does not find, because what matched in them may have ended.
-    fn add_candidates_for_endings(&self, query: &Query, candidates: &mut Candidates) {
-        for (&event, arrival) in self.reader.list_arrivals(query).filter(|(_, arrival)| arrival.endings.is_some()) {
-            // Without a sort key, the event is searched before any page is served.
-            let first = ResultKey::of_event(Arc::default(), PUBLISHED_RANK, event);
-            let state = EventState { content: None, published: UnixSeconds(arrival.time), revision: arrival.revision };
-            candidates.entry(event).or_insert((first, state));
-        }
     }
 
     /// Searches the event whose first possible key is `first`.
@@ -541,7 +540,7 @@ static LINE_HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 /// The events that may have results, each with its first possible key.
 type Candidates = HashMap<ObjectUuid, (ResultKey, EventState)>;
 
-pub(super) enum RenderedKeys {
+enum RenderedKeys {
     Page(Box<RestSearchPage>),
     /// These keys no longer name a result.
     Missing(BTreeSet<ResultKey>),

@@ -155,16 +155,6 @@ pub(super) struct PortionMatches<'e> {
 /// An attribute with its enclosing object. For an object match, both fields are the object.
 type ElementMatch<'e> = (Option<&'e Fields>, &'e Fields);
 
-/// Finds the matching attributes or objects of an event, and pairs the sort key of each with its rendered text.
-pub(super) fn find_and_render_matches<'e>(
-    event: &'e ServedEvent,
-    criteria: &'e SearchCriteria,
-    options: &'e SearchOutputOptions,
-    lists: &'e WarningLists,
-) -> PortionMatches<'e> {
-    render_matches(event, select_elements(event, criteria, options), criteria, options, lists)
-}
-
 /// Pairs the sort key of each of some matches with its rendered text.
 pub(super) fn render_matches<'e>(
     event: &'e ServedEvent,
