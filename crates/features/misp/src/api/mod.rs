@@ -20,7 +20,6 @@ mod saving;
 mod schemas;
 mod search;
 mod session;
-mod sharing_groups;
 mod sightings;
 mod state;
 mod tags;
@@ -167,9 +166,9 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(clusters::view_galaxy))
         .routes(with_path_alias("/taxonomies", routes!(tags::list_taxonomies)))
         .routes(routes!(tags::view_taxonomy))
-        .routes(with_path_alias("/sharing_groups", routes!(sharing_groups::list_groups)))
-        .routes(routes!(sharing_groups::list_groups_alias))
-        .routes(routes!(sharing_groups::view))
+        .routes(with_path_alias("/sharing_groups", routes!(session::list_groups)))
+        .routes(routes!(session::list_groups_alias))
+        .routes(routes!(session::view_group))
         .routes(with_path_alias(
             "/organisations",
             add_named_parameter_paths(routes!(session::list_host_and_own_organisations)),

@@ -1,6 +1,7 @@
 //! Adds the objects of an envelope as one document.
 //!
-//! An object on the suppression list (content barred from republishing) is rejected alone.
+//! An object is rejected alone if it would change another owner's, or is on the suppression list (content barred from
+//! republishing).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{AccessAction, Reader};
+use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ErrorKind;
 use cresset_interop::Format;
 use cresset_interop::stix::StixFormat;
@@ -20,7 +22,7 @@ use uuid::Uuid;
 
 use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
 use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, StixVersionHash, TaxiiWriter};
-use crate::read::{OUTPUT, StixDocumentView, StixReadSession, VisibleDocument, to_search_term};
+use crate::read::{OUTPUT, ServedStixObject, StixDocumentView, StixReadSession, VisibleDocument, to_search_term};
 use crate::time::UnixMicros;
 
 /// Maximum documents searched, newest first, for an identical copy of an object.
@@ -117,7 +119,7 @@ impl TaxiiWriter {
     }
 
     /// Parses each object separately, because only the format's parser finds some errors and it stops at the first.
-    pub(super) fn refuse_unparsable_objects(&self, admission: &mut EnvelopeValidation<'_>) {
+    fn refuse_unparsable_objects(&self, admission: &mut EnvelopeValidation<'_>) {
         let label = admission.label;
         admission.refuse_matching(|object| {
             let parsed = self.build_trial_draft(&[object.json], label).and_then(|draft| self.parse_draft(&draft));
@@ -235,7 +237,7 @@ impl TaxiiWriter {
     }
 
     /// The JSON of the objects that the account cannot already read.
-    pub(super) fn select_unknown_objects<'e>(
+    fn select_unknown_objects<'e>(
         &self,
         reader: &Reader<'_>,
         objects: &[PostedObject<'e>],
@@ -305,6 +307,122 @@ impl TaxiiWriter {
         }
         Ok(self.destroyed.get_or_init(|| all))
     }
+
+    /// Keeps an account from overwriting other organisations' STIX objects: moves the posted objects whose ids
+    /// belong to somebody else to the failures in `validation`. If the account cannot see the other owner's object,
+    /// a rejection would reveal it, so the posted one stays. Returns `true` if it would replace the hidden one, in
+    /// which case an operator must decide.
+    fn refuse_other_owners_objects<'e>(
+        &self,
+        account: &Account,
+        reader: &Reader<'_>,
+        validation: &mut EnvelopeValidation<'e>,
+    ) -> Result<bool> {
+        // Find the stored objects of other owners that the envelope would replace. Identical copies replace
+        // nothing.
+        let stored = Vec::from_iter(validation.objects.iter().filter(|object| object.may_be_stored).cloned());
+        let unknown = self.select_unknown_objects(reader, &stored, validation.label.is_some())?;
+        let replaced =
+            self.publisher.find_replaced_stix(unknown, Some(Owner::Organisation(account.organisation.uuid)))?;
+
+        let mut session = StixReadSession::new(&self.library, reader)?;
+        let mut foreign_ids = BTreeSet::new();
+        let mut replaces_hidden = false;
+        for conflict in replaced {
+            // No real conflict: the object is this organisation's, but a restore from backup lost that record,
+            // which is now repaired.
+            if self.try_restore_ownership(account, &conflict.object, conflict.owner)? {
+                continue;
+            }
+
+            // Reject openly if that reveals nothing: the account can see the other object, or it is the hub's own
+            // poller, whose results only operators see.
+            if account.is_connector() || session.can_see_id_from_owner(&conflict.id, conflict.owner)? {
+                foreign_ids.insert(conflict.id);
+            } else {
+                replaces_hidden |= conflict.is_superseded;
+            }
+        }
+
+        // Reject those objects, and any that would be shared more widely without them.
+        let cause =
+            |object: &PostedObject<'e>| foreign_ids.contains(&object.detail.id.to_ascii_lowercase()).then_some(FOREIGN);
+        self.refuse_with_dependents(validation, cause)?;
+        Ok(replaces_hidden)
+    }
+
+    /// Gives a document back to the account's organisation if a restore has lost that record. Returns whether it did.
+    fn try_restore_ownership(&self, account: &Account, document: &ObjectUuid, owner: Owner) -> Result<bool> {
+        let is_own = owner == Owner::Operator && self.publisher.was_minted_for(document, &account.organisation.uuid);
+        if is_own {
+            self.publisher.assign_to_organisation(document, &account.organisation.uuid)?;
+        }
+        Ok(is_own)
+    }
+
+    /// Rejects the objects that have a `cause`, and any objects that would be shared more widely without them.
+    fn refuse_with_dependents<'e, 'c>(
+        &self,
+        admission: &mut EnvelopeValidation<'e>,
+        cause: impl Fn(&PostedObject<'e>) -> Option<&'c str>,
+    ) -> Result<()> {
+        let refused = admission.objects.iter().filter_map(&cause).count();
+        let is_partly_refused = refused > 0 && refused < admission.objects.len();
+        if !is_partly_refused {
+            admission.refuse_matching(cause);
+            return Ok(());
+        }
+
+        let before = self.compute_markings_refusing_unparsable(admission);
+        admission.refuse_matching(cause);
+        match before.and_then(|before| self.refuse_objects_with_weakened_marking(&before, admission)) {
+            Err(error) if error.kind == ErrorKind::Invalid => admission.refuse_matching(|_| Some(&error.message)),
+            result => result?,
+        }
+        Ok(())
+    }
+
+    /// Computes the objects' markings. If invalid objects prevent that, refuses them and tries once more.
+    fn compute_markings_refusing_unparsable(&self, admission: &mut EnvelopeValidation<'_>) -> Result<StixDocumentView> {
+        let markings = self.compute_markings(admission);
+        if !is_invalid_input_error(&markings) {
+            return markings;
+        }
+
+        self.refuse_unparsable_objects(admission);
+        self.compute_markings(admission)
+    }
+
+    /// Rejects the objects whose marking is weaker than in `before`, such as a relationship that inherited a rejected victim's TLP.
+    fn refuse_objects_with_weakened_marking(
+        &self,
+        before: &StixDocumentView,
+        admission: &mut EnvelopeValidation<'_>,
+    ) -> Result<()> {
+        for _ in 0..ROUNDS_MAX {
+            if admission.objects.is_empty() {
+                return Ok(());
+            }
+
+            let after = self.compute_markings(admission)?;
+            let weaker = after.objects.iter().filter(|object| has_weaker_marking(object, before));
+            let weaker: BTreeSet<&str> = weaker.map(|object| &*object.id).collect();
+
+            let count = admission.objects.len();
+            admission.refuse_matching(|object| weaker.contains(object.detail.id.as_str()).then_some(DEPENDENT));
+            if admission.objects.len() == count {
+                return Ok(());
+            }
+        }
+
+        admission.refuse_matching(|_| Some(DEPENDENT));
+        Ok(())
+    }
+
+    fn compute_markings(&self, admission: &EnvelopeValidation<'_>) -> Result<StixDocumentView> {
+        let texts: Vec<&str> = admission.objects.iter().map(|object| object.json).collect();
+        self.preview_markings(&self.build_trial_draft(&texts, admission.label)?, &[])
+    }
 }
 
 /// Returns whether a stored document already has exactly this object.
@@ -317,11 +435,11 @@ fn has_identical_copy(document: &StixDocumentView, object: &PostedObject<'_>, is
         .any(|(_, copy)| is_same_object(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default))
 }
 
-pub(super) fn is_marking_or_extension_definition(id: &str) -> bool {
+fn is_marking_or_extension_definition(id: &str) -> bool {
     id.contains("-definition--")
 }
 
-pub(super) fn is_invalid_input_error<T>(result: &Result<T>) -> bool {
+fn is_invalid_input_error<T>(result: &Result<T>) -> bool {
     result.as_ref().is_err_and(|error| error.kind == ErrorKind::Invalid)
 }
 
@@ -459,4 +577,16 @@ fn hash_stix_version(json: &str) -> StixVersionHash {
     }
     let StixIdAndModified { id, modified } = serde_json::from_str(json).unwrap_or_default();
     Uuid::new_v5(&Uuid::NAMESPACE_URL, (id + &modified.unwrap_or_default()).as_bytes()).into_bytes()
+}
+
+const FOREIGN: &str = "this id belongs to somebody else, and only its owner may change it; send an object with a new id, or a note or an opinion";
+const DEPENDENT: &str = "it takes its marking from an object that was refused; send it again with that marking";
+/// Maximum rounds of rejecting objects whose marking depended on a rejected object. After that, all objects are rejected.
+const ROUNDS_MAX: usize = 4;
+
+/// Returns whether an object is marked less strictly than the same version in `before`.
+fn has_weaker_marking(object: &ServedStixObject, before: &StixDocumentView) -> bool {
+    let mut earlier = before.find_versions(&object.id).filter(|(_, earlier)| earlier.version == object.version);
+    !is_marking_or_extension_definition(&object.id)
+        && earlier.any(|(_, copy)| !object.marking.at_least_as_strict_as(&copy.marking))
 }

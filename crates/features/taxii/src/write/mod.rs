@@ -3,7 +3,6 @@
 mod add;
 mod delete;
 mod envelope;
-mod owners;
 mod status;
 
 use std::collections::HashSet;

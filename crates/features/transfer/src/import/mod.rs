@@ -5,7 +5,6 @@ mod apply;
 mod directory;
 mod history;
 mod job;
-mod members;
 mod state;
 mod status;
 #[cfg(test)]
