@@ -86,12 +86,11 @@ fn a_subkey_signs_only_while_it_is_bound_to_a_valid_key() {
     let verdict = |certificates: &[Certificate]| verify(DOCUMENT, &signature, certificates, NOW);
     assert_eq!(verdict(&gpg.certificates("provider")), Ok(()));
 
-    let exported = packet::dearmor(&gpg.run("--export provider")).unwrap();
+    let exported = dearmor(&gpg.run("--export provider")).unwrap();
     let other = SigningKey::from_seed(&[7; 32], 1).unwrap().export_certificate("other");
-    let mut grafted = packet::dearmor(other.as_bytes()).unwrap();
-    let subkey =
-        packet::parse_packets(&exported).unwrap().into_iter().skip_while(|(kind, _)| *kind != packet::PUBLIC_SUBKEY);
-    grafted.extend(subkey.flat_map(|(kind, body)| packet::encode_packet(kind, body)));
+    let mut grafted = dearmor(other.as_bytes()).unwrap();
+    let subkey = parse_packets(&exported).unwrap().into_iter().skip_while(|(kind, _)| *kind != PUBLIC_SUBKEY);
+    grafted.extend(subkey.flat_map(|(kind, body)| encode_packet(kind, body)));
     assert_eq!(verdict(&Certificate::read_all(&grafted).unwrap()), Err(PgpError::Mismatch));
 
     for (day, lifetime, expected) in [(2, "1d", Err(PgpError::Mismatch)), (3, "30d", Ok(()))] {
@@ -107,13 +106,13 @@ fn a_subkey_signs_only_while_it_is_bound_to_a_valid_key() {
 #[test]
 fn damaged_keys_and_signatures_never_verify_another_document() {
     let key = SigningKey::from_seed(&[7; 32], 1).unwrap();
-    let certificate = packet::dearmor(key.export_certificate("provider").as_bytes()).unwrap();
+    let certificate = dearmor(key.export_certificate("provider").as_bytes()).unwrap();
     let certificates = Certificate::read_all(&certificate).unwrap();
     // Integers lose their leading zeros in one signature of 128.
     for time in 0..400 {
         assert_eq!(verify(DOCUMENT, key.sign(DOCUMENT, time).as_bytes(), &certificates, NOW), Ok(()));
     }
-    let signature = packet::dearmor(key.sign(DOCUMENT, 1).as_bytes()).unwrap();
+    let signature = dearmor(key.sign(DOCUMENT, 1).as_bytes()).unwrap();
     let damaged =
         |bytes: &[u8], at: usize| [bytes[..at].to_vec(), [&bytes[..at], &[!bytes[at]], &bytes[at + 1..]].concat()];
     for signature in (0..signature.len()).flat_map(|at| damaged(&signature, at)) {

@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cresset_hub::log::read_only::ReadOnlyLogs;
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
-use cresset_protocol::ids::HubId;
-use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
 use tokio_util::sync::CancellationToken;
 

@@ -20,8 +20,7 @@ use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::access::ReadLane;
 use cresset_hub::publish::Publisher;
-use cresset_interop::misp::server::{Fields, IndexFeature, RestSearchScope, SearchCriteria, is_true};
-use serde_json::json;
+use cresset_interop::misp::server::{Fields, IndexFeature, RestSearchScope, SearchCriteria};
 use tokio::time::Instant;
 
 use self::detection::DetectionResultFilter;

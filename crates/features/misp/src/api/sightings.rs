@@ -12,8 +12,7 @@ use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::server::{
-    EventName, ServedEvent, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid,
-    pushed_sightings,
+    EventName, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid, pushed_sightings,
 };
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};

@@ -39,17 +39,17 @@ pub(super) struct RemoteCopy {
 }
 
 #[derive(Debug, Default)]
-struct RemoteChildren {
+pub(super) struct RemoteChildren {
     /// The server's ids of the open proposals on this element.
-    proposals: Vec<u64>,
+    pub(super) proposals: Vec<u64>,
     /// Names of its tags, without local ones.
-    tags: Vec<String>,
+    pub(super) tags: Vec<String>,
     attributes: Vec<RemoteCopy>,
     objects: Vec<RemoteCopy>,
     reports: Vec<RemoteCopy>,
-    references: Vec<RemoteCopy>,
+    pub(super) references: Vec<RemoteCopy>,
     /// Notes, opinions and relationships, which MISP does not delete on a push.
-    notes: Vec<RemoteCopy>,
+    pub(super) notes: Vec<RemoteCopy>,
 }
 
 impl RemoteChildren {

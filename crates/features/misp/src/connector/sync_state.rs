@@ -15,7 +15,7 @@ use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
 use self::SyncOutcome::*;
-use super::{EventOutcome, SyncOutcome};
+use super::EventOutcome;
 
 const SHARDS: usize = 256;
 /// Events in one shard: half a million in all.

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use cresset_hub::access::{
-    AccountId, Extract, ExtractKind, Extracted, ObjectHandle, Query, ReadCheckpoint, RowWriter, ScanStep, SearchTerm,
-    Visibility,
+    AccountId, Extract, ExtractKind, Extracted, ObjectHandle, Query, RowWriter, ScanStep, SearchTerm, Visibility,
 };
 use cresset_interop::Formats;
 use cresset_interop::convert::to_misp;

@@ -71,7 +71,7 @@ pub(crate) struct TaxiiFilter {
     pub(crate) limit: usize,
     pub(crate) ids: BTreeSet<String>,
     pub(crate) types: BTreeSet<String>,
-    spec_versions: BTreeSet<String>,
+    pub(crate) spec_versions: BTreeSet<String>,
     pub(crate) versions: VersionFilter,
     pub(crate) properties: PropertyFilters,
 }

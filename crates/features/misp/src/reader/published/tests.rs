@@ -11,7 +11,6 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::*;
 use crate::MispGateway;
 use crate::contributions::Contributions;
 
