@@ -10,8 +10,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use crate::author::AlertAuthor;
-use crate::compose::new_time_ordered_id;
 use crate::error::{AlertError, alert_not_found_error};
+use crate::forms::new_time_ordered_id;
 use crate::index::AlertRow;
 use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::service::AlertService;

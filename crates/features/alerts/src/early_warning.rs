@@ -14,9 +14,8 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::author::AlertAuthor;
-use crate::compose::{default_acknowledgement_deadline, new_time_ordered_id, trim_non_empty};
 use crate::error::{AlertError, alert_not_found_error, not_sent_error};
-use crate::forms::EarlyWarningForm;
+use crate::forms::{EarlyWarningForm, default_acknowledgement_deadline, new_time_ordered_id, trim_non_empty};
 use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::service::AlertService;
 use crate::views::{AlertSendResult, EarlyWarningChannel, EarlyWarningDraft};

@@ -13,17 +13,13 @@ mod background;
 mod case_identity;
 pub mod cases;
 pub mod commands;
-mod compose;
 mod control;
 mod early_warning;
 mod error;
-mod false_positive;
 mod forms;
 mod index;
 mod journal;
-mod message_subject;
 mod messages;
-mod owners;
 mod read;
 mod release;
 mod routes;
@@ -31,11 +27,13 @@ mod send;
 mod service;
 #[cfg(test)]
 mod tests;
-mod threads;
 mod views;
-mod wording;
 mod work;
 
+pub use self::views::{
+    AlertDetail, AlertEntry, AlertFilter, AlertRecipientStatus, AlertSendResult, DutyContact, EarlyWarningChannel,
+    EarlyWarningDelivery, EarlyWarningDraft, Escalation, HubName, LIMIT_MAX, MessageEntry, name_alert_kind,
+};
 pub use author::AlertAuthor;
 pub use cresset_interop::alert::{
     Alert, AlertKind, FieldError, FieldErrors, Geometry, Message, MessageKind, SECTORS, SensorReport, Severity,
@@ -46,9 +44,4 @@ pub use forms::{
     AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm, parse_json_form,
 };
 pub use service::AlertService;
-pub use views::{
-    AlertDetail, AlertEntry, AlertFilter, AlertRecipientStatus, AlertSendResult, DutyContact, EarlyWarningChannel,
-    EarlyWarningDelivery, EarlyWarningDraft, Escalation, HubName, LIMIT_MAX, MessageEntry,
-};
-pub use wording::name_alert_kind;
 pub use work::alert_work_id;

@@ -18,8 +18,8 @@ use cresset_protocol::object::marking::Marking;
 use serde::Serialize;
 
 use crate::author::AlertAuthor;
-use crate::compose::parse_comma_lists;
 use crate::error::not_sent_error;
+use crate::forms::parse_comma_lists;
 use crate::service::AlertService;
 use crate::views::{AlertSendResult, HubName};
 

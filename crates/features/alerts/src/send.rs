@@ -1,18 +1,20 @@
 //! Sends an alert, its updates and its all-clear.
+//!
+//! Records who sent an alert, and checks who may change it.
 
 use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
+use cresset_hub::publish::OwnershipClaim;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, FieldErrors};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::author::AlertAuthor;
-use crate::compose::AlertFormParser;
 use crate::early_warning::{NEEDS_SECOND_PERSON, find_identifying_fields};
 use crate::error::{AlertError, alert_not_found_error, not_sent_error};
-use crate::forms::{AlertForm, UpdateForm};
+use crate::forms::{AlertForm, AlertFormParser, UpdateForm};
 use crate::release::{AlertRelease, build_urgent_parameters};
 use crate::service::AlertService;
 use crate::views::{AlertEntry, AlertSendResult};
@@ -176,6 +178,41 @@ impl AlertService {
         let snapshot = self.hub.membership();
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
         Ok(addressing)
+    }
+
+    /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
+    pub(crate) fn record_owner_and_publish(
+        &self,
+        author: &AlertAuthor,
+        release: AlertRelease,
+    ) -> Result<AlertSendResult, ServiceError> {
+        if let Some(organisation) = author.organisation() {
+            let new = &release.planned.parsed.object;
+            let object = new.uuid;
+            let version = Some(new.version);
+            self.publisher.claim_object(&OwnershipClaim {
+                organisation,
+                object,
+                media_type: &new.media_type,
+                version,
+            })?;
+            self.senders.set(&object.hyphenated(), author.principal().account.as_bytes())?;
+        }
+        self.publish_release(author, release)
+    }
+
+    /// Checks that `author` may change an alert: `author` must have sent it, or have the alert role in the organisation that owns it.
+    fn check_may_change(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<(), AlertError> {
+        let owner = self.publisher.find_owner(id).map_err(ServiceError::from)?;
+        let sender = self.senders.get(&id.hyphenated()).map_err(ServiceError::from)?;
+        let is_sender = sender.is_some_and(|sender| sender == author.principal().account.as_bytes());
+        if is_sender || owner.is_some_and(|owner| author.may_change(owner)) {
+            return Ok(());
+        }
+        Err(AlertError::Forbidden(
+            "somebody else has sent this alert; only its sender, its organisation's accounts with the alert role and the \
+             hub's operators may change it",
+        ))
     }
 }
 

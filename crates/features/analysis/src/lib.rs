@@ -10,11 +10,9 @@ pub mod control;
 mod error;
 pub mod exploited;
 pub mod export;
-pub mod groups;
 pub mod layer;
 pub mod logs;
 pub mod lookup;
-mod mention;
 pub mod pages;
 pub mod pasted;
 pub mod profile;
@@ -30,7 +28,6 @@ mod source_section;
 #[cfg(test)]
 mod tests;
 
+pub use self::row::{MESSAGE_TITLE, Mention, ObjectRow, ObservedPeriod, find_visible_origin_country};
 pub use error::{AnalysisError, QueryError};
-pub use mention::Mention;
 pub use routes::AnalysisGateway;
-pub use row::{MESSAGE_TITLE, ObjectRow, ObservedPeriod, find_visible_origin_country};

@@ -15,9 +15,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::mention::{Mention, TAG_KIND};
 use crate::reference::{ReferenceStore, ReportSubjects};
-use crate::row::ObjectRow;
+use crate::row::{Mention, ObjectRow, TAG_KIND};
 
 /// Maximum number of shared values, of names and of techniques that are listed per related object.
 const REASONS_MAX: usize = 10;

@@ -15,7 +15,6 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
-use crate::chunks;
 use crate::directory::{FileStage, list_files};
 use crate::file::{self, ContentFile};
 
@@ -103,7 +102,7 @@ fn has_intact_chunks(path: &Path) -> io::Result<bool> {
     let content = ContentFile::open(path, false)?;
     let digests = content.read_digests()?;
     for number in 0..content.layout.chunk_count() {
-        if !chunks::matches_digest(&digests, number, &content.read_chunk(number)?) {
+        if !file::matches_digest(&digests, number, &content.read_chunk(number)?) {
             return Ok(false);
         }
     }

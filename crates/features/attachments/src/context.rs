@@ -7,7 +7,6 @@ use std::sync::atomic::AtomicU64;
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::catalog::manifests::ManifestCatalog;
-pub(crate) use cresset_hub::catalog::manifests::StoredManifest;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::Publisher;
@@ -18,9 +17,11 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::postgres::PostgresError;
 
-use crate::chunks::ChunkLayout;
 use crate::config::AttachmentsConfig;
 use crate::directory::{AttachmentDirectory, FileEntry, FileStage};
+use crate::file::ChunkLayout;
+
+pub(crate) use cresset_hub::catalog::manifests::StoredManifest;
 
 pub(crate) struct AttachmentContext {
     pub(crate) config: AttachmentsConfig,

@@ -85,7 +85,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::chunks::ChunkLayout;
+    use crate::file::ChunkLayout;
     use crate::file::ContentFile;
 
     #[test]

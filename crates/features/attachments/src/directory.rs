@@ -15,10 +15,9 @@ use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 
-use crate::chunks::ChunkLayout;
 use crate::config::AttachmentsConfig;
 use crate::deleter::GradualDeleter;
-use crate::file::{self, ContentFile};
+use crate::file::{self, ChunkLayout, ContentFile};
 
 /// Extension of the file with the incomplete last chunk of an upload.
 const TAIL: &str = "tail";

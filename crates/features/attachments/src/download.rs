@@ -9,10 +9,9 @@ use cresset_interop::attachment::{ContentKey, Manifest};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 
-use crate::chunks::{self, CHUNK_BYTES, ChunkCipher, ChunkPosition};
 use crate::context::{AttachmentContext, layout_for_size};
 use crate::directory::{FileEntry, FileStage};
-use crate::file::{ContentFile, is_corruption_error};
+use crate::file::{self, CHUNK_BYTES, ChunkCipher, ChunkPosition, ContentFile, is_corruption_error};
 
 /// Chunks buffered per download.
 const READ_AHEAD: usize = 3;
@@ -89,8 +88,7 @@ impl OpenedAttachment {
     fn handle_decryption_failure(&self, number: u32) -> ServiceError {
         let stored = self.file.read_digests().and_then(|digests| Ok((digests, self.file.read_chunk(number)?)));
         let is_as_published = stored.is_ok_and(|(digests, chunk)| {
-            chunks::compute_root_digest(&digests) == self.manifest.root
-                && chunks::matches_digest(&digests, number, &chunk)
+            file::compute_root_digest(&digests) == self.manifest.root && file::matches_digest(&digests, number, &chunk)
         });
         if !is_as_published {
             return report_damage_and_delete_copy(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));

@@ -10,7 +10,6 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod backup;
-mod chunks;
 pub mod commands;
 mod config;
 mod context;
@@ -30,7 +29,6 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod upload;
-mod workers;
 mod writer;
 
 pub use config::AttachmentsConfig;

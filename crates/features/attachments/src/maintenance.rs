@@ -15,13 +15,13 @@ use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_tasks::block_in_place;
 
+use crate::backup;
 use crate::context::{AttachmentContext, StoredManifest};
 use crate::directory::FileStage;
 use crate::fetch::FetchManager;
-use crate::file::ContentFile;
+use crate::file::{self, ContentFile};
 use crate::status::ContentDamage;
 use crate::upload::UploadService;
-use crate::{backup, chunks};
 
 /// Interval between checks for expired uploads and free space.
 const PERIOD: Duration = Duration::from_secs(60);
@@ -123,12 +123,12 @@ impl AttachmentMaintenance {
 
     fn matches_manifest(&self, file: &ContentFile, manifest: &Manifest) -> io::Result<bool> {
         let digests = file.read_digests()?;
-        if file.layout.size() != manifest.size || chunks::compute_root_digest(&digests) != manifest.root {
+        if file.layout.size() != manifest.size || file::compute_root_digest(&digests) != manifest.root {
             return Ok(false);
         }
         // Stop at shutdown: the result is then unused, and further reading would keep the database open.
         for number in (0..file.layout.chunk_count()).take_while(|_| !self.uploads.stop.is_cancelled()) {
-            if !chunks::matches_digest(&digests, number, &file.read_chunk(number)?) {
+            if !file::matches_digest(&digests, number, &file.read_chunk(number)?) {
                 return Ok(false);
             }
         }

@@ -1,17 +1,27 @@
 //! The hosts and products in the part of an object that policy shows, indexed for matching against assets.
+//!
+//! The hosts and vulnerabilities that an object names, as a stored extract.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use cresset_hub::access::Memo;
+use cresset_hub::access::{Extract, ExtractKind, Memo, RowWriter};
 use cresset_interop::Formats;
-use cresset_interop::assets::{AddressRange, Asset, Assets};
-use cresset_interop::observable::Observable;
-use cresset_protocol::object::cti::UnitKind;
+use cresset_interop::assets::{AddressRange, Asset, Assets, VictimUnits};
+use cresset_interop::fields::text;
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
+use cresset_interop::json::keys;
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_interop::observable::{Observable, of_unit_in};
+use cresset_interop::stix::STIX_MEDIA_TYPE;
+use cresset_interop::topic::{TopicKind, topics};
+use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
+use minicbor::{Decode, Encode};
 
 use crate::advisory::Advisory;
-use crate::hosts::{HostReport, HostRow, is_about_non_attacker};
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
 
 /// Estimated memory of a host with its report.
@@ -172,4 +182,235 @@ impl ObjectAssetIndex {
             fixes: Vec::new(),
         })
     }
+}
+
+/// The IntelMQ fields that describe a match. Free text is left out: it may be hidden from a constituent that sees the event.
+const EVENT_KINDS: [&str; 3] = ["classification.type", "classification.identifier", "malware.name"];
+/// The MISP attribute type for links to reports, which are not indicators.
+const REFERENCE: &str = "link";
+
+pub(crate) struct HostsExtract;
+
+#[derive(Encode, Decode)]
+pub(crate) enum HostRow {
+    /// The whole object is victim data.
+    #[n(0)]
+    Personal,
+    /// What one unit says, and its hosts as canonical text.
+    #[n(1)]
+    Hosts(#[n(0)] HostReport, #[n(1)] Vec<String>),
+    /// A CVE id, and whether its unit is part of an exercise.
+    #[n(2)]
+    Vulnerability(#[n(0)] String, #[n(1)] bool),
+}
+
+#[derive(Clone, Encode, Decode)]
+pub(crate) struct HostReport {
+    #[n(0)]
+    is_victim: bool,
+    #[n(1)]
+    pub(crate) is_exercise: bool,
+    #[n(2)]
+    pub(crate) kind: String,
+    #[n(3)]
+    pub(crate) time: Option<String>,
+    /// Shown instead of the host that matches.
+    #[n(4)]
+    pub(crate) value: Option<String>,
+}
+
+/// The unit with the attack of an IntelMQ event.
+struct AttackUnit {
+    event: PathStep,
+    index: usize,
+    report: HostReport,
+}
+
+impl Extract for HostsExtract {
+    const KIND: ExtractKind = ExtractKind::Hosts;
+    const REVISION: u8 = 1;
+    type Row = HostRow;
+
+    /// Sightings and benign lists also mention assets, but should not cause notifications.
+    fn covers_media_type(media_type: &str) -> bool {
+        [INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE].contains(&media_type)
+    }
+
+    fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, HostRow>) {
+        Self::for_each_row(formats, view, |unit, draws_on, row| {
+            rows.declare_dependencies(unit, draws_on);
+            rows.push(unit, &row);
+        });
+    }
+}
+
+impl HostsExtract {
+    /// The rows of a view that is already open.
+    pub(crate) fn collect_rows(formats: &Formats, view: &VerifiedView) -> Vec<HostRow> {
+        let mut rows = Vec::new();
+        Self::for_each_row(formats, view, |_, _, row| rows.push(row));
+        rows
+    }
+
+    /// Extracts the hosts and vulnerabilities of each unit.
+    ///
+    /// `emit` gets the index of the unit, the index of another unit that the row draws on, and the row.
+    ///
+    /// A unit is one part of a shared object, such as an attribute. The container is the unit for the object as a
+    /// whole, and a batch is an object that holds many IntelMQ events.
+    fn for_each_row(formats: &Formats, view: &VerifiedView, mut emit: impl FnMut(usize, Option<usize>, HostRow)) {
+        let schema = formats.schema(&view.share().media_type);
+
+        // Flag an object that, as a whole, is about a victim or a person and not about an attacker.
+        if let Some(index) = find_non_attacker_container(view) {
+            emit(index, None, HostRow::Personal);
+        }
+
+        // List the units about victims, by the same identifiers that `Reader` uses to show a unit to the asset's
+        // owner. The closure accepts all of them. They come in unit order, so the loop walks both lists together.
+        let victims = VictimUnits::of(schema, view, |_, _, _| true);
+        let mut victims = victims.units().peekable();
+        let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+        let mut last_attack = None;
+
+        for (index, unit) in view.units().iter().enumerate() {
+            let identifiers = victims.next_if(|(at, _)| *at == index).map(|(_, identifiers)| identifiers);
+
+            // Emit CVE ids, except from a batch or a unit about a victim. What a victim suffers from is hidden from
+            // other organisations, whatever products they have.
+            if identifiers.is_none() && !is_batch {
+                for cve in extract_cve_ids(schema, &unit) {
+                    emit(index, None, HostRow::Vulnerability(cve, unit.marking.exercise));
+                }
+            }
+
+            let Some(values) = select_host_candidates(schema, &unit, identifiers, is_batch) else { continue };
+
+            // An IntelMQ event can span several units. `last_attack` remembers the one that describes the attack,
+            // from which a later unit of that event completes its report.
+            let mut report = HostReport::from_unit(schema, &unit, identifiers.is_some());
+            let draws_on =
+                if is_batch { report.fill_details_and_track_attack(&unit, index, &mut last_attack) } else { None };
+            if let Some(row) = report.into_row(&values) {
+                emit(index, draws_on, row);
+            }
+        }
+    }
+}
+
+impl HostReport {
+    /// Builds the row for the hosts among `values`, if there are any.
+    fn into_row(mut self, values: &[Observable]) -> Option<HostRow> {
+        let hosts = Vec::from_iter(values.iter().filter(|value| is_host_or_network(value)).map(Observable::to_string));
+        if hosts.is_empty() {
+            return None;
+        }
+
+        // The unit's value is worth storing only if it differs from a host.
+        self.value.take_if(|value| hosts.iter().all(|host| host.as_str() == value.as_str()));
+        Some(HostRow::Hosts(self, hosts))
+    }
+
+    fn from_unit(schema: &dyn Schema, unit: &Unit, is_victim: bool) -> Self {
+        let texts = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE;
+        let is_plain = |field: &&Attribute| field.coarser_of().is_none() && !schema.roles(unit, field).has(texts);
+        let value = schema.value(unit).filter(is_plain).and_then(text).map(String::from);
+        Self { is_victim, is_exercise: unit.marking.exercise, value, kind: unit.type_name.clone(), time: None }
+    }
+
+    /// Fills in the kind and time of the unit's IntelMQ event. Returns the index of another unit if they come from there.
+    ///
+    /// One event is stored as several units, the attack first. Later ones inherit its kind and time through `last_attack`.
+    fn fill_details_and_track_attack(
+        &mut self,
+        unit: &Unit,
+        index: usize,
+        last_attack: &mut Option<AttackUnit>,
+    ) -> Option<usize> {
+        let event = unit.attributes.first()?.path.get(1)?;
+
+        let mut draws_on = None;
+        match last_attack.as_ref() {
+            Some(attack) if attack.event == *event => {
+                draws_on = Some(attack.index);
+                self.kind.clone_from(&attack.report.kind);
+                self.time.clone_from(&attack.report.time);
+            }
+            _ => self.set_event_kind_and_time(unit),
+        }
+
+        if unit.uuid.is_some() && !self.is_victim {
+            *last_attack = Some(AttackUnit { event: event.clone(), index, report: self.clone() });
+        }
+        draws_on
+    }
+
+    fn set_event_kind_and_time(&mut self, unit: &Unit) {
+        let mut kinds: Vec<String> = EVENT_KINDS.iter().filter_map(|key| get_event_field(unit, key)).collect();
+        kinds.dedup();
+        kinds.extend(get_event_field(unit, "source.port").map(|port| format!("port {port}")));
+        self.kind = kinds.join(", ");
+        self.time = get_event_field(unit, "time.source");
+    }
+}
+
+/// Returns the index of the container unit, if it is about somebody other than an attacker.
+fn find_non_attacker_container(view: &VerifiedView) -> Option<usize> {
+    let (index, unit) = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container)?;
+    is_about_non_attacker(&unit).then_some(index)
+}
+
+/// Selects the values of a unit that may be hosts: the identifiers of its `victim`, or else its own values. `None` if
+/// there are none, or if the unit is deleted.
+fn select_host_candidates(
+    schema: &dyn Schema,
+    unit: &Unit,
+    victim: Option<&[Observable]>,
+    is_batch: bool,
+) -> Option<Vec<Observable>> {
+    let values = match victim {
+        Some(identifiers) => identifiers.to_vec(),
+        None => list_unit_values(schema, unit, is_batch),
+    };
+    if values.is_empty() || schema.is_deleted(unit) { None } else { Some(values) }
+}
+
+/// Lists the values of a unit that is not about a victim. A link is only a reference, and has none.
+fn list_unit_values(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
+    if unit.type_name == REFERENCE {
+        return Vec::new();
+    }
+    let mut values = Vec::from_iter(of_unit_in(schema, unit));
+    if is_batch {
+        values.extend(parse_source_asn(unit));
+    }
+    values
+}
+
+fn extract_cve_ids(schema: &dyn Schema, unit: &Unit) -> Vec<String> {
+    // Reading the topics of every unit would dominate the cost of the extract.
+    let may_name_one = |field: &Attribute| ["CVE", "cve", "Cve"].iter().any(|start| field.value.contains(start));
+    let named = if unit.attributes.iter().any(may_name_one) { topics(schema, unit) } else { Vec::new() };
+    named.into_iter().filter(|topic| topic.kind == TopicKind::Vulnerability).map(|topic| topic.name).collect()
+}
+
+fn parse_source_asn(unit: &Unit) -> Option<Observable> {
+    get_event_field(unit, "source.asn")?.parse().ok().map(Observable::AutonomousSystem)
+}
+
+fn get_event_field(unit: &Unit, key: &str) -> Option<String> {
+    let field = unit.attributes.iter().find(|field| field.path.len() == 3 && keys(field).next_back() == Some(key))?;
+    text(field).map(String::from)
+}
+
+/// Whether a unit is about somebody other than an attacker.
+fn is_about_non_attacker(unit: &Unit) -> bool {
+    unit.marking.identifier_role > Some(IdentifierRole::Attacker)
+}
+
+fn is_host_or_network(value: &Observable) -> bool {
+    matches!(
+        value,
+        Observable::Address(_) | Observable::Network(_) | Observable::AutonomousSystem(_) | Observable::Domain(_)
+    )
 }

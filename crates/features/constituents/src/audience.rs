@@ -15,12 +15,10 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
-use crate::asset_index::ObjectAssetIndex;
-use crate::hosts::{HostRow, HostsExtract};
+use crate::asset_index::{HostRow, HostsExtract, ObjectAssetIndex};
 use crate::item::{ObjectHead, ReasonVisibility, copy_with_exploited_flags};
 use crate::reason::AssetMatchReason;
-use crate::service::ConcernService;
-use crate::views::{ObjectViewCache, Reasons};
+use crate::service::{ConcernService, ObjectViewCache, Reasons};
 
 /// The formats that are compared with assets.
 pub const MATCHED_MEDIA_TYPES: [&str; 4] = [CSAF_MEDIA_TYPE, INTELMQ_MEDIA_TYPE, MISP_MEDIA_TYPE, STIX_MEDIA_TYPE];

@@ -21,12 +21,11 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::asset_index::HostsExtract;
 use crate::csv::render_concerns_csv;
 use crate::feed::{ConcernList, ConcernSelection};
-use crate::hosts::HostsExtract;
 use crate::own_page::PageSection;
-use crate::service::ConcernService;
-use crate::views::OUTPUT;
+use crate::service::{ConcernService, OUTPUT};
 use crate::{control, pages};
 
 const FEED_ITEMS: usize = 100;

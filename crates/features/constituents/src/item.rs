@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::reason::AssetMatchReason;
-use crate::service::ConcernService;
-use crate::views::{ObjectViewCache, Reasons};
+use crate::service::{ConcernService, ObjectViewCache, Reasons};
 
 /// The metadata of an object, limited to what the reader may see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

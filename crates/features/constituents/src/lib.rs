@@ -10,14 +10,12 @@
 mod advisory;
 mod asset_index;
 mod audience;
-mod candidates;
 pub mod commands;
 mod control;
 mod csv;
 mod exploited;
 mod feed;
 mod gateway;
-mod hosts;
 mod item;
 mod matcher;
 mod news;
@@ -29,7 +27,6 @@ mod reason;
 mod service;
 #[cfg(test)]
 mod tests;
-mod views;
 mod warnings;
 
 pub use audience::{ConcernedAccount, ConcernedAccounts, MATCHED_MEDIA_TYPES};

@@ -10,8 +10,7 @@ use cresset_provenance::StoreError;
 
 use crate::exploited::{ExploitedConcern, ExploitedEntry};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus};
-use crate::service::ConcernService;
-use crate::views::{ObjectViewCache, Reasons};
+use crate::service::{ConcernService, ObjectViewCache, Reasons};
 
 /// An entry that was listed longer ago is not news, even if this hub has only just loaded it.
 pub(crate) const NEWS_DAYS: u64 = 30;

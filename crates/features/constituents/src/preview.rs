@@ -14,12 +14,11 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
 use crate::advisory::Advisory;
-use crate::candidates::{build_product_terms, find_advisories};
 use crate::exploited::ExploitedProducts;
+use crate::feed::{build_product_terms, find_advisories};
 use crate::product::{RegisteredProduct, strip_case_and_punctuation};
 use crate::reason::AssetMatchStatus;
-use crate::service::ConcernService;
-use crate::views::ObjectViewCache;
+use crate::service::{ConcernService, ObjectViewCache};
 
 /// Maximum number of products in one preview.
 pub const PREVIEWED_MAX: usize = 50;

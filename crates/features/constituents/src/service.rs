@@ -1,5 +1,8 @@
 //! The service behind feeds, notifications, commands and console pages.
+//!
+//! Caches the policy-filtered views of one object version while it is matched against many accounts.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
 use cresset_alerts::AlertService;
@@ -7,15 +10,22 @@ use cresset_analysis::exploited::{ExploitedListStore, VulnerabilityCatalogue};
 use cresset_api::reading::internal_principal;
 use cresset_gateway::accounts::{Account, AccountIndex, Accounts};
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::access::{AccessService, AccountId, OutputTarget, Reader};
+use cresset_hub::access::{
+    AccessService, AccountId, CarriedMarkings, Extract, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
+};
+use cresset_interop::assets::{Asset, Assets};
+use cresset_interop::csaf::CSAF_MEDIA_TYPE;
 use cresset_messages::Locale;
-use cresset_policy::{Client, ClientKind};
+use cresset_policy::{Client, ClientKind, ExportSurface};
+use cresset_protocol::object::cti::ObjectKind;
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
+use crate::asset_index::{HostsExtract, ObjectAssetIndex};
 use crate::exploited::ExploitedProducts;
 use crate::matcher::AssetMatcher;
-use crate::views::OUTPUT;
+use crate::product::RegisteredProduct;
+use crate::reason::{AssetMatchReason, AssetMatchStatus};
 
 /// Matches objects against constituents' assets. All methods block.
 pub struct ConcernService {
@@ -97,4 +107,206 @@ impl ConcernService {
         }
         (accounts, cache.1.clone())
     }
+}
+
+/// The kind of output that policy is asked to allow for constituents' feeds and notifications.
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise);
+
+/// Asset matches, shared between accounts that registered the same product.
+pub(crate) type Reasons = Vec<Arc<AssetMatchReason>>;
+
+/// Shares work between accounts: policy runs once per kind of client, and accounts that see the same parts share one decryption.
+pub(crate) struct ObjectViewCache<'a> {
+    access: &'a AccessService,
+    exploited: &'a ExploitedProducts,
+    handle: &'a ObjectHandle,
+    is_current: bool,
+    by_client: HashMap<(Client, OutputTarget), Option<u64>>,
+    /// Keyed by the digest of the access grant, which identifies the visible parts of the object.
+    subjects: HashMap<u64, Arc<ObjectAssetIndex>>,
+    products: HashMap<(u64, String), Reasons>,
+    alive: Arc<()>,
+}
+
+impl<'a> ObjectViewCache<'a> {
+    pub(crate) fn new(
+        access: &'a AccessService,
+        exploited: &'a ExploitedProducts,
+        handle: &'a ObjectHandle,
+        is_current: bool,
+    ) -> Self {
+        let by_client = HashMap::new();
+        let subjects = HashMap::new();
+        Self {
+            access,
+            exploited,
+            handle,
+            is_current,
+            by_client,
+            subjects,
+            products: HashMap::new(),
+            alive: Arc::default(),
+        }
+    }
+
+    /// Returns the hosts and products that policy shows to `principal`, before asset filtering.
+    pub(crate) fn load_asset_index(
+        &mut self,
+        principal: &Principal,
+        output: OutputTarget,
+    ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
+        Ok(self.cache_view_and_get_key(principal, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
+    }
+
+    /// Finds the accounts whose assets may be named in the part of the object that `reader` sees.
+    pub(crate) fn find_candidate_accounts(
+        &mut self,
+        reader: &Reader<'_>,
+        matcher: &AssetMatcher,
+    ) -> Result<BTreeSet<AccountId>, StoreError> {
+        let Some(subjects) = self.load_asset_index(reader.principal(), reader.output())? else {
+            return Ok(BTreeSet::new());
+        };
+        Ok(matcher.find_possibly_affected_accounts(&subjects, self.exploited))
+    }
+
+    /// Matches `assets` against the view that policy shows to `principal`.
+    ///
+    /// Assets are an organisation's hosts and products. A view is the part of the object that somebody may see, and
+    /// its `subjects` are what it names. Returns a reason for each match.
+    pub(crate) fn match_assets(
+        &mut self,
+        principal: &Principal,
+        output: OutputTarget,
+        assets: &Assets,
+    ) -> Result<Reasons, StoreError> {
+        // Readers who see the same part share one cache entry, under `digest`. A hidden object matches nothing.
+        let Some(digest) = self.cache_view_and_get_key(principal, output)? else { return Ok(Vec::new()) };
+        let Some(subjects) = self.subjects.get(&digest) else { return Ok(Vec::new()) };
+
+        // Match the hosts first. Products can match only an advisory, or an object that names vulnerabilities.
+        let mut reasons: Reasons = subjects.match_hosts(assets).into_iter().map(Arc::new).collect();
+        if subjects.advisory.is_none() && subjects.vulnerabilities.is_empty() {
+            return Ok(reasons);
+        }
+
+        // Many accounts register the same product, so its matches are cached for each view.
+        for asset in assets.entries() {
+            let Asset::Product(text) = asset else { continue };
+            let cached = self.products.entry((digest, text.clone()));
+            let matches = cached.or_insert_with(|| match_product(subjects, self.exploited, text));
+            reasons.extend(matches.iter().cloned());
+        }
+
+        // Hosts keep the object's order, and precede products: `max` gives all hosts one key, and the sort is
+        // stable.
+        reasons.sort_by_key(|reason| reason.status.max(AssetMatchStatus::Listed));
+        Ok(reasons)
+    }
+
+    /// Returns the matches that the account may read itself. Filtering by assets never hides a unit about the account's own hosts,
+    /// but can hide a whole object of telemetry or victim data. Only such objects are checked again with the account's `Reader`.
+    pub(crate) fn find_matches_visible_to_account(&mut self, account: &Account) -> Result<Reasons, StoreError> {
+        let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
+        let principal = account.principal();
+        let mut reasons = self.match_assets(&principal, OUTPUT, assets)?;
+        if !reasons.is_empty()
+            && self.load_asset_index(&principal, OUTPUT)?.is_some_and(|subjects| subjects.is_personal)
+        {
+            let grant = self.find_grant(&self.reader(principal, OUTPUT))?;
+            if grant.is_none() {
+                reasons.clear();
+            }
+        }
+        Ok(reasons)
+    }
+
+    fn find_grant(&self, reader: &Reader<'_>) -> Result<Option<ReadGrant>, StoreError> {
+        if self.is_current {
+            Ok(reader.resolve_visibility(self.handle)?.grant())
+        } else {
+            reader.decide_grant_uncached(self.handle)
+        }
+    }
+
+    fn reader(&self, principal: Principal, output: OutputTarget) -> Reader<'a> {
+        self.access.reader(principal, output, Arc::downgrade(&self.alive))
+    }
+
+    /// Loads the view for `principal`, and returns its key in `self.subjects`, or `None` if nothing is visible.
+    fn cache_view_and_get_key(
+        &mut self,
+        principal: &Principal,
+        output: OutputTarget,
+    ) -> Result<Option<u64>, StoreError> {
+        let client = (principal.client.clone(), output);
+        if let Some(known) = self.by_client.get(&client) {
+            return Ok(*known);
+        }
+
+        let reader = self.reader(principal.clone(), output).ignoring_assets();
+        let digest = self.cache_asset_index(&reader)?;
+        self.by_client.insert(client, digest);
+        Ok(digest)
+    }
+
+    /// Caches the index of what `reader` sees, and returns its key. `None` if the object is hidden, or in a format that
+    /// is not matched.
+    fn cache_asset_index(&mut self, reader: &Reader<'_>) -> Result<Option<u64>, StoreError> {
+        if !self
+            .handle
+            .media_type()
+            .is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers_media_type(format))
+        {
+            return Ok(None);
+        }
+        let Some(grant) = self.find_grant(reader)? else { return Ok(None) };
+
+        let digest = grant.digest();
+        if !self.subjects.contains_key(&digest) {
+            let subjects = self.get_or_build_asset_index(reader, &grant)?;
+            self.subjects.insert(digest, subjects.unwrap_or_default());
+        }
+        Ok(Some(digest))
+    }
+
+    fn get_or_build_asset_index(
+        &self,
+        reader: &Reader<'_>,
+        grant: &ReadGrant,
+    ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
+        if let Some(known) = reader.find_memo(grant) {
+            return Ok(Some(known));
+        }
+
+        // Each read decides anew, and an embargo may end in between. The result belongs to the grant of its own read.
+        let Some((mut index, digest)) = self.read_index_and_grant_digest(reader)? else { return Ok(None) };
+        index.is_personal |= grant.kind() == ObjectKind::Telemetry;
+        let is_cached = self.is_current && digest == grant.digest();
+        Ok(Some(if is_cached { reader.memoise(grant, || index) } else { Arc::new(index) }))
+    }
+
+    /// Indexes the visible part of the object, and returns the digest of the grant under which it was read.
+    fn read_index_and_grant_digest(&self, reader: &Reader<'_>) -> Result<Option<(ObjectAssetIndex, u64)>, StoreError> {
+        if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
+            let Some(opened) = reader.open_uncached(self.handle)? else { return Ok(None) };
+            let index = ObjectAssetIndex::from_advisory(self.access.formats(), opened.view());
+            return Ok(Some((index, opened.grant().digest())));
+        }
+
+        let Some(extract) = reader.read_extract::<HostsExtract>(self.handle)? else { return Ok(None) };
+        Ok(Some((ObjectAssetIndex::from_host_rows(extract.rows), extract.grant.digest())))
+    }
+}
+
+/// Matches the registered product `asset` against an advisory, or else against the exploited vulnerabilities in a report.
+fn match_product(subjects: &ObjectAssetIndex, exploited: &ExploitedProducts, asset: &str) -> Reasons {
+    let reasons = match &subjects.advisory {
+        Some(advisory) => {
+            let Some(product) = RegisteredProduct::parse(asset) else { return Vec::new() };
+            advisory.match_product(asset, &product)
+        }
+        None => exploited.match_reported_cves(asset, &subjects.vulnerabilities),
+    };
+    reasons.into_iter().map(Arc::new).collect()
 }

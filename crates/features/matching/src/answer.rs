@@ -11,8 +11,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 
 use crate::config::MatchingConfig;
 use crate::records::{QueryDecision, QuotaUsage, ReceivedQueryRecord, to_write_change};
-use crate::send::OutgoingMatchObject;
-use crate::service::{MatchingService, new_id};
+use crate::service::{MatchingService, OutgoingMatchObject, new_id};
 use crate::views::{ReceivedQuery, ReceivedState};
 
 /// Maximum refusals sent to one hub per day. Each costs a signature, so further queries are dropped.

@@ -12,8 +12,7 @@ use zeroize::Zeroizing;
 use crate::oprf::{self, Blind};
 use crate::records::{HolderOutcome, KEPT_S, QueryPlaintext, SentQuery, decode, to_delete_change};
 use crate::secrets::new_seed;
-use crate::send::OutgoingMatchObject;
-use crate::service::{MatchingService, new_id};
+use crate::service::{MatchingService, OutgoingMatchObject, new_id};
 use crate::values::{VALUES_MAX, blind_value, parse_distinct_values, unblind_tag};
 use crate::views::MatchQueryForm;
 

@@ -14,7 +14,6 @@ mod background;
 pub mod commands;
 mod config;
 mod control;
-mod entry;
 mod offer;
 pub mod oprf;
 mod overview;
@@ -23,14 +22,11 @@ mod records;
 mod results;
 mod reveal;
 mod secrets;
-mod send;
 mod service;
-mod sources;
 #[cfg(test)]
 mod tests;
 mod values;
 mod views;
-mod work;
 
 pub use config::{ApprovalMode, MatchingConfig};
 pub use reveal::find_local_matches;

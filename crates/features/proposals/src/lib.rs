@@ -17,7 +17,6 @@ mod peers;
 mod service;
 #[cfg(test)]
 mod tests;
-mod verify;
 
 pub use control::SUBMIT_RENEWAL;
 pub use overview::ProposalOverview;

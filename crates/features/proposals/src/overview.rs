@@ -8,8 +8,7 @@ use cresset_protocol::membership::approval::ApprovalVerdict;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
-use crate::parts::OpenParts;
-use crate::verify::RequestSummary;
+use crate::parts::{OpenParts, RequestSummary};
 
 const ISOLATED: &str = "this hub is connected to no other, so only officers who use this hub see what waits here";
 const RIVALS: &str =

@@ -27,8 +27,7 @@ use data_encoding::HEXLOWER;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::overview::ProposalOverview;
-use crate::parts::OpenParts;
-use crate::verify::PartVerifier;
+use crate::parts::{OpenParts, PartVerifier};
 
 /// How often all parts are verified again, which drops the expired ones, and compared with those of each peer.
 const REVERIFY_SECONDS: u64 = 600;

@@ -9,11 +9,12 @@ use cresset_gateway::GatewayContext;
 use serde::{Deserialize, Serialize};
 
 use crate::draft::{DraftChange, DraftView};
-use crate::listing::ReportObjectPage;
 use crate::model::Report;
 use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
-use crate::selection::ActivitySelection;
+use crate::selection::{ActivitySelection, ReportObjectPage};
 use crate::service::{Author, COUNT_WAIT, ReportService};
+
+
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -15,7 +15,7 @@ use cresset_messages::Locale;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text;
 
-use crate::activity::term::{ActivityTermKey, TermKeyKind};
+use crate::activity::extract::{ActivityTermKey, TermKeyKind};
 use crate::concerned::{find_concerned_by_object, find_concerned_by_warning};
 use crate::draft::EntryState;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};

@@ -9,8 +9,7 @@ use uuid::Uuid;
 
 use crate::activity::extract::REPORT_TAG;
 use crate::bursts::Burst;
-use crate::model::{CitedObject, CountRow, Occurrences, Report, ReportedAlert, extract_cve_id};
-use crate::overview::KeyPoint;
+use crate::model::{CitedObject, CountRow, KeyPoint, Occurrences, Report, ReportedAlert, extract_cve_id};
 
 impl Report {
     /// Wraps the report in a MISP event (JSON), so that it can be shared like any other object. `now` becomes the

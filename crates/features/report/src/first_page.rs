@@ -13,7 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::activity::DailyCount;
 use crate::draft::{DraftTexts, EntryState};
 use crate::entries::{CollectedEntry, EntryCollector, EntryKind, NewEntry, split_and_sanitise_lines};
-use crate::overview::{Affected, AffectedSector, ConstituentCount, KeyPoint};
+use crate::model::{Affected, AffectedSector, ConstituentCount, KeyPoint};
 use crate::selection::ActivitySelection;
 
 const SUGGESTED_MAX: usize = 5;

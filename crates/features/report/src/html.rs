@@ -10,8 +10,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text;
 
 use crate::draft::{EntryState, ReportEntry};
-use crate::model::{CitedObject, CountRow, Report, ReportedAlert, extract_cve_id};
-use crate::overview::KeyPoint;
+use crate::model::{CitedObject, CountRow, KeyPoint, Report, ReportedAlert, extract_cve_id};
 use crate::selection::LinkedCount;
 
 /// The console page that lists the objects behind a count.

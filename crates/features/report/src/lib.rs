@@ -9,7 +9,6 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod activity;
-mod aliases;
 mod audience;
 mod bursts;
 pub mod commands;
@@ -19,39 +18,31 @@ mod control;
 mod correlation;
 mod developments;
 mod draft;
-mod draft_view;
 mod entries;
 mod event;
 mod exploited;
 mod first_page;
 mod html;
 mod inputs;
-mod listing;
 mod model;
-mod overview;
 mod pages;
-mod period;
-mod ranking;
 mod request;
 mod routes;
 mod selection;
 mod service;
-mod summary;
 #[cfg(test)]
 mod tests;
 
+pub use self::model::{
+    Affected, AffectedSector, Campaign, CitedObject, ConstituentCount, CountRow, Development, KeyPoint, LabelOrigin,
+    LabelledPart, Occurrences, Report, ReportedAlert, ReportedWithdrawal, TruncatedList, ValueOverlap, Vulnerability,
+};
+pub use self::selection::{ActivitySelection, LinkedCount, ListedObject, PAGE_SIZE, ReportObjectPage};
 pub use audience::ReportAudience;
 pub use bursts::{Burst, BurstDimension, Bursts, HISTORY_WEEKS_MIN};
 pub use cresset_constituents::list_open_warnings;
 pub use draft::{DraftChange, DraftView, EntryChange, EntryState, ReportEntry, TextChange};
 pub use html::{OBJECTS_PATH, ReportSections};
-pub use listing::{ListedObject, PAGE_SIZE, ReportObjectPage};
-pub use model::{
-    Campaign, CitedObject, CountRow, Development, LabelOrigin, LabelledPart, Occurrences, Report, ReportedAlert,
-    ReportedWithdrawal, TruncatedList, ValueOverlap, Vulnerability,
-};
-pub use overview::{Affected, AffectedSector, ConstituentCount, KeyPoint};
 pub use pages::ReportPlanner;
 pub use request::{ASSESSMENT_BYTES_MAX, DAYS_MAX, REQUEST_BYTES_MAX, ReportRequest};
-pub use selection::{ActivitySelection, LinkedCount};
 pub use service::{COUNT_WAIT, ReportService};

@@ -1,4 +1,8 @@
 //! The report as data. The JSON, the HTML file and the shared event are all written from it.
+//!
+//! The first page of a report as data: key points, who is affected, and what to do.
+//!
+//! A report in a few sentences. None of them draws a conclusion from a tie or from one object.
 
 use std::collections::BTreeSet;
 
@@ -7,11 +11,11 @@ use cresset_hub::inputs::DerivationInputs;
 use cresset_interop::alert::tlp_label;
 use cresset_messages::Locale;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text;
 use serde::{Deserialize, Serialize};
 
 use crate::bursts::Bursts;
 use crate::draft::ReportEntry;
-use crate::overview::{Affected, KeyPoint};
 use crate::selection::LinkedCount;
 
 /// A situation report for a period. Days are UTC dates, countries are two-letter codes, and untrusted text is sanitised.
@@ -300,6 +304,83 @@ impl Report {
     pub(crate) fn count_unlisted_withdrawals(&self) -> usize {
         (self.withdrawn.count as usize).saturating_sub(self.withdrawals.len())
     }
+
+    /// Summarises the situation report in a few sentences. There is always one on the objects shared and
+    /// one on the warnings. The others appear only if a sector, a week or a campaign stands out.
+    pub fn summarise_in_sentences(&self) -> Vec<String> {
+        let mut sentences = vec![self.summarise_objects()];
+
+        // These arrived in the period, but are dated before it.
+        if self.older.count > 0 {
+            sentences.push(self.locale.message("report-brief-older").with_count(self.older.count).to_string());
+        }
+        sentences.push(self.summarise_warnings());
+
+        sentences.extend(self.summarise_top_sector());
+        sentences.extend(self.summarise_top_burst());
+        sentences.extend(self.summarise_top_campaign());
+        sentences
+    }
+
+    fn summarise_top_sector(&self) -> Option<String> {
+        let sector = self.find_most_named_sector()?;
+        Some(
+            self.locale
+                .message("report-brief-sector")
+                .with("sector", &sector.name)
+                .with_count(sector.figure.count)
+                .to_string(),
+        )
+    }
+
+    /// Describes the newest and largest burst, a week with far more objects than usual.
+    fn summarise_top_burst(&self) -> Option<String> {
+        let burst = self.bursts.found.first()?;
+        let sentence = self.locale.message("report-brief-burst").with("label", burst.format_translated_label());
+        Some(
+            sentence.with_count(burst.objects.count).with("usual", self.locale.format_decimal(burst.usual)).to_string(),
+        )
+    }
+
+    /// Describes the first campaign: a topic, such as a threat actor, that several countries report.
+    fn summarise_top_campaign(&self) -> Option<String> {
+        let campaign = self.campaigns.entries.first()?;
+        let sentence = self.locale.message("report-brief-campaign").with("name", &campaign.name);
+        let sentence = sentence.with_number("sources", campaign.spread.independent_sources);
+        Some(sentence.with_count(campaign.spread.countries.len()).to_string())
+    }
+
+    fn summarise_objects(&self) -> String {
+        let locale = &self.locale;
+        if self.objects.figure.count == 0 {
+            return locale.text("report-brief-no-objects");
+        }
+
+        let sentence = match self.objects.format_percent_change(locale) {
+            Some(change) => {
+                locale.message("report-brief-objects-compared").with("change", change).with_count(self.days)
+            }
+            None => locale.message("report-brief-objects"),
+        };
+        sentence
+            .with("objects", locale.message("report-object-count").with_count(self.objects.figure.count))
+            .to_string()
+    }
+
+    fn summarise_warnings(&self) -> String {
+        let Some(worst) = self.warnings.entries.iter().map(|warning| warning.severity).max() else {
+            return self.locale.text("report-brief-no-warnings");
+        };
+        let sentence = self.locale.message("report-brief-warnings").with_count(self.warnings.total);
+        sentence.with("severity", self.locale.term("severity", worst)).to_string()
+    }
+
+    fn find_most_named_sector(&self) -> Option<&CountRow> {
+        let (first, others) = self.sectors.split_first()?;
+        let second = others.first().map_or(0, |row| row.figure.count);
+        let is_kept = self.affected.sectors.iter().any(|sector| sector.name == first.name);
+        (is_kept && first.figure.count > second.max(1)).then_some(first)
+    }
 }
 
 /// The CVE id in a line of [`Report::newly_exploited`].
@@ -375,5 +456,107 @@ impl Occurrences {
     pub fn format_countries(&self, locale: &Locale) -> String {
         let names = Vec::from_iter(self.countries.iter().map(|code| locale.term("country", code)));
         if names.is_empty() { format_source_country(None, locale) } else { names.join(", ") }
+    }
+}
+
+/// What a reader must know.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeyPoint {
+    /// The analyst's sentence, or the headline of an entry.
+    pub text: String,
+    /// The id of the entry, if it is one.
+    pub entry: Option<String>,
+    /// Who reported the entry, and whom it concerns.
+    pub detail: Option<String>,
+    /// The analyst's comment on the entry.
+    pub comment: Option<String>,
+}
+
+/// Who is affected.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Affected {
+    /// The sectors that open warnings, pinned objects or the period's objects name, in this order of precedence.
+    pub sectors: Vec<AffectedSector>,
+    /// `None` in a report for other hubs, and in one that somebody other than the hub's staff has asked for.
+    pub constituents: Option<ConstituentCount>,
+}
+
+/// A sector that is named.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AffectedSector {
+    /// Its id as an entry.
+    pub entry: String,
+    /// The display name.
+    pub name: String,
+    /// The number of listed warnings that name it.
+    pub warnings: usize,
+    /// The objects of the period that name it.
+    pub objects: LinkedCount,
+    /// The number of constituents in it, if the report counts them.
+    pub constituents: Option<usize>,
+}
+
+/// Numbers of constituent organisations.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ConstituentCount {
+    /// Those whose products, networks or domains are named by an object of the period, by the related objects of an
+    /// open warning, or by an exploited vulnerability.
+    pub concerned: usize,
+    /// Those that have registered any.
+    pub with_assets: usize,
+    pub in_sectors: usize,
+    /// Always `false`, because all objects are compared. Released clients expect the field.
+    pub is_partial: bool,
+}
+
+impl AffectedSector {
+    /// Why it is listed, such as `1 open warning, 3 objects`.
+    pub fn format_mentions(&self, locale: &Locale) -> String {
+        let counts = [(self.warnings as u64, "report-warning-count"), (self.objects.count, "report-object-count")];
+        let named = counts.into_iter().filter(|(count, _)| *count > 0);
+        let parts = Vec::from_iter(named.map(|(count, id)| locale.message(id).with_count(count).to_string()));
+        if parts.is_empty() { locale.text("report-a-key-point") } else { parts.join(", ") }
+    }
+}
+
+impl ConstituentCount {
+    /// The numbers in one or two sentences.
+    pub fn to_sentences(&self, locale: &Locale) -> String {
+        let concerned = match self.with_assets {
+            0 => locale.message("report-concerned-unknown"),
+            all => locale.message("report-concerned").with_count(self.concerned).with_number("all", all),
+        };
+        match self.in_sectors {
+            0 => concerned.to_string(),
+            count => format!("{concerned} {}", locale.message("report-in-sectors").with_count(count)),
+        }
+    }
+}
+
+impl CountRow {
+    /// The change from the preceding period, such as `+12%`, if that had enough objects.
+    pub fn format_percent_change(&self, locale: &Locale) -> Option<String> {
+        let before = self.before.filter(|before| *before >= text::COMPARED_MIN)?;
+        Some(text::format_percent_change(self.figure.count, before).replace(',', &locale.group_separator().to_string()))
+    }
+
+    /// [`Self::format_percent_change`], or a dash.
+    pub fn format_trend(&self, locale: &Locale) -> String {
+        self.format_percent_change(locale).unwrap_or_else(|| "–".to_owned())
+    }
+}
+
+impl LabelOrigin {
+    /// Names the parts, as in `open warnings; objects of the period (2)`.
+    pub fn describe_parts(&self, locale: &Locale) -> String {
+        let parts = self.parts.iter().map(|part| match &part.objects {
+            Some(objects) => format!("{} ({})", part.name, locale.format_number(objects.count)),
+            None => part.name.clone(),
+        });
+        let parts = Vec::from_iter(parts).join("; ");
+        match self.parts.iter().any(|part| part.is_limited) {
+            true => locale.message("report-label-limited").with("parts", parts).to_string(),
+            false => parts,
+        }
     }
 }

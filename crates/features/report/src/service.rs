@@ -13,14 +13,12 @@ use cresset_hub::jobs::Next;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::activity::{ActivitySnapshot, ActivityTracker, HubCountries, OUTPUT};
-use crate::aliases::AliasCache;
 use crate::compose::{ComposedReport, compose_report};
 use crate::draft::{Draft, DraftChange, DraftStore, DraftView, EntryBasis, EntryChange, EntryState};
-use crate::inputs::ReportObjectReader;
-use crate::listing::ReportObjectPage;
+use crate::inputs::{AliasCache, ReportObjectReader};
 use crate::model::Report;
 use crate::request::{ReportRequest, ValidatedReportRequest};
-use crate::selection::ActivitySelection;
+use crate::selection::{ActivitySelection, ReportObjectPage};
 
 /// How long a request waits for counting before the caller is told to retry. Counting continues meanwhile.
 pub const COUNT_WAIT: Duration = Duration::from_secs(20);

@@ -5,20 +5,17 @@
 //! and drafts their documents, which are published like any other, and sends a case's entries to the hubs that join it.
 
 mod draft;
-mod forms;
-mod labels;
 mod new_case;
 mod newcomers;
 mod notes;
 mod read;
-mod views;
 mod work;
 
+pub use self::draft::{CaseForm, HUBS_TAG_PREFIX, NoteForm, PublishDraft, format_hubs_tag};
+pub use self::notes::{
+    CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind, find_annotated_object,
+    has_red_notes, list_object_notes,
+};
 pub use crate::case_identity::{DESCRIPTION_REPORT, is_case};
-pub use draft::PublishDraft;
-pub use forms::{CaseForm, NoteForm};
-pub use labels::{HUBS_TAG_PREFIX, format_hubs_tag};
-pub use notes::{find_annotated_object, has_red_notes, list_object_notes};
 pub use read::CaseFilter;
-pub use views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
 pub use work::CaseWork;

@@ -8,12 +8,10 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::{Value, json};
 
-use super::draft::{PublishDraft, validate_text_field};
-use super::forms::CaseForm;
-use super::labels::format_hubs_tag;
+use super::draft::{CaseForm, PublishDraft, format_hubs_tag, validate_text_field};
 use crate::case_identity::{DESCRIPTION_REPORT, new_case_id};
-use crate::compose::AlertFormParser;
 use crate::error::AlertError;
+use crate::forms::AlertFormParser;
 use crate::service::AlertService;
 
 /// Lets people find cases in searches and in MISP. Programs go by the UUID.

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::notes::{
+    CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind,
     find_visible_publisher_name, get_text, iter_undeleted_elements, list_annotations, list_object_notes,
     rebuild_visible_misp_event, sort_and_trim_timeline,
 };
-use super::views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
 use crate::case_identity::{DESCRIPTION_REPORT, case_id_range, is_case};
 use crate::service::AlertService;
 use crate::views::MessageEntry;

@@ -101,7 +101,7 @@ async fn a_contribution_tier_withholds_no_alert_and_no_acknowledgement() {
     );
     for (label, is_withheld) in [("amber", true), ("green", false), ("clear", false)] {
         let event = serde_json::json!({ "Event": {
-            "uuid": crate::compose::new_time_ordered_id().hyphenated(), "info": "Beacon", "timestamp": "1", "Tag": [{ "name": format!("tlp:{label}") }]
+            "uuid": crate::forms::new_time_ordered_id().hyphenated(), "info": "Beacon", "timestamp": "1", "Tag": [{ "name": format!("tlp:{label}") }]
         }});
         let query = PublishQuery { to: Some("LU".into()), hold_s: Some(0), ..PublishQuery::default() };
         let answer = net.gateway.publish_with(event.to_string(), query).await.unwrap();

@@ -14,10 +14,11 @@ use serde::Serialize;
 
 use super::related::format_reporter;
 use crate::control::{LOOK_UP_VALUES, REPORT_SIGHTINGS};
-use crate::groups::{ReportGroup, group_by_report};
 use crate::logs::{LogReport, check_log};
-use crate::lookup::RED_NOT_SEARCHED;
+use crate::lookup::{RED_NOT_SEARCHED, ReportGroup, group_by_report};
 use crate::sightings::{SightingRequest, SightingResponse};
+
+
 
 /// The text shows this many reports in each section, and values of each report. JSON has all.
 const GROUPS_SHOWN: usize = 50;

@@ -1,6 +1,8 @@
 //! Collects the sightings of a profile's subject, and what reports say about it.
+//!
+//! Counts a profile's objects by reporter and by day.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
@@ -8,13 +10,14 @@ use cresset_hub::sightings::{REPEAT_WINDOW_S, SightingReporter, VisibleSighting}
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::{Observable, SearchValue};
 use cresset_interop::sightings::{Sighting, SightingKind};
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 
-use super::response::SightingTally;
+use super::response::{DayTally, ProfileCoverage, ReporterTally, SightingTally};
 use super::subject::ProfileSubject;
 use crate::resolve::shorten_comment;
+use crate::row::ObjectRow;
 
 #[derive(Default)]
 pub(super) struct ProfileEvidence {
@@ -119,4 +122,45 @@ fn find_hub(
 fn has_value(indicator: &Indicator, sought: &SearchValue) -> bool {
     let is_sought = |value: &Observable| sought.accepts(value) || value.parts().iter().any(|part| sought.accepts(part));
     indicator.observables.iter().any(is_sought)
+}
+
+pub(super) fn describe_reports(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
+    let countries = reporters.iter().filter_map(|tally| tally.imported_from.as_deref().or(tally.country.as_deref()));
+    let countries = BTreeSet::from_iter(countries);
+    let from = if countries.is_empty() { "" } else { " from " };
+    let countries = Vec::from_iter(countries).join(", ");
+    match (coverage.objects, coverage.more) {
+        (0, _) => "It appears in no object that you may see.".to_owned(),
+        (1, false) => format!("It is in 1 object{from}{countries}."),
+        (objects, false) => format!("It is in {objects} objects{from}{countries}."),
+        (objects, true) => format!("It is in more than {objects} objects{from}{countries}."),
+    }
+}
+
+pub(super) fn tally_reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
+    let mut tallies = BTreeMap::new();
+    for ObjectRow { country, imported_from, organisation, reported_at, .. } in objects {
+        let tally = tallies.entry((country, imported_from, organisation)).or_insert_with(|| ReporterTally {
+            country: country.clone(),
+            imported_from: imported_from.clone(),
+            organisation: organisation.clone(),
+            objects: 0,
+            first: *reported_at,
+            last: *reported_at,
+        });
+        tally.objects += 1;
+        tally.first = tally.first.min(*reported_at);
+        tally.last = tally.last.max(*reported_at);
+    }
+    let mut tallies = Vec::from_iter(tallies.into_values());
+    tallies.sort_by_key(|tally| tally.first);
+    tallies
+}
+
+pub(super) fn count_objects_per_day(objects: &[ObjectRow]) -> Vec<DayTally> {
+    let mut days = BTreeMap::<u64, usize>::new();
+    objects
+        .iter()
+        .for_each(|object| *days.entry(object.reported_at - object.reported_at % SECONDS_PER_DAY).or_default() += 1);
+    days.into_iter().map(|(day, objects)| DayTally { day, objects }).collect()
 }

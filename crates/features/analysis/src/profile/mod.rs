@@ -2,13 +2,11 @@
 //!
 //! A profile covers only the newest objects, which bounds its cost. Limits count only objects that are visible to the reader.
 
-mod entity;
 mod evidence;
 mod mentions;
 mod response;
 mod seen_with;
 mod subject;
-mod tallies;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -21,21 +19,21 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_provenance::StoreError;
 use cresset_ui::text::{capitalise_first_letter, defang};
 
-pub use self::entity::{EntityProfile, TechniqueUse};
-use self::evidence::ProfileEvidence;
+use self::evidence::{ProfileEvidence, count_objects_per_day, describe_reports, tally_reporters};
 use self::mentions::{find_mentions, has_phrase_outside_copied_description};
-pub use self::response::{DayTally, ProfileCoverage, ReporterTally, SightingTally, SubjectProfile};
 use self::seen_with::Cooccurrences;
-pub use self::subject::ProfileRequest;
 use self::subject::ProfileSubject;
-use self::tallies::{count_objects_per_day, describe_reports, tally_reporters};
 use crate::error::{AnalysisError, QueryError};
 use crate::exploited::ExploitedListStore;
-use crate::mention::Mention;
 use crate::reference::{NAMED_KINDS, ReferenceCatalogue, ReferenceStore};
-pub use crate::resolve::ProfileVerdict;
 use crate::resolve::{Holder, MatchKind, Resolution, explain_benign, find_named_topics, resolve_values};
-use crate::row::ObjectRow;
+use crate::row::{Mention, ObjectRow};
+
+pub use self::response::{
+    DayTally, EntityProfile, ProfileCoverage, ReporterTally, SightingTally, SubjectProfile, TechniqueUse,
+};
+pub use self::subject::ProfileRequest;
+pub use crate::resolve::ProfileVerdict;
 
 /// Maximum number of objects that a profile covers.
 pub const OBJECTS_MAX: usize = 200;

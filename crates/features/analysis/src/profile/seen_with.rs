@@ -15,8 +15,8 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
 use super::subject::ProfileSubject;
-use crate::mention::Mention;
 use crate::reference::{Entity, NAMED_KINDS, ReferenceCatalogue};
+use crate::row::Mention;
 
 /// Further objects are ignored once this many units have been read, unless the subject is an actor, malware or campaign.
 const UNITS_MAX: usize = 5_000;

@@ -1,19 +1,19 @@
 //! The in-memory catalogue of entities: resolves a spelling, and expands it into the terms to search for.
+//!
+//! Names that identify nobody: placeholders, categories and file names, which producers give when they know no better one.
+//!
+//! How a name is written in tags, and whether it can be told from ordinary words in a title.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::LazyLock;
 
 use cresset_hub::access::SearchTerm;
 use cresset_interop::headline::HeadlineQuery;
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
-use cresset_interop::words::Phrase;
+use cresset_interop::words::{Phrase, each_word};
 
 use super::entity::{AliasDecision, Entity, Tactic, list_topic_variants, name_identity_key, topic_identity_key};
-use super::generic::is_generic_name;
-use super::spelling::{
-    ALIAS_WORD_CHARS_MIN, PREFERRED_WORD_CHARS_MIN, TITLE_NAME_CHARS_MIN, is_distinctive_entity_name,
-    join_into_one_word, list_platform_spellings, list_tag_spellings, strip_group_suffix, strip_platform,
-};
 use super::types::{ReferenceSourceStatus, ReferenceStatus};
 
 /// Sub-techniques are numbered from 1. Those up to this number are searched for even if no catalogue has them.
@@ -325,4 +325,155 @@ fn sort_by_topic<'e>(entities: impl IntoIterator<Item = &'e Entity>) -> Vec<&'e 
     let mut entities = Vec::from_iter(entities);
     entities.sort_by(|one, other| one.topic.cmp(&other.topic));
     entities
+}
+
+/// Words that begin the name of something unknown.
+const PLACEHOLDERS: &str =
+    "generic multiple suspected unattributed undetermined undisclosed unidentified unknown unnamed unspecified various";
+
+/// Kinds of actors, malware and campaigns, and the words that qualify them, in the singular.
+const GENERIC_WORDS: &str = "\
+    a access activity actor advanced adversaries adversary adware affiliate affiliated agent agentic ai aligned and android apt \
+    artificial asp aspx attack attacker backdoor backed banker banking based bash batch beacon binary bootkit bot botnet broker \
+    browser builder c2 campaign china chinese client clipper cloud cluster code coin coinminer command commodity control \
+    credential criminal crypter crypto cryptocurrency cryptojacking cryptominer custom cyber cybercrime cybercriminal data ddos \
+    desktop destructive dll document downloader dprk driver dropper dumper edr elf email employee encryptor engineering espionage \
+    executable exploit exploitation extension extortion fake file fileless financially first foreign framework fraud gang global \
+    group hacker hacktivist hacktool harvester hidden implant info information infostealer initial injector insider installer \
+    intelligence intrusion ios iot iran iranian java javascript jsp keylogger killer kit korea korean launcher linked linux llm \
+    lnk loader locker mac macos macro major maldoc malicious malspam malware miner mobile model module motivated n nation net new \
+    nexus none north novel of office open operation operator other packer password payload payment persistent phishing php plugin \
+    poc powershell prc pro proxy python ransom ransomware rat remote resource reverse rogue rootkit russia russian sample scam \
+    scammer scanner script second server service set shell shellcode skimmer smishing social software source spam spear \
+    spearphishing sponsored spyware stage stager state stealer test the threat tool toolkit trojan tunnel utility variant vba vbs \
+    vbscript virus vulnerable web webshell windows wiper worm";
+
+static GENERIC: LazyLock<HashSet<&str>> = LazyLock::new(|| GENERIC_WORDS.split(' ').collect());
+
+/// Endings that show a name to be a file's.
+const FILE_EXTENSIONS: &str = "\
+    7z apk asp aspx bat bin cmd dat dll doc docm docx elf exe hta iso jar js jsp lnk msi pdf php ps1 py rar rtf scr sh so sys tmp \
+    txt vbs xls xlsm xlsx zip";
+
+/// Whether a name is like `Unknown Actors`, `Custom Backdoor` or `2.exe`.
+pub(super) fn is_generic_name(name: &str) -> bool {
+    let mut words = Vec::new();
+    each_word(name, |word, _| words.push(word.to_owned()));
+    // A number tells unknown things apart: `Unidentified 042`.
+    let has_number = name.contains(|character: char| character.is_ascii_digit());
+    let is_placeholder = !has_number && words.first().is_some_and(|word| contains_word(PLACEHOLDERS, word));
+    let is_category = words.iter().map(|word| word.to_ascii_lowercase()).all(|word| {
+        GENERIC.contains(word.as_str()) || word.strip_suffix('s').is_some_and(|singular| GENERIC.contains(singular))
+    });
+    is_placeholder || is_category || name.rsplit_once('.').is_some_and(|(_, end)| contains_word(FILE_EXTENSIONS, end))
+}
+
+fn contains_word(list: &str, word: &str) -> bool {
+    list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
+}
+
+/// Minimum length of a name that is sought in titles.
+const TITLE_NAME_CHARS_MIN: usize = 4;
+/// Minimum length of a preferred name that is one plain word. Most shorter words are ordinary.
+const PREFERRED_WORD_CHARS_MIN: usize = 5;
+/// The same for an alias.
+const ALIAS_WORD_CHARS_MIN: usize = 6;
+
+/// Names in ATT&CK and MISP's galaxy of actors that a title is likely to use in another sense, and common technical terms.
+const ORDINARY_WORDS: &str = "\
+    activemq alibaba aluminum amoeba anchor andromeda apostle armageddon autoit avenger axiom backdoor backspace beijing biscuit \
+    bitlocker bitter bookworm butterfly calcium calendar cannon carbon cardinal castle chaos chatgpt chimera chromium cicada \
+    cleaver clickfix cobalt comment copper covenant crimson crowdstrike crutch cybercrime ddos denis disco docusign donut elise \
+    elmer embargo emissary equation esxi expand explosive ferocious flame flipside forfiles fortigate fortios frankenstein github \
+    gitlab gorilla griffon guacamaya helium inception iocs iphone iron javascript kevin krypton labubu linkedin longhorn lucifer \
+    lurid m365 macos manageengine mango mantis matryoshka medusa mercury meteor mikrotik milan mirage mongodb monsoon moonlight \
+    morpho mosquito mysql mythic netscaler newscaster nickel ninja nis2 nitro nodejs o365 oauth octopus office365 onenote openai \
+    opendir opendirectory openssh oxygen pacemaker pandora paypal peppy pickaxe pioneer pitstop plead polaris popeye poseidon \
+    postgresql prestige proton pypi raindrop reaper reptile responder riptide route rover royal ruler samurai scarab scimitar \
+    sharepoint shark siesta silence silicon sodium solar sonicwall spaceship spark stopransomware summit superman supernova \
+    teamcity teardrop tiktok trident ttps uppercut vermin virustotal vmware voyeur vscode watchdog web3 webshell whatsapp win32 \
+    windshield wiper wordpress wraith youtube zipline";
+
+/// What Malpedia writes in brackets after a family that exists for several systems.
+const PLATFORMS: [&str; 10] =
+    ["ELF", "Windows", "Linux", "Android", "OS X", "macOS", "iOS", "Powershell", "Javascript", "Python"];
+
+/// A family's name without a platform, as in `Heron (ELF)`.
+fn strip_platform(name: &str) -> &str {
+    match name.strip_suffix(')').and_then(|rest| rest.rsplit_once('(')) {
+        Some((bare, platform)) if PLATFORMS.iter().any(|known| known.eq_ignore_ascii_case(platform)) => bare.trim_end(),
+        _ => name,
+    }
+}
+
+/// A family's name without a platform, and with each.
+fn list_platform_spellings(name: &str) -> impl Iterator<Item = String> {
+    let bare = strip_platform(name);
+    PLATFORMS.iter().map(move |platform| format!("{bare} ({platform})")).chain([bare.to_owned()])
+}
+
+/// Whether a name is made up: it has a digit or a capital among small letters, and is not a common term such as
+/// `JavaScript` or `RaaS`.
+pub(super) fn has_digit_or_camel_case(name: &str) -> bool {
+    let has_inner_capital = name.contains(char::is_lowercase) && name.chars().skip(1).any(char::is_uppercase);
+    let has_digit = name.contains(char::is_alphabetic) && name.contains(|character: char| character.is_ascii_digit());
+    name.chars().count() >= TITLE_NAME_CHARS_MIN
+        && !name.contains(' ')
+        && (has_inner_capital || has_digit)
+        && !name.ends_with("aaS")
+        && !is_ordinary_word(name)
+}
+
+/// Whether a name can hardly mean anything else: it is coined, has several words, or is an unusual word of at least this length.
+fn is_distinctive_entity_name(name: &str, word_chars_min: usize) -> bool {
+    let chars = name.chars().count();
+    has_digit_or_camel_case(name)
+        || (name.contains(' ') && chars >= TITLE_NAME_CHARS_MIN)
+        || (chars >= word_chars_min && !is_ordinary_word(name))
+}
+
+/// An actor's name without a trailing "Group", unless it has none or an ordinary word remains.
+fn strip_group_suffix(name: &str) -> Option<&str> {
+    let (rest, last) = name.rsplit_once(' ')?;
+    (last.eq_ignore_ascii_case("group") && !is_ordinary_word(rest)).then_some(rest)
+}
+
+/// A name of two words as one, like `GreyHeron`, unless that is short or an ordinary word.
+fn join_into_one_word(name: &str) -> Option<String> {
+    let (first, last) = name.split_once(' ').filter(|(_, last)| !last.eq_ignore_ascii_case("group"))?;
+    let word = format!("{first}{last}");
+    let is_plain = word.chars().all(char::is_alphabetic);
+    (is_plain && word.chars().count() >= ALIAS_WORD_CHARS_MIN && !is_ordinary_word(&word)).then_some(word)
+}
+
+/// The plain tags that stand for these names, in small letters: `apt28`, `apt 28` and `apt-28`, and each also without "Group".
+pub(super) fn list_tag_spellings<'n>(names: impl IntoIterator<Item = &'n str>) -> BTreeSet<String> {
+    let mut tags = BTreeSet::new();
+    for name in names.into_iter().flat_map(|name| std::iter::once(name).chain(strip_group_suffix(name))) {
+        let mut words = Vec::new();
+        each_word(name, |word, _| words.push(word.to_owned()));
+        tags.extend(["", " ", "-"].map(|separator| words.join(separator)));
+        tags.insert(name.to_lowercase());
+    }
+    tags
+}
+
+fn is_ordinary_word(name: &str) -> bool {
+    ORDINARY_WORDS.split(' ').any(|word| word.eq_ignore_ascii_case(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placeholders_categories_and_file_names_are_generic() {
+        for name in ["unknown", "Unnamed Heron Actor", "Trojan", "Web Shell", "Russian state-sponsored actors", "2.EXE"]
+        {
+            assert!(is_generic_name(name), "{name}");
+        }
+        for name in ["APT32", "Unidentified 042", "Heron Ransomware", "Agent.BTZ", "BackdoorHeron"] {
+            assert!(!is_generic_name(name), "{name}");
+        }
+    }
 }

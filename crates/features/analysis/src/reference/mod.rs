@@ -5,19 +5,15 @@
 
 mod build;
 mod catalogue;
-mod config;
 mod connector;
 pub(crate) mod control;
 mod correlation;
 mod entity;
-mod generic;
 mod parse;
 #[cfg(test)]
 pub(crate) mod samples;
 mod source;
-mod spelling;
 mod store;
-mod subjects;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -32,11 +28,11 @@ use tokio_util::sync::CancellationToken;
 use self::connector::ReferenceConnector;
 
 pub use self::catalogue::{NAMED_KINDS, ReferenceCatalogue};
-pub use self::config::{ReferenceConfig, check_sources};
+pub use self::connector::{ReferenceConfig, check_sources};
+pub(crate) use self::correlation::ReportSubjects;
 pub use self::entity::{AliasDecision, Entity, EntityAlias, Tactic, format_topic};
 pub use self::parse::FILE_BYTES_MAX;
 pub use self::store::ReferenceStore;
-pub(crate) use self::subjects::ReportSubjects;
 pub use self::types::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
 
 /// The control routes, and a connector for each configured file or URL.

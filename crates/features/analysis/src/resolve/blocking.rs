@@ -13,8 +13,7 @@ use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::candidates::Candidate;
-use super::holders::{Finding, HeldReport, Holder, HolderSearch};
+use super::holders::{Candidate, Finding, HeldReport, Holder, HolderSearch};
 use super::response::Blocking;
 
 const ONLY_ITSELF: &str = "its parent is listed as a host name, which does not block the names below it";

@@ -3,17 +3,13 @@
 //! The search box, pasted lists, logs, `cresset lookup` and assistants all ask here, so they agree. A value is tried as itself,
 //! and then by its host and parent domains. A name is tried as a tag, and then as an entity of the catalogues.
 
-mod assessment;
 mod blocking;
-mod candidates;
 mod holders;
-mod names;
 mod resolver;
 mod response;
 
-pub use self::candidates::{detect_type_and_search_terms, is_plain_text_value};
 pub(crate) use self::holders::{Finding, Holder, shorten_comment};
-pub(crate) use self::names::find_named_topics;
+pub use self::holders::{detect_type_and_search_terms, is_plain_text_value};
 pub use self::resolver::decide_blocking;
-pub(crate) use self::resolver::{Resolution, explain_benign, resolve_values};
+pub(crate) use self::resolver::{Resolution, explain_benign, find_named_topics, resolve_values};
 pub use self::response::{Blocking, IndirectMatch, MatchKind, ProfileVerdict};

@@ -1,23 +1,28 @@
 //! Combines what is known about a value and about everything above it.
+//!
+//! Scores a value from the objects that hold it.
+//!
+//! Finds the actors, malware, campaigns and techniques that a name can mean.
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::Reader;
+use cresset_hub::access::{ObjectHandle, Query, Reader, SearchTerm, TimelineQuery};
 use cresset_hub::benign::parse_value;
-use cresset_hub::detection::{ExclusionReason, ValueAssessment};
+use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, ValueAssessment, assess_reports};
 use cresset_interop::benign::{BenignCategory, Guard};
+use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
+use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::assessment::assess_holders;
 use super::blocking::{BlockingCheck, Reach};
-use super::candidates::{Candidate, Candidates, SoughtValue};
-use super::holders::{Finding, Holder, HolderSearch};
+use super::holders::{Candidate, Candidates, Finding, HeldReport, Holder, HolderSearch, SoughtValue};
 use super::response::{Blocking, IndirectMatch, MatchKind, ProfileVerdict};
 use crate::error::AnalysisError;
 use crate::exploited::ExploitedListStore;
@@ -259,4 +264,93 @@ fn apply_lists_of_values(
         resolution.verdict = ProfileVerdict::Exploited;
     }
     Ok(())
+}
+
+/// Scores how current and well confirmed a value is. Returns `None` if no object marks it for detection. `is_partial` means
+/// that objects were left unread; reports that call the value a false positive still count then.
+fn assess_holders(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    holders: &[Holder],
+    is_partial: bool,
+) -> Result<Option<ValueAssessment>, StoreError> {
+    let holders = Vec::from_iter(holders.iter().filter(|holder| holder.is_for_detection()));
+    let Some(Holder { object, reports, .. }) = holders.first() else { return Ok(None) };
+    let Some(HeldReport { indicator, .. }) = reports.first() else { return Ok(None) };
+
+    // The holders may miss a false-positive report. If one is known, or objects were left unread, ask the hub's general
+    // assessor, and use its answer only if it finds the value disputed.
+    let is_reported =
+        !context.sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, indicator).is_empty();
+    if (is_partial || is_reported)
+        && let Some(disputed) = find_disputed_assessment(context, reader, &object.visible.handle, indicator)?
+    {
+        return Ok(Some(disputed));
+    }
+
+    // Objects that come from the same source count as one reporter. A single one need not be read for that.
+    let objects = Vec::from_iter(holders.iter().map(|holder| holder.object.visible.clone()));
+    let groups = if objects.len() > 1 { Some(reader.group_by_source(&objects)?) } else { None };
+    let reports = holders.iter().enumerate().flat_map(|(position, holder)| {
+        let reporter = groups.as_ref().and_then(|groups| groups.reporter(position));
+        holder.reports.iter().map(move |held| (reporter, held.report.with_sightings(held.sighted)))
+    });
+    Ok(Some(assess_reports(reports, context.hub.now().0)))
+}
+
+/// Assesses `indicator` against all reports at this hub. Returns the result only if a sighting disputes the value.
+fn find_disputed_assessment(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+    indicator: &Indicator,
+) -> Result<Option<ValueAssessment>, StoreError> {
+    let assessor = IndicatorAssessor::new(reader, &context.sightings)?;
+    let Some(decision) = assessor.assess_indicators(Some(handle), std::slice::from_ref(indicator))?.pop() else {
+        return Ok(None);
+    };
+
+    // With a minimum score of 0, a low score is never the reason for exclusion.
+    let is_disputed = matches!(
+        decision.assessment.exclusion_reason(0),
+        Some(ExclusionReason::ReportedFalsePositive(_) | ExclusionReason::ReportedExpired(_))
+    );
+    Ok(is_disputed.then_some(decision.assessment))
+}
+
+/// The topic kinds for which a name is tried as a topic name.
+const NAMED: [TopicKind; 4] = [TopicKind::Campaign, TopicKind::Actor, TopicKind::Malware, TopicKind::Technique];
+
+/// Whether some visible object has one of the terms.
+fn has_matching_object(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<bool, StoreError> {
+    let timeline =
+        TimelineQuery { query: Query { terms: vec![terms], ..Query::default() }, ..TimelineQuery::default() };
+    let mut is_found = false;
+    reader.visit_timeline(&timeline, 1, |_, _| {
+        is_found = true;
+        Ok(ControlFlow::Break(()))
+    })?;
+    Ok(is_found)
+}
+
+/// Finds the topics with this name in the catalogues or, if they have none, in the visible objects.
+pub(crate) fn find_named_topics(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    name: &str,
+) -> Result<Vec<Topic>, StoreError> {
+    let catalogue = ReferenceStore::new(context).load_catalogue()?;
+    let mut topics =
+        Vec::from_iter(catalogue.find_entities_by_name(name).into_iter().map(|entity| entity.topic.clone()));
+    if !topics.is_empty() {
+        return Ok(topics);
+    }
+
+    for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, name)) {
+        // A search for an actor also tries titles, and so would call any word of a title an actor.
+        if has_matching_object(reader, catalogue.build_explicit_topic_terms(&topic))? {
+            topics.push(catalogue.canonical_topic(&topic));
+        }
+    }
+    Ok(topics)
 }

@@ -5,7 +5,5 @@
 pub(crate) mod routes;
 mod service;
 mod store;
-mod types;
 
-pub use self::service::SavedSearches;
-pub use self::types::{SaveRequest, SavedSearch};
+pub use self::service::{SaveRequest, SavedSearch, SavedSearches};

@@ -10,8 +10,7 @@ use cresset_hub::access::{OutputTarget, Reader};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::service::SavedSearches;
-use super::types::{MarkReadRequest, SaveRequest, SavedSearch, SavedSearchList};
+use super::service::{MarkReadRequest, SaveRequest, SavedSearch, SavedSearchList, SavedSearches};
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 
 type Context = State<GatewayContext>;

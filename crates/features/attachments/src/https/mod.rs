@@ -2,9 +2,7 @@
 
 mod download;
 mod headers;
-mod metadata;
 mod routes;
-mod state;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -16,10 +14,11 @@ use cresset_gateway::GatewayContext;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
-pub use self::download::AttachmentDownload;
-pub use self::state::AttachmentRoutes;
-pub use self::summary::{AttachmentSummary, ContentState};
 use crate::service::AttachmentService;
+
+pub use self::download::AttachmentDownload;
+pub use self::routes::AttachmentRoutes;
+pub use self::summary::{AttachmentSummary, ContentState};
 
 impl AttachmentRoutes {
     /// Creates the routes for the hub's attachment service.

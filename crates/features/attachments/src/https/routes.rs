@@ -1,4 +1,6 @@
 //! Listing, describing and downloading attachments.
+//!
+//! The state that the attachment routes share.
 
 use std::sync::Arc;
 
@@ -8,9 +10,10 @@ use axum::extract::{Path, Query, State};
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
+use cresset_gateway::accounts::Accounts;
 use cresset_gateway::limits::{pad_latency, search_with_padded_latency};
 use cresset_gateway::{Caller, HttpError};
-use cresset_hub::access::{OutputTarget, Reader};
+use cresset_hub::access::{AccessService, OutputTarget, Reader};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -190,4 +193,11 @@ async fn read_as_caller<T: Send + 'static>(
 
 pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, HttpError> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| HttpError::bad_request("The id is not a UUID."))
+}
+
+/// The HTTPS routes for attachments.
+pub struct AttachmentRoutes {
+    pub(crate) attachments: Arc<AttachmentService>,
+    pub(crate) access: Arc<AccessService>,
+    pub(super) accounts: Arc<Accounts>,
 }

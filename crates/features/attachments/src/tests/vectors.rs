@@ -12,7 +12,7 @@ use cresset_protocol::suite::Suite;
 use data_encoding::HEXLOWER;
 use serde_json::Value;
 
-use crate::chunks::{self, CHUNK_BYTES, ChunkCipher, ChunkLayout, ChunkPosition};
+use crate::file::{self, CHUNK_BYTES, ChunkCipher, ChunkLayout, ChunkPosition};
 
 fn vectors() -> Value {
     let path = cresset_test_support::repository_root().join("protocol-spec/vectors/attachment.json");
@@ -35,7 +35,7 @@ fn chunks_and_roots_are_those_of_the_vectors() {
         let mut digests = Vec::new();
         for (number, plain) in (0u32..).zip(content[..size].chunks(CHUNK_BYTES as usize)) {
             let expected = &case["chunks"][number as usize];
-            let mut chunk = chunks::allocate_chunk_encryption_buffer();
+            let mut chunk = file::allocate_chunk_encryption_buffer();
             chunk.extend_from_slice(plain);
             cipher
                 .seal_with_nonce(
@@ -46,12 +46,12 @@ fn chunks_and_roots_are_those_of_the_vectors() {
                 .unwrap();
             assert!(expected["bytes"] == chunk.len() && chunk.ends_with(&unhex(&expected["tag"])));
             assert!(expected["chunk"].is_null() || unhex(&expected["chunk"]) == chunk);
-            assert_eq!(chunks::hash_chunk(number, &chunk).to_vec(), unhex(&expected["digest"]));
+            assert_eq!(file::hash_chunk(number, &chunk).to_vec(), unhex(&expected["digest"]));
             digests.extend(unhex(&expected["digest"]));
             assert_eq!(cipher.open(ChunkPosition::Chunk(number + 1), &mut chunk), None, "in another place");
         }
         assert_eq!(
-            (chunks::compute_root_digest(&digests), HEXLOWER.encode(&sha256(&[&content[..size]]))),
+            (file::compute_root_digest(&digests), HEXLOWER.encode(&sha256(&[&content[..size]]))),
             (manifest.root, manifest.sha256)
         );
     }

@@ -1,12 +1,9 @@
 //! Adding content: begin, append until all bytes are there, finish.
 
-mod manifest;
 mod publish;
 mod registry;
 mod request;
-mod screening;
 mod session;
-mod tail;
 
 use std::sync::Arc;
 
@@ -24,12 +21,13 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use self::manifest::{encode_manifest, manifest_from_request};
 use self::registry::{UploadRegistry, UploadSecret, UploadSlot};
-pub use self::request::{AppendError, FinishUploadOptions, NewUpload, UploadStatus, Uploader};
+use self::request::{encode_manifest, manifest_from_request};
 use self::session::{AppendBody, UploadBodyEnd, UploadSession};
 use crate::context::AttachmentContext;
 use crate::directory::FileStage;
+
+pub use self::request::{AppendError, FinishUploadOptions, NewUpload, UploadStatus, Uploader};
 
 /// Maximum number of unfinished uploads per uploader, and in total.
 const PER_UPLOADER_MAX: usize = 32;

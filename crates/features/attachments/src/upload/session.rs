@@ -1,6 +1,13 @@
 //! Receives the content of one upload in pieces of any size, and stores only ciphertext.
+//!
+//! The incomplete last chunk of an upload. Every call blocks.
+//!
+//! Each append adds one length-prefixed encrypted fragment. Nothing is rewritten, so a crash cannot lose acknowledged bytes.
 
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,12 +20,9 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio_util::sync::CancellationToken;
 
-use super::tail::PartialChunkFile;
-use crate::chunks::{self, ChunkCipher, ChunkPosition, NONCE_BYTES};
 use crate::directory::{AttachmentDirectory, FileEntry};
-use crate::file::ContentFile;
-use crate::workers::ChunkJob;
-use crate::writer::{ChunkWriter, WriteError};
+use crate::file::{self, ChunkCipher, ChunkPosition, ContentFile, NONCE_BYTES};
+use crate::writer::{ChunkJob, ChunkWriter, WriteError};
 
 /// An append is interrupted if the client sends nothing for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -56,7 +60,7 @@ impl UploadSession {
         let cipher = Arc::new(ChunkCipher::new(key, item.id, file.layout)?);
 
         let keep = |number, mut chunk: Vec<u8>| {
-            let digest = chunks::hash_chunk(number, &chunk);
+            let digest = file::hash_chunk(number, &chunk);
             match cipher.open(ChunkPosition::Chunk(number), &mut chunk) {
                 Some(_) => file.write_digests(number, &digest).map(|()| true),
                 None => Ok(false),
@@ -145,7 +149,7 @@ impl UploadSession {
     ) -> io::Result<(UploadBodyEnd, Vec<u8>)> {
         let layout = self.file.layout;
         let mut offset = self.offset();
-        let mut buffer = chunks::allocate_chunk_encryption_buffer();
+        let mut buffer = file::allocate_chunk_encryption_buffer();
 
         let end = loop {
             let piece = match read_next_piece(&mut body, interrupt).await {
@@ -197,7 +201,7 @@ impl UploadSession {
 
     /// Takes the complete chunk `number` out of `buffer`, with any beginning that an earlier request has stored.
     fn take_chunk(&self, number: u32, buffer: &mut Vec<u8>) -> io::Result<Vec<u8>> {
-        self.prepend_stored_partial_chunk(number, std::mem::replace(buffer, chunks::allocate_chunk_encryption_buffer()))
+        self.prepend_stored_partial_chunk(number, std::mem::replace(buffer, file::allocate_chunk_encryption_buffer()))
     }
 
     /// Prepends the bytes that earlier appends stored for chunk `number`, if any.
@@ -214,7 +218,7 @@ impl UploadSession {
     pub(super) fn compute_digests(&mut self, stop: &CancellationToken) -> io::Result<(String, [u8; 32])> {
         let hash = self.hash.take().map_or_else(|| self.rehash_file(stop), Ok)?;
         let sha256 = HEXLOWER.encode(self.hash.insert(hash).clone().finish().as_ref());
-        Ok((sha256, chunks::compute_root_digest(&self.file.read_digests()?)))
+        Ok((sha256, file::compute_root_digest(&self.file.read_digests()?)))
     }
 
     fn rehash_file(&self, stop: &CancellationToken) -> io::Result<Hash> {
@@ -303,7 +307,7 @@ impl UploadPipeline {
         let number = following - 1;
         let write = move |file: &ContentFile| {
             cipher.seal(ChunkPosition::Chunk(number), &mut chunk)?;
-            file.write_digests(number, &chunks::hash_chunk(number, &chunk))?;
+            file.write_digests(number, &file::hash_chunk(number, &chunk))?;
             file.write_chunk(number, &chunk).map_err(WriteError::Disk)
         };
         self.writer.push(write).await.map_err(convert_write_error)
@@ -314,5 +318,92 @@ fn convert_write_error(error: WriteError) -> io::Error {
     match error {
         WriteError::Disk(error) => error,
         WriteError::BadChunk(_) => io::ErrorKind::InvalidData.into(),
+    }
+}
+
+pub(super) struct PartialChunkFile {
+    path: PathBuf,
+    /// Offset of the chunk in the content.
+    start: u64,
+    /// Plaintext bytes in the fragments. `length` is their size on disk.
+    pub(super) bytes: usize,
+    length: u64,
+}
+
+impl PartialChunkFile {
+    /// Loads the fragments of the chunk at offset `start`, discarding those of an earlier chunk and any torn by a crash.
+    fn load_and_repair(path: PathBuf, start: u64, cipher: &ChunkCipher) -> io::Result<Self> {
+        let mut tail = Self { path, start, bytes: 0, length: 0 };
+        let (buffer, length) = tail.read_and_decrypt_fragments(cipher)?;
+        tail.bytes = buffer.len() - NONCE_BYTES;
+        tail.length = length;
+
+        if length == 0 {
+            file::remove_if_exists(&tail.path)?;
+        } else {
+            let file = File::options().write(true).open(&tail.path)?;
+            file.set_len(length)?;
+            file.sync_all()?;
+            file::sync_parent(&tail.path)?;
+        }
+        Ok(tail)
+    }
+
+    pub(super) fn read(&self, cipher: &ChunkCipher) -> io::Result<Vec<u8>> {
+        let (buffer, _) = self.read_and_decrypt_fragments(cipher)?;
+        if buffer.len() - NONCE_BYTES != self.bytes {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the upload's last chunk is damaged"));
+        }
+        Ok(buffer)
+    }
+
+    /// Durably adds the content of a [`file::allocate_chunk_encryption_buffer`].
+    pub(super) fn append(&mut self, cipher: &ChunkCipher, mut buffer: Vec<u8>) -> io::Result<()> {
+        let bytes = buffer.len() - NONCE_BYTES;
+        if bytes == 0 {
+            return Ok(());
+        }
+
+        cipher.seal(ChunkPosition::Fragment(self.start + self.bytes as u64), &mut buffer)?;
+        let record = [(buffer.len() as u32).to_be_bytes().as_slice(), buffer.as_slice()].concat();
+        let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.path)?;
+        file.write_all_at(&record, self.length)?;
+        file.sync_data()?;
+        if self.length == 0 {
+            file::sync_parent(&self.path)?;
+        }
+
+        self.bytes += bytes;
+        self.length += record.len() as u64;
+        Ok(())
+    }
+
+    /// Empties the file, to collect the chunk at offset `start`. All earlier chunks must be synced.
+    fn reset_to_offset(&mut self, start: u64) -> io::Result<()> {
+        self.start = start;
+        self.bytes = 0;
+        self.length = 0;
+        file::remove_if_exists(&self.path).map(drop)
+    }
+
+    /// The content of the authentic fragments, and where they end in the file.
+    fn read_and_decrypt_fragments(&self, cipher: &ChunkCipher) -> io::Result<(Vec<u8>, u64)> {
+        let mut stored = match std::fs::read(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            stored => stored?,
+        };
+
+        let mut buffer = file::allocate_chunk_encryption_buffer();
+        let mut length = 0;
+        let mut rest = stored.as_mut_slice();
+        while let Some((head, after)) = rest.split_first_chunk_mut::<4>() {
+            let Some((sealed, after)) = after.split_at_mut_checked(u32::from_be_bytes(*head) as usize) else { break };
+            let place = ChunkPosition::Fragment(self.start + (buffer.len() - NONCE_BYTES) as u64);
+            let Some(content) = cipher.open(place, sealed) else { break };
+            buffer.extend_from_slice(sealed.get(content).unwrap_or_default());
+            length += (head.len() + sealed.len()) as u64;
+            rest = after;
+        }
+        Ok((buffer, length))
     }
 }

@@ -1,6 +1,5 @@
 //! Matches CSAF advisories against a constituent's registered products.
 
-mod comparison;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -12,9 +11,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use self::comparison::{NameMatch, ProductComparison, compare_product_versions, match_name, matches_any_listed_model};
 use self::tree::{AdvisoryProductTree, ListedProduct, get_text, iter_array_field};
-use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, find_most_severe_verdict};
+use self::verdict::{
+    Hit, MatchUncertainty, NameMatch, ProductComparison, ProductStatus, ProductVerdict, STATUSES,
+    compare_product_versions, find_most_severe_verdict, match_name, matches_any_listed_model,
+};
 use crate::product::{NameFit, RegisteredProduct, build_lookup_keys};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 

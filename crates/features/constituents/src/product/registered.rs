@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use cresset_interop::assets::{Product, ProductNotation};
 
-use super::listed::{ListedName, NameRole, parse_order_number};
 use super::version::{is_r_prefixed_version, split_name_and_version};
 use super::words::{
-    Word, contains_required_words_in_order, find_vendor_prefix_ends, join_words, mark_suffixes_optional, split_words,
+    ListedName, NameRole, Word, contains_required_words_in_order, find_vendor_prefix_ends, join_words,
+    mark_suffixes_optional, parse_order_number, split_words,
 };
 
 /// What people call products that their vendors spell out.

@@ -51,7 +51,7 @@ fn every_spelling_of_a_value_has_its_key_and_tag() {
         let keys = Vec::from_iter(parse_distinct_values(&spellings).unwrap().into_iter().map(|value| value.key));
         let key = case["key"].as_str().unwrap();
         let tag = u64::from_be_bytes(array(&case["tag"]));
-        assert!(spellings.iter().all(|spelling| crate::entry::infer_observable(spelling).key() == key), "{key}");
+        assert!(spellings.iter().all(|spelling| crate::values::infer_observable(spelling).key() == key), "{key}");
         // For a port, an asker sends the key of its host.
         assert_eq!(keys, [if key == "port:example.evil:443" { "domain:example.evil" } else { key }]);
         assert_eq!(values::compute_keyed_hash(&secret, key), tag);

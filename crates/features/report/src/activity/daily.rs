@@ -10,9 +10,9 @@ use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use super::arrival::{Arrival, find_newest_version};
 use super::counts::{DailyCount, HISTORY_DAYS, report_and_arrival_days};
 use super::extract::{ActivityExtract, ActivityRow, find_report_time};
+use super::object_stats::{Arrival, find_newest_version};
 use super::viewers::Tally;
 
 /// What the objects of a [`DailyCount`] share.

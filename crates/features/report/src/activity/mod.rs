@@ -4,15 +4,11 @@
 //! its latest snapshot. A tally uses the viewer's access rights and counts nothing that policy hides. Viewers that policy treats
 //! alike share one. TLP:RED and exercises are never counted.
 
-mod arrival;
-mod counts;
+pub mod counts;
 mod daily;
 pub(crate) mod extract;
-pub mod indicators;
 pub(crate) mod object_stats;
-pub(crate) mod postings;
 mod tally;
-pub(crate) mod term;
 #[cfg(test)]
 mod tests;
 mod viewers;

@@ -10,11 +10,11 @@ use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
-use super::arrival::{Arrival, find_newest_version};
 use super::counts::{ActivitySnapshot, HISTORY_DAYS};
-use super::extract::{ActivityExtract, ActivityRow};
-use super::object_stats::{ObjectAttribution, ObjectStats};
-use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, find_keys_with_several_values, hash};
+use super::extract::{
+    ActivityExtract, ActivityRow, ActivityTermKey, ObjectTerm, TermKeyKind, find_keys_with_several_values, hash,
+};
+use super::object_stats::{Arrival, ObjectAttribution, ObjectStats, find_newest_version};
 use super::viewers::Tally;
 
 /// Maximum number of value hashes in a tally (16 MB). Beyond it, values are sampled and their counts become estimates.

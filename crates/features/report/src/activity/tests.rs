@@ -6,7 +6,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use serde_json::{Value, json};
 
-use super::indicators::ParticipationMetrics;
+use super::counts::ParticipationMetrics;
 use super::viewers::Tally;
 use super::*;
 

@@ -5,10 +5,8 @@
 mod change;
 mod content;
 mod store;
-mod view;
 
+pub use self::content::{DraftView, EntryState, ReportEntry};
 pub use change::{DraftChange, EntryChange, TextChange};
-pub use content::EntryState;
 pub(crate) use content::{Draft, DraftTexts, EntryBasis};
 pub(crate) use store::DraftStore;
-pub use view::{DraftView, ReportEntry};

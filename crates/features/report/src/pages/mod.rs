@@ -1,6 +1,5 @@
 //! The console pages for the situation report and for participation.
 
-mod editing;
 mod participation;
 mod report;
 

@@ -1,4 +1,6 @@
 //! The situation report: read it, edit its draft, and download or share it.
+//!
+//! Reads the form of the report's page. All its buttons submit the texts too, so that none of them loses what was typed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +19,12 @@ use cresset_ui::{
 };
 use url::form_urlencoded;
 
-use super::editing::{self, HUBS, SCOPE};
 use crate::compose::ComposedReport;
-use crate::draft::{DraftView, EntryChange, EntryState, ReportEntry};
+use crate::draft::{DraftChange, DraftView, EntryChange, EntryState, ReportEntry, TextChange};
 use crate::html::ReportSections;
 use crate::model::{LabelOrigin, Report};
 use crate::request::ReportRequest;
+use crate::selection::tlp_name;
 use crate::service::{Author, COUNT_WAIT, ReportService};
 
 pub(crate) const REPORT: NavEntry = NavEntry::new(NavGroup::Report, 70, "Report", "/report", "file-text");
@@ -113,7 +115,7 @@ async fn handle_submit(
     }
 
     // Every button saves the texts first, so that nothing that was typed is lost.
-    let change = editing::parse_draft_change(&mut form);
+    let change = parse_draft_change(&mut form);
     if form.is_valid()
         && let Err(error) = reports.change_draft(viewer.account.principal(), &change).await
     {
@@ -171,7 +173,7 @@ fn build_page_url(form: &FormFields, entry: Option<&EntryChange>) -> String {
     let scope = [
         ("days", form.optional_text("days")),
         ("until", form.optional_text("until")),
-        ("audience", editing::read_audience(form)),
+        ("audience", read_audience(form)),
         ("language", form.optional_text("language")),
     ];
     let pairs = scope.into_iter().filter_map(|(name, value)| Some((name, value?)));
@@ -202,13 +204,13 @@ async fn render_page(
     mut form: FormFields,
 ) -> PageResult {
     let mut shown = None;
-    let request = editing::parse_request(&mut form);
+    let request = parse_request(&mut form);
     let has_form_errors = !form.is_valid();
 
     // Build the report with the analysts' saved edits (the draft). `None` means no unsaved change to preview.
     match reports.compose_with_draft(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
         Ok(ComposedReport { report, draft, .. }) => {
-            form = editing::fill_from_draft(form, &draft);
+            form = fill_from_draft(form, &draft);
             shown = Some(ShownReport::new(report, draft));
         }
 
@@ -251,4 +253,79 @@ impl ReportPage {
     fn are_draft_texts_loaded(&self) -> bool {
         !self.form.get_all("assessment").is_empty()
     }
+}
+
+/// The `audience` form value for other hubs. All other values are TLP ceilings.
+const HUBS: &str = "hubs";
+/// The fields that select the period, the audience and the language.
+const SCOPE: [&str; 4] = ["days", "until", "audience", "language"];
+
+fn parse_request(form: &mut FormFields) -> ReportRequest {
+    let choose = |days: &str| days.parse::<u64>().map_err(|_| "Choose an option from the list.");
+    let days = if form.error("days").is_some() { None } else { form.parse_field("days", choose) };
+    let audience = read_audience(form);
+    ReportRequest {
+        days: days.unwrap_or(ReportRequest::default().days),
+        until: form.optional_text("until"),
+        shared: audience.as_deref() == Some(HUBS),
+        max_tlp: audience.filter(|audience| audience != HUBS),
+        draft: true,
+        language: form.optional_text("language"),
+        ..ReportRequest::default()
+    }
+}
+
+/// The button that leaves out what raises the label overrides the list.
+fn read_audience(form: &FormFields) -> Option<String> {
+    form.optional_text("leave_out").or_else(|| form.optional_text("audience"))
+}
+
+fn parse_draft_change(form: &mut FormFields) -> DraftChange {
+    let report = parse_request(form);
+    if form.has("action", "clear") {
+        return DraftChange { report, clear: true, ..DraftChange::default() };
+    }
+    let text = |name: &str| form.get_all(name).pop();
+    let texts = TextChange {
+        key_points: text("key_points"),
+        actions: text("actions"),
+        assessment: text("assessment"),
+        label: form.optional_text("label"),
+        revision: form.text("revision").parse().ok(),
+    };
+    DraftChange { report, clear: false, texts: Some(texts), entry: parse_entry_change(form) }
+}
+
+/// Fills the text fields that were not submitted from the stored draft.
+fn fill_from_draft(form: FormFields, draft: &DraftView) -> FormFields {
+    let stored = [
+        ("key_points", draft.key_points.clone()),
+        ("actions", draft.actions.clone()),
+        ("assessment", draft.assessment.clone()),
+        ("label", tlp_name(draft.label)),
+        ("revision", draft.revision.to_string()),
+    ];
+    stored.into_iter().fold(
+        form,
+        |form, (name, value)| if form.get_all(name).is_empty() { form.with_value(name, value) } else { form },
+    )
+}
+
+fn parse_entry_change(form: &FormFields) -> Option<EntryChange> {
+    if let Some(id) = form.optional_text("comment") {
+        let comment = Some(form.raw(&format!("comment:{id}")).to_owned());
+        return Some(EntryChange { id, comment, ..EntryChange::default() });
+    }
+    if let Some((position, id)) = form.text("move").split_once(' ') {
+        return Some(EntryChange { id: id.to_owned(), position: position.parse().ok(), ..EntryChange::default() });
+    }
+    let buttons = [
+        ("pin", EntryState::Pinned),
+        ("drop", EntryState::Dropped),
+        ("reset", EntryState::Listed),
+        ("object", EntryState::Pinned),
+    ];
+    let pressed =
+        |(name, state)| Some(EntryChange { id: form.optional_text(name)?, state: Some(state), ..Default::default() });
+    buttons.into_iter().find_map(pressed)
 }

@@ -5,8 +5,7 @@ use cresset_interop::topic::TopicKind;
 use cresset_ui::Page;
 use cresset_ui::text::{self, defang, format_origin_via_hub};
 
-use crate::mention::{Mention, TAG_KIND};
-use crate::row::ObjectRow;
+use crate::row::{Mention, ObjectRow, TAG_KIND};
 
 pub(super) struct PivotLink {
     pub(super) url: String,

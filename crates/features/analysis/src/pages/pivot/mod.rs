@@ -1,7 +1,5 @@
 //! Pivoting: the profile page of a value, tag or topic, and the card of related objects.
 
-mod entity;
-mod graph;
 mod link;
 mod profile;
 mod related;

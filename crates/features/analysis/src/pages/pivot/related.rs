@@ -1,14 +1,19 @@
 //! The card of an object's page that shows the related objects.
+//!
+//! The drawings of related objects. Horizontal positions are percentages, so that text keeps its size at every width.
+
+use std::cmp::Reverse;
 
 use askama::Template;
 use askama::filters::HtmlSafe;
 use cresset_hub::access::{AuthorisedView, Reader};
+use cresset_ui::text::format_timestamp;
 use cresset_ui::{Page, PageError, Viewer};
 
-use super::graph::{RelatedGraph, ReportChart};
-use super::link::PivotLink;
+use super::link::{PivotLink, format_display_source, format_display_title};
 use crate::pages::navigation::SEARCH;
 use crate::related::{RelatedObject, RelatedObjects, find_objects_related_to_view};
+use crate::row::{Mention, ObjectRow};
 
 /// Maximum number of reasons shown in a table row.
 const REASONS_MAX: usize = 4;
@@ -40,4 +45,189 @@ impl RelatedObjectsCard {
     fn count_omitted_shared_features(hit: &RelatedObject) -> usize {
         (hit.shared_values + hit.shared_names).saturating_sub(REASONS_MAX)
     }
+}
+
+/// Maximum number of objects and shared features in the graph. The table lists all of them.
+const OBJECTS_MAX: usize = 6;
+const FEATURES_MAX: usize = 8;
+/// Height of a row, and the room for the headings above, in pixels.
+const ROW: usize = 38;
+const TOP: usize = 24;
+/// Maximum label length that fits into a node's box at the graph's minimum width.
+const FEATURE_CHARS: usize = 33;
+const TITLE_CHARS: usize = 39;
+const DAY_FORMAT: &str = "%-d %b %Y";
+// The report chart's measures, in pixels.
+const CHART_ROW: usize = 34;
+const CHART_BOTTOM_TRIM: usize = 6;
+
+/// A three-column graph: an object, its values and names, and the other objects that contain them.
+pub(super) struct RelatedGraph {
+    pub(super) height: usize,
+    /// The y coordinate of the subject object.
+    pub(super) middle: usize,
+    pub(super) features: Vec<RelatedGraphNode>,
+    pub(super) objects: Vec<RelatedGraphNode>,
+    /// For each edge: the y coordinates of its feature and its object, and the feature's CSS class.
+    pub(super) edges: Vec<(usize, usize, &'static str)>,
+}
+
+pub(super) struct RelatedGraphNode {
+    pub(super) y: usize,
+    pub(super) class: &'static str,
+    pub(super) label: String,
+    pub(super) full_label: String,
+    pub(super) url: String,
+}
+
+/// A chart of the objects by reported time, with one row per country.
+pub(super) struct ReportChart {
+    pub(super) height: usize,
+    /// The y coordinate and label of each row.
+    pub(super) rows: Vec<(usize, String)>,
+    pub(super) marks: Vec<ReportChartPoint>,
+    pub(super) from: String,
+    pub(super) until: String,
+}
+
+pub(super) struct ReportChartPoint {
+    pub(super) x: String,
+    pub(super) y: usize,
+    pub(super) is_subject: bool,
+    pub(super) label: String,
+}
+
+impl RelatedGraph {
+    /// Lays out the best related objects in one column and the features that they share in another, joined by
+    /// edges.
+    ///
+    /// A feature is a value or a topic, such as an address or a malware family. Positions are in pixels from the top.
+    pub(super) fn new(page: &Page, result: &RelatedObjects) -> Self {
+        let hits = result.related.get(..OBJECTS_MAX).unwrap_or(&result.related);
+        let chosen = select_shared_features_to_draw(hits);
+
+        // `node_y` is the centre of a row in a column of `count` nodes. Half of the unused height goes above the
+        // column, which centres the shorter one beside the longer.
+        let rows = chosen.len().max(hits.len());
+        let node_y = |row: usize, count: usize| TOP + ((rows - count) * ROW + (2 * row + 1) * ROW) / 2;
+
+        let mut features = Vec::new();
+        for (row, reason) in chosen.iter().enumerate() {
+            features.push(RelatedGraphNode::from_feature(page, reason, node_y(row, chosen.len())));
+        }
+
+        let mut objects = Vec::new();
+        for (row, hit) in hits.iter().enumerate() {
+            objects.push(RelatedGraphNode::from_object(&hit.object, node_y(row, hits.len())));
+        }
+
+        // Join each shared feature to every object that has it.
+        let mut edges = Vec::new();
+        for (reason, feature) in chosen.iter().zip(&features) {
+            let holders = hits.iter().zip(&objects).filter(|(hit, _)| hit.reasons.contains(reason));
+            edges.extend(holders.map(|(_, object)| (feature.y, object.y, feature.class)));
+        }
+
+        Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects, edges }
+    }
+}
+
+impl RelatedGraphNode {
+    /// The node of a shared value or name.
+    fn from_feature(page: &Page, feature: &Mention, y: usize) -> Self {
+        let PivotLink { url, text, is_value, .. } = PivotLink::new(page, feature);
+        let class = if is_value { "s2" } else { "s3" };
+        Self { y, class, label: truncate_label(&text, FEATURE_CHARS), full_label: text, url }
+    }
+
+    /// The node of a related object, labelled with its source and title.
+    fn from_object(object: &ObjectRow, y: usize) -> Self {
+        let full_label = format_display_title(object);
+        let label = match object.imported_from.as_deref().or(object.country.as_deref()) {
+            Some(country) => format!("{country} · {full_label}"),
+            None => full_label.clone(),
+        };
+        let url = format!("/objects/{}", object.uuid);
+        Self { y, class: "s6", label: truncate_label(&label, TITLE_CHARS), full_label, url }
+    }
+}
+
+/// Selects the shared features to draw, from top to bottom.
+fn select_shared_features_to_draw(hits: &[RelatedObject]) -> Vec<&Mention> {
+    // Pick each object's rarest shared feature before any second one, so that every object has an edge.
+    let mut features = Vec::new();
+    for rank in 0..FEATURES_MAX {
+        for feature in hits.iter().filter_map(|hit| hit.iter_non_technique_reasons().nth(rank)) {
+            if features.len() < FEATURES_MAX && !features.contains(&feature) {
+                features.push(feature);
+            }
+        }
+    }
+
+    // Place features near their objects to reduce edge crossings.
+    features.sort_by_key(|feature| {
+        let first_holder = hits.iter().position(|hit| hit.reasons.contains(feature));
+        let holders = hits.iter().filter(|hit| hit.reasons.contains(feature)).count();
+        (first_holder, Reverse(holders))
+    });
+    features
+}
+
+impl ReportChart {
+    /// Plots an object and its related objects by the time of their reports, with a row for each country.
+    ///
+    /// The chart shows an analyst which country reported a threat first, and who followed. Only the layout is
+    /// computed here: the time axis runs from the earliest report to the latest, and heights are in pixels.
+    pub(super) fn new(result: &RelatedObjects) -> Self {
+        // The object itself comes last, so that it is drawn on top.
+        let objects = Vec::from_iter(result.related.iter().map(|hit| &hit.object).chain([&result.object]));
+        let first = objects.iter().map(|object| object.reported_at).min().unwrap_or(0);
+        let last = objects.iter().map(|object| object.reported_at).max().unwrap_or(0);
+
+        // The country that reported first gets the top row.
+        let countries = list_sources_by_first_report(objects.clone());
+        let row_y = |row: usize| TOP + row * CHART_ROW;
+
+        // One mark for each object: its time gives the horizontal position, and its country the row.
+        let mut marks = Vec::new();
+        for object in objects {
+            let row = countries.iter().position(|country| *country == format_display_source(object)).unwrap_or(0);
+            marks.push(ReportChartPoint {
+                x: format_time_axis_percentage(object.reported_at, first, last),
+                y: row_y(row),
+                is_subject: object.uuid == result.object.uuid,
+                label: format_display_title(object),
+            });
+        }
+
+        Self {
+            height: row_y(countries.len()) - CHART_BOTTOM_TRIM,
+            rows: countries.iter().enumerate().map(|(row, country)| (row_y(row), country.clone())).collect(),
+            marks,
+            from: format_timestamp(first, DAY_FORMAT),
+            until: format_timestamp(last, DAY_FORMAT),
+        }
+    }
+}
+
+/// Lists the sources of `objects`, each once, in the order of their first reports.
+fn list_sources_by_first_report(mut objects: Vec<&ObjectRow>) -> Vec<String> {
+    objects.sort_by_key(|object| object.reported_at);
+    let mut sources = Vec::new();
+    for source in objects.into_iter().map(format_display_source) {
+        if !sources.contains(&source) {
+            sources.push(source);
+        }
+    }
+    sources
+}
+
+/// Places `time` between `first` and `last` as a percentage, with a margin of 3 % on each side.
+fn format_time_axis_percentage(time: u64, first: u64, last: u64) -> String {
+    let fraction = if first == last { 0.5 } else { (time - first) as f64 / (last - first) as f64 };
+    format!("{:.1}%", 3.0 + 94.0 * fraction)
+}
+
+fn truncate_label(text: &str, chars: usize) -> String {
+    if text.chars().count() <= chars { text.to_owned() } else { text.chars().take(chars - 1).chain(['…']).collect() }
 }

@@ -6,7 +6,6 @@
 mod excerpts;
 mod form;
 mod list;
-mod log;
 mod saved;
 #[cfg(test)]
 mod tests;
@@ -21,6 +20,7 @@ use axum::{Extension, Router};
 use cresset_ui::{Form, FormFields, PageError, PageResult, Viewer};
 
 use self::form::{parse_export_format, restrict_links};
+
 pub use self::saved::SavedSearchCards;
 
 pub(crate) fn routes() -> Router {
@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Router {
         .route("/search", get(text_search::show_search_start_page).post(handle_search_form))
         .route("/search/for/{token}", get(show_search))
         .route("/search/lists/{id}", get(list::show_stored_list))
-        .route("/search/log", post(log::handle_upload).layer(DefaultBodyLimit::max(log::UPLOAD_BYTES_MAX)))
+        .route("/search/log", post(list::handle_upload).layer(DefaultBodyLimit::max(list::UPLOAD_BYTES_MAX)))
         .route("/search/saved", post(saved::save_search))
         .route("/search/saved/{id}/read", post(saved::mark_hits_read))
         .route("/search/saved/{id}/delete", post(saved::delete_search))
