@@ -21,11 +21,12 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::alerts::{self, ConstituentServices};
-use crate::config::ConsoleConfig;
-use crate::error::OpenError;
+use crate::config::{ConsoleConfig, OpenError};
 use crate::operations::OperatorServices;
 use crate::signin::{self, OidcProvider, SignInState};
 use crate::{accounts, cases, inbox, navigation, objects, operate, release, server, situation, values, writing};
+
+
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -90,11 +91,7 @@ impl Console {
 
     /// Returns the router with all console routes.
     pub fn build_router(&self) -> Router {
-        cresset_ui::build_session_protected_router(
-            &self.site,
-            self.build_page_routes(),
-            signin::routes(self.sign_in.clone()),
-        )
+        cresset_ui::build_session_protected_router(&self.site, self.build_page_routes(), signin(self.sign_in.clone()))
     }
 
     /// Serves its listener until `stop` is cancelled, or the listener fails.

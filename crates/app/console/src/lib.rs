@@ -16,7 +16,6 @@ mod app;
 mod attachments;
 mod cases;
 mod config;
-mod error;
 #[cfg(test)]
 mod fixture;
 mod hubs;
@@ -34,6 +33,5 @@ mod tests;
 mod values;
 mod writing;
 
+pub use self::config::{ConsoleConfig, OpenError, SignOnConfig};
 pub use app::{Console, ConsoleServices};
-pub use config::{ConsoleConfig, SignOnConfig};
-pub use error::OpenError;

@@ -9,8 +9,7 @@ use cresset_hub::state::folder::StateDirectory;
 use cresset_protocol::ids::UnixSeconds;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::ConsoleConfig;
-use crate::error::OpenError;
+use crate::config::{ConsoleConfig, OpenError};
 use crate::signin::OidcProvider;
 
 /// Connection limit per IP address. A whole team may share one proxy, with up to six connections per browser.

@@ -80,7 +80,7 @@ fn build_router() -> OpenApiRouter<GatewayContext> {
         .routes(routes!(show_subject_profile))
         .routes(routes!(export_navigator_layer))
         .routes(routes!(list_related_objects))
-        .merge(crate::saved::routes::build_router())
+        .merge(crate::saved::build_router())
 }
 
 /// Finds objects of every format by words, values, topics and filters.

@@ -24,11 +24,10 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::defang;
 use serde::Deserialize;
 
-use crate::audience::MATCHED_MEDIA_TYPES;
+use crate::audience::{MATCHED_MEDIA_TYPES, NEWS_DAYS};
 use crate::exploited::{ExploitedConcern, ExploitedEntry};
 use crate::feed::{Candidates, ConcernSelection};
 use crate::item::{ConcernItem, ObjectHead};
-use crate::news::NEWS_DAYS;
 use crate::reason::{AssetMatchReason, list_actions};
 use crate::service::ConcernService;
 use crate::warnings::{WarningConcern, list_related_ids};

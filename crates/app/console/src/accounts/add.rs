@@ -10,11 +10,11 @@ use cresset_gateway::accounts::{
 use cresset_policy::ClientKind;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::present::{
-    KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
+use super::forms::{
+    self, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
     list_sector_options, parse_key_days, render_new_api_key,
 };
-use super::{assets, rights};
+use super::rights;
 use crate::navigation;
 use crate::operations::derive_user_number;
 
@@ -49,8 +49,8 @@ pub(super) async fn handle_add_account(viewer: Viewer, Form { fields: mut form, 
     let rights = rights::parse_chosen_rights(&viewer.account, client_kind, &form)?;
 
     let request = parse_add_request(&viewer, &mut form, kind, &rights);
-    let email = assets::parse_email(&mut form);
-    let assets = assets::parse_assets(&mut form);
+    let email = forms::parse_email(&mut form);
+    let assets = forms::parse_assets(&mut form);
 
     let user = derive_user_number(&viewer.account.id);
     match apply_change_collecting_form_errors(&viewer, &mut form, move |admin| {

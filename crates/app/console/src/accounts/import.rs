@@ -1,6 +1,10 @@
 //! Imports constituents from CSV: a dry run, its confirmation, and the new keys as one download.
+//!
+//! An in-memory cache that carries one value per operator, such as an uploaded file, from one request to the next.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::State;
@@ -12,11 +16,11 @@ use cresset_ui::{
     CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, build_download_response, render,
     render_with_status,
 };
+use parking_lot::Mutex;
+use uuid::Uuid;
 use zeroize::Zeroizing;
 
-use super::assets;
-use super::cache::OperatorCache;
-use super::present::{KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, parse_key_days};
+use super::forms::{self, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, parse_key_days};
 use super::rights::explain_why_account_is_unmanageable;
 use crate::navigation;
 use crate::operations::derive_user_number;
@@ -105,7 +109,7 @@ async fn stage_and_preview_import(
 
     // A file may hold many accounts, so the page lists only the first ones.
     report.accounts.truncate(LISTED_MAX);
-    let previews = assets::preview_product_advisory_matches(viewer, std::mem::take(&mut report.products)).await?;
+    let previews = forms::preview_product_advisory_matches(viewer, std::mem::take(&mut report.products)).await?;
 
     // Keep the file in memory. The page gets a ticket, with which the operator confirms this very file without
     // uploading it again.
@@ -200,4 +204,41 @@ fn render_form(pending: &PendingImports, viewer: &Viewer, form: FormFields, done
     let page = viewer.new_page(navigation::ACCOUNTS, "Import constituents");
     let keys = pending.keys.ticket(&viewer.account.id);
     render_with_status(form.status(), &ImportPage { page, form, done, keys })
+}
+
+const ENTRY_LIFETIME: Duration = Duration::from_secs(3_600);
+
+pub(super) struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
+
+impl<T> Default for OperatorCache<T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T: Send + 'static> OperatorCache<T> {
+    /// Replaces the operator's entry, and returns the ticket needed to retrieve it.
+    fn store_and_issue_ticket(&self, owner: AccountId, value: T) -> String {
+        let ticket = Uuid::new_v4().to_string();
+        self.0.lock().insert(owner, (ticket.clone(), value));
+
+        let cache = Arc::downgrade(&self.0);
+        let expiring = ticket.clone();
+        cresset_tasks::spawn(async move {
+            tokio::time::sleep(ENTRY_LIFETIME).await;
+            drop(cache.upgrade().and_then(|cache| Self(cache).take(&owner, &expiring)));
+        });
+        ticket
+    }
+
+    pub(super) fn ticket(&self, owner: &AccountId) -> Option<String> {
+        self.0.lock().get(owner).map(|(ticket, _)| ticket.clone())
+    }
+
+    /// Removes and returns the operator's entry if the ticket matches.
+    pub(super) fn take(&self, owner: &AccountId, ticket: &str) -> Option<T> {
+        let mut entries = self.0.lock();
+        entries.get(owner).filter(|(known, _)| known == ticket)?;
+        entries.remove(owner).map(|(_, value)| value)
+    }
 }

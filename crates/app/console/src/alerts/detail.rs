@@ -1,4 +1,6 @@
 //! One alert, with who has received and acknowledged it.
+//!
+//! The card on an alert's page that names the constituents concerned, and says whether each was told.
 
 use std::sync::Arc;
 
@@ -7,14 +9,16 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport, alert_work_id};
 use cresset_attachments::pages::AttachmentRow;
+use cresset_constituents::{ConcernService, WarnedAccount};
 use cresset_control::inbox::WorkQueue;
 use cresset_control::inbox::types::InboxChange;
 use cresset_hub::access::Reader;
 use cresset_hub::log::two_person::derive_user_number;
+use cresset_notify::{Notifier, ReachStatus};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{EuropeMap, Form, Notice, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
 
-use super::constituents::{Concerns, ConstituentsCard};
 use super::forms::{Alerts, to_page_error};
 use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, AttachmentsExtension};
@@ -227,5 +231,39 @@ impl DetailPage {
     fn format_time_since_awareness(&self, time: impl text::TemplateInteger) -> Option<String> {
         let aware_at = self.entry.alert.as_ref()?.aware_at?;
         Some(text::format_duration(time.to_u64().saturating_sub(aware_at)))
+    }
+}
+
+const NAMED_MAX: usize = 8;
+
+pub(super) type Concerns = Extension<ConstituentServices>;
+
+/// Who is concerned, and who was told.
+#[derive(Clone)]
+pub(crate) struct ConstituentServices {
+    pub(crate) concerns: Arc<ConcernService>,
+    pub(crate) notifier: Option<Arc<Notifier>>,
+}
+
+pub(super) struct ConstituentsCard {
+    pub(super) named: Vec<(WarnedAccount, Option<ReachStatus>)>,
+    pub(super) total: usize,
+}
+
+impl ConstituentsCard {
+    /// `None` for an alert that is cleared or TLP:RED, which no constituent is shown.
+    pub(super) async fn load(services: Concerns, viewer: &Viewer, id: ObjectUuid) -> Result<Option<Self>, PageError> {
+        let reading = viewer.read(move |reader| {
+            let Some(concerned) = services.concerns.find_warned_accounts(reader, &id)? else { return Ok(None) };
+            let total = concerned.len();
+
+            let mut named = Vec::new();
+            for warned in concerned.into_iter().take(NAMED_MAX) {
+                let reach = services.notifier.as_ref().map(|notifier| notifier.describe_reach(&warned.account, &id));
+                named.push((warned, reach.transpose()?));
+            }
+            Ok(Some(Self { named, total }))
+        });
+        reading.await
     }
 }

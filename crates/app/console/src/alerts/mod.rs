@@ -1,11 +1,10 @@
 //! The pages about alerts, early warnings and requests.
+//!
+//! The list of alerts.
 
 mod compose;
-mod constituents;
 mod detail;
-mod early_warning;
 pub(crate) mod forms;
-mod list;
 pub(crate) mod present;
 mod requests;
 #[cfg(test)]
@@ -13,15 +12,22 @@ mod tests;
 
 use std::sync::Arc;
 
+use askama::Template;
 use axum::Router;
+use axum::extract::State;
 use axum::routing::{get, post};
-use cresset_alerts::AlertService;
+use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
+use cresset_ui::{FormFields, Page, PageResult, Viewer, render};
 
-pub(crate) use self::constituents::ConstituentServices;
+use self::forms::Alerts;
+use self::present::ShowAlert;
+use crate::navigation;
+
+pub(crate) use self::detail::ConstituentServices;
 
 pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
-        .route("/alerts", get(list::show_alerts))
+        .route("/alerts", get(show_alerts))
         .route("/alerts/new", get(compose::show_new_alert_form).post(compose::send_alert))
         .route("/alerts/requests", get(requests::show_requests))
         .route("/alerts/requests/new", get(requests::show_request_form).post(requests::send_request))
@@ -30,6 +36,27 @@ pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
         .route("/alerts/{id}/acknowledge", post(detail::acknowledge_alert))
         .route("/alerts/{id}/update", get(compose::show_update_form).post(compose::update_alert))
         .route("/alerts/{id}/clear", post(compose::send_all_clear))
-        .route("/alerts/{id}/early-warning", get(early_warning::show_draft).post(early_warning::send_early_warning))
+        .route("/alerts/{id}/early-warning", get(compose::show_draft).post(compose::send_early_warning))
         .with_state(alerts)
+}
+
+const ROWS_MAX: usize = 200;
+
+#[derive(Template)]
+#[template(path = "alerts/list.html")]
+struct ListPage {
+    page: Page,
+    tab: &'static str,
+    entries: Vec<AlertEntry>,
+    is_cut: bool,
+}
+
+async fn show_alerts(State(alerts): Alerts, viewer: Viewer, query: FormFields) -> PageResult {
+    let page = viewer.new_page(navigation::ALERTS, "Alerts");
+    let open = !query.has("show", "all");
+    let filter = AlertFilter { open, since: None, limit: ROWS_MAX + 1 };
+    let mut entries = viewer.read(move |reader| Ok(alerts.list(&reader.with_red(), &filter)?)).await?;
+    let is_cut = entries.len() > ROWS_MAX;
+    entries.truncate(ROWS_MAX);
+    render(&ListPage { page, tab: if open { "open" } else { "all" }, entries, is_cut })
 }

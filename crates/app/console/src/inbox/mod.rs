@@ -1,28 +1,273 @@
 //! The pages of the work queue: the inbox, an item's owner and notes, and the stream that keeps the menu's count up to date.
+//!
+//! The inbox: the work queue in sections, and the new hits of a person's saved searches.
+//!
+//! An item's owner and its notes for the next shift: as a card for the item's own page, and as a page for any item.
+//!
+//! Takes news out of a person's inbox once their page has been shown, so that no page has to.
 
 mod events;
-mod handover;
-mod list;
-mod reading;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-use axum::Router;
+use askama::Template;
+use axum::extract::{Path, Request, State};
+use axum::http::Method;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
-use cresset_alerts::AlertService;
+use axum::{Extension, Router};
+use cresset_alerts::{AlertService, Severity};
+use cresset_analysis::pages::SavedSearchCards;
 use cresset_control::inbox::WorkQueue;
+use cresset_control::inbox::types::{InboxChange, InboxEntry};
+use cresset_gateway::limits::pad_latency;
+use cresset_gateway::work::{WorkItem, WorkKind, WorkState};
+use cresset_hub::log::two_person::derive_user_number;
+use cresset_ui::text::humanise_identifier;
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with_status};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::handover::{HandoverCard, Queue};
-pub(crate) use self::reading::mark_shown_news_as_read;
+use crate::navigation;
 
 /// Cancelling `closing` ends the event streams.
 pub(crate) fn routes(queue: Arc<WorkQueue>, alerts: Arc<AlertService>, closing: CancellationToken) -> Router {
     Router::new()
-        .route("/inbox", get(list::show_inbox))
-        .route("/inbox/{id}", get(handover::show_item).post(handover::change_item))
+        .route("/inbox", get(show_inbox))
+        .route("/inbox/{id}", get(show_item).post(change_item))
         .route("/events", get(events::stream_counts))
         .with_state((queue, alerts, closing))
+}
+
+#[derive(Template)]
+#[template(path = "inbox.html")]
+struct InboxPage {
+    page: Page,
+    /// Only those that have entries.
+    sections: Vec<(Section, Vec<InboxEntry>)>,
+    omitted: usize,
+    saved: SavedSearchCards,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Section {
+    Calls,
+    Warnings,
+    Decisions,
+    News,
+    AbsentHubs,
+    Connections,
+    InHand,
+}
+
+impl Section {
+    const ALL: [Self; 7] =
+        [Self::Calls, Self::Warnings, Self::Decisions, Self::News, Self::AbsentHubs, Self::Connections, Self::InHand];
+
+    fn of(item: &WorkItem) -> Self {
+        match (item.state, item.kind) {
+            (WorkState::InHand | WorkState::Closed, _) => Self::InHand,
+            (WorkState::Unread, _) => Self::News,
+            (WorkState::Waiting, WorkKind::Escalation) => Self::Calls,
+            (WorkState::Waiting, WorkKind::Alert) => Self::Warnings,
+            (WorkState::Waiting, WorkKind::AbsentHub) => Self::AbsentHubs,
+            (WorkState::Waiting, WorkKind::Connection) => Self::Connections,
+            (WorkState::Waiting, _) => Self::Decisions,
+        }
+    }
+
+    fn heading(&self) -> &'static str {
+        match self {
+            Self::Calls => "Hubs to call",
+            Self::Warnings => "Warnings to acknowledge",
+            Self::Decisions => "Requests and decisions",
+            Self::News => "To read",
+            Self::AbsentHubs => "Absent hubs",
+            Self::Connections => "Failing connections",
+            Self::InHand => "In hand",
+        }
+    }
+}
+
+async fn show_inbox(Extension(queue): Queue, viewer: Viewer) -> PageResult {
+    let page = viewer.new_page(navigation::INBOX, "Inbox");
+    let context = viewer.context().clone();
+    let reading = viewer.read(move |reader| {
+        let inbox = queue.list(reader)?;
+        let saved = SavedSearchCards::new(&context, reader, &page)?;
+        Ok(InboxPage { page, sections: group_into_sections(&inbox.items), omitted: inbox.omitted, saved })
+    });
+    render(&reading.await?)
+}
+
+fn group_into_sections(entries: &[InboxEntry]) -> Vec<(Section, Vec<InboxEntry>)> {
+    let entries_of =
+        |section| Vec::from_iter(entries.iter().filter(|entry| Section::of(&entry.item) == section).cloned());
+    Section::ALL.into_iter().map(|section| (section, entries_of(section))).filter(|(_, all)| !all.is_empty()).collect()
+}
+
+impl InboxPage {
+    /// The CSS classes and the text of a row's badge.
+    fn badge(&self, entry: &InboxEntry) -> (&'static str, String) {
+        let item = &entry.item;
+        match (item.severity, item.kind) {
+            (Some(Severity::Critical), _) => ("severity bad solid", "Critical".to_owned()),
+            (Some(Severity::High), _) => ("severity bad", "High".to_owned()),
+            (Some(Severity::Medium), _) => ("severity warn", "Medium".to_owned()),
+            (Some(Severity::Low), _) => ("severity idle", "Low".to_owned()),
+            (None, WorkKind::Alert | WorkKind::Escalation) => ("severity", "Sealed".to_owned()),
+            (None, WorkKind::Hold) => ("", "On hold".to_owned()),
+            (None, WorkKind::AbsentHub) => ("warn", "Away".to_owned()),
+            (None, WorkKind::Connection) => ("warn", "Failing".to_owned()),
+            (None, kind) => ("", humanise_identifier(kind)),
+        }
+    }
+
+    /// A TLP:RED alert has no severity here, and must be opened before it is acknowledged.
+    fn offers_acknowledgement(&self, entry: &InboxEntry) -> bool {
+        self.page.handles_alerts && Section::of(&entry.item) == Section::Warnings && entry.item.severity.is_some()
+    }
+
+    fn offers_done(&self, entry: &InboxEntry) -> bool {
+        self.page.may_act && Section::of(&entry.item) == Section::InHand
+    }
+
+    fn is_unread(&self, entry: &InboxEntry) -> bool {
+        entry.item.state == WorkState::Unread
+    }
+
+    fn is_absent_hub(&self, entry: &InboxEntry) -> bool {
+        entry.item.kind == WorkKind::AbsentHub
+    }
+}
+
+/// Extracts the work queue in a page handler.
+pub(crate) type Queue = Extension<Arc<WorkQueue>>;
+
+#[derive(Template)]
+#[template(path = "inbox/handover.html")]
+pub(crate) struct HandoverCard {
+    page: Page,
+    entry: InboxEntry,
+    form: FormFields,
+    /// Whether the viewer is the owner.
+    is_own: bool,
+    /// Where its forms lead: `item` for the item's own page, otherwise to the page of its notes.
+    back: &'static str,
+}
+
+#[derive(Template)]
+#[template(path = "inbox/item.html")]
+struct ItemPage {
+    page: Page,
+    card: HandoverCard,
+}
+
+impl HandoverCard {
+    /// The card for the page that handles the item.
+    pub(crate) fn new(viewer: &Viewer, entry: InboxEntry) -> Self {
+        let is_own = entry.owner.as_ref().is_some_and(|owner| owner.user == derive_user_number(&viewer.account.id));
+        Self { page: viewer.new_page(navigation::INBOX, ""), entry, form: FormFields::default(), is_own, back: "item" }
+    }
+
+    fn is_waiting(&self) -> bool {
+        self.entry.item.state == WorkState::Waiting
+    }
+}
+
+async fn show_item(Extension(queue): Queue, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    render_item(queue, &viewer, id, FormFields::default()).await
+}
+
+/// Handles the forms of an item. One without an action opens its TLP:RED notes.
+async fn change_item(
+    Extension(queue): Queue,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { fields: mut form, .. }: Form,
+) -> PageResult {
+    let change = match form.text("action") {
+        "" => None,
+        "take" => Some(InboxChange::Take),
+        "give-back" => Some(InboxChange::GiveBack),
+        "note" => Some(InboxChange::Note(form.text("note").to_owned())),
+        "read" => Some(InboxChange::Read),
+        "done" => Some(InboxChange::Done),
+        _ => return Err(PageError::bad_request("That cannot be done with this item.")),
+    };
+    let Some(change) = change else { return render_item(queue, &viewer, id, form).await };
+
+    // A read mark changes only the person's own inbox.
+    if change != InboxChange::Read {
+        viewer.require_operator()?;
+    }
+
+    let field = if matches!(change, InboxChange::Note(_)) { "note" } else { "" };
+    let user = derive_user_number(&viewer.account.id);
+    let changing = (queue.clone(), id.clone());
+    match viewer.read(move |reader| Ok(changing.0.change(reader, user, &changing.1, change))).await? {
+        Ok(entry) => Ok(Redirect::to(&choose_next_page(&form, entry)).into_response()),
+        Err(error) => {
+            form.add_service_error(field, error)?;
+            render_item(queue, &viewer, id, form).await
+        }
+    }
+}
+
+fn choose_next_page(form: &FormFields, entry: InboxEntry) -> String {
+    match form.text("back") {
+        "inbox" => "/inbox".to_owned(),
+        "item" => entry.item.path,
+        _ => format!("/inbox/{}", entry.item.id),
+    }
+}
+
+async fn render_item(queue: Arc<WorkQueue>, viewer: &Viewer, id: String, form: FormFields) -> PageResult {
+    let started = Instant::now();
+    let opens_red = form.has("open", "yes");
+    let finding = viewer.read(move |reader| {
+        Ok(if opens_red { queue.find_with_red_notes(reader, &id)? } else { queue.find(reader, &id)? })
+    });
+    let Some(entry) = finding.await? else {
+        // The response time must not distinguish a hidden item from an absent one.
+        pad_latency(started).await;
+        return Err(PageError::not_found());
+    };
+
+    let page = viewer.new_page(navigation::INBOX, entry.item.title.clone());
+    let status = form.status();
+    let card = HandoverCard { form, back: "", ..HandoverCard::new(viewer, entry) };
+    render_with_status(status, &ItemPage { page, card })
+}
+
+/// Middleware for the pages that show unread items. A `POST` to such a page opens its TLP:RED.
+///
+/// A failure leaves the item in the inbox, and does not cost the page.
+pub(crate) async fn mark_shown_news_as_read(
+    State(queue): State<Arc<WorkQueue>>,
+    viewer: Viewer,
+    request: Request,
+    next: Next,
+) -> Response {
+    // Looked up first, so that whatever arrives while the page is drawn stays unread.
+    let path = request.uri().path().to_owned();
+    let opens_red = request.method() == Method::POST;
+    let (finder, principal) = (queue.clone(), viewer.account.principal());
+    let finding = viewer.run_blocking_for_page(move || {
+        Ok(finder.read_as(principal, |reader| finder.find_unread_on_page(reader, &path, opens_red))?)
+    });
+    let unread = finding.await.unwrap_or_default();
+
+    let response = next.run(request).await;
+    let is_shown = response.status().is_success() || response.status().is_redirection();
+    if is_shown && !unread.is_empty() {
+        let principal = viewer.account.principal();
+        if let Err(error) = viewer.run_blocking_for_page(move || Ok(queue.mark_read(&principal, &unread)?)).await {
+            tracing::warn!(error = error.message, "cannot mark an item of the inbox as read");
+        }
+    }
+    response
 }

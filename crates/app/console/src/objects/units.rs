@@ -1,9 +1,11 @@
 //! Shows units (the separately labelled parts of an object, such as indicators) as table rows.
+//!
+//! Looks up an object's title and origin for display.
 
 use std::ops::Range;
 
-use cresset_gateway::GatewayContext;
-use cresset_hub::access::AuthorisedView;
+use cresset_gateway::{GatewayContext, HubInfo};
+use cresset_hub::access::{AuthorisedView, ObjectHandle, ReadGrant, Reader};
 use cresset_hub::catalog::extract_short_title;
 use cresset_hub::text::{escape_untrusted, title_with_exercise_marker};
 use cresset_interop::fields::text;
@@ -13,7 +15,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
-use cresset_ui::text::format_utc_date_time;
+use cresset_provenance::StoreError;
+use cresset_ui::text::{format_utc_date_time, look_up_country_name};
 
 /// Longer texts are collapsed.
 const LINE_CHARS_MAX: usize = 240;
@@ -22,7 +25,7 @@ const VALUE_BYTES_MAX: usize = 2_000;
 /// Longer units are truncated, with a note on the page.
 const UNIT_CHARS_MAX: usize = 20_000;
 /// The title of an object that has none, or whose title policy hides.
-pub(crate) const UNTITLED: &str = "Untitled";
+const UNTITLED: &str = "Untitled";
 
 /// A table row, rendered by `objects/unit.html`.
 pub(crate) struct UnitRow {
@@ -227,5 +230,47 @@ impl UnitRow {
             1..=LINE_CHARS_MAX => self.remarks.push(escape_untrusted(&excerpt)),
             _ => self.folded.push(excerpt.lines().map(escape_untrusted).collect::<Vec<_>>().join("\n")),
         }
+    }
+}
+
+/// The placeholder title of an object that is entirely TLP:RED.
+pub(super) const CLOSED: &str = "Opens on request";
+
+/// The newest version of an object, withdrawn or not, with its title and TLP.
+pub(super) struct TitledObject {
+    pub(super) handle: ObjectHandle,
+    pub(super) title: String,
+    pub(super) tlp: Tlp,
+}
+
+impl TitledObject {
+    /// Returns `None` if the object is absent, hidden or destroyed. Never reads TLP:RED content.
+    pub(super) fn new(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+        let Some(handle) = reader.list_version_handles(id)?.pop() else { return Ok(None) };
+        let Some(grant) = reader.decide_grant_uncached(&handle)? else { return Ok(None) };
+        let tlp = grant.strictest_tlp();
+        let reader_without_red = reader.without_red_or_authorship();
+        let title_grant =
+            if tlp == Tlp::Red { reader_without_red.decide_grant_uncached(&handle)? } else { Some(grant) };
+        let title = match &title_grant {
+            Some(title_grant) => reader_without_red
+                .describe_and_log_red_read(&handle, title_grant)?
+                .title
+                .filter(|title| !title.is_empty())
+                .unwrap_or(UNTITLED),
+            None if handle.is_withdrawn => "TLP:RED object",
+            None => CLOSED,
+        };
+        let title = title_with_exercise_marker(title, title_grant.as_ref().is_some_and(ReadGrant::shows_exercise));
+        Ok(Some(Self { title, handle, tlp }))
+    }
+}
+
+/// The country of the hub that published an object, unless policy withholds it.
+pub(super) fn format_origin(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> String {
+    let snapshot = hub.membership();
+    match snapshot.roster.hub(&handle.origin) {
+        Some(origin) if !grant.is_anonymous() => look_up_country_name(origin.country),
+        _ => "Not named".to_owned(),
     }
 }

@@ -1,6 +1,8 @@
 //! Pages for withdrawing an object, checking receipts, listing other hubs' withdrawals and destroying a copy.
+//!
+//! Lists the indicators of a withdrawn object, for manual unblocking in tools that do not sync with the hub.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use askama::Template;
@@ -11,18 +13,21 @@ use axum::routing::get;
 use cresset_control::withdrawals::types::{
     CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS,
 };
-use cresset_hub::access::Reader;
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
+use cresset_interop::indicator::indicators;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, format_utc_date_time};
 use cresset_ui::{
     Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render_with_status,
 };
 
-use super::naming::TitledObject;
-use super::withdrawn::list_indicators_to_unblock;
+use super::outline::shorten_to_line;
+use super::units::{self, TitledObject};
 use crate::navigation;
 use crate::operations::{OperatorServices, WithdrawalList, WithdrawalRegister};
 
@@ -346,4 +351,26 @@ impl ShowWithdrawal for OwnWithdrawal {
             all => (worst, format!("{done} of {}", format_count_with_noun(all, "hub"))),
         }
     }
+}
+
+/// Longer values, such as rules, are truncated.
+const VALUE_CHARS_MAX: usize = 2_000;
+
+/// Returns the detection indicators of an object's newest version as `(type, value)`, excluding TLP:RED.
+///
+/// Returns nothing if only earlier versions were withdrawn. They were shared more widely than the newest version allows, and must
+/// not be shown again.
+fn list_indicators_to_unblock(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    newest: &ObjectHandle,
+) -> Result<Vec<(String, String)>, StoreError> {
+    let object = if newest.is_withdrawn { reader.open_version_unlogged(newest)? } else { None };
+    let Some(object) = object else { return Ok(Vec::new()) };
+    let detected =
+        indicators(units::find_schema(context, &object), object.view()).filter(|indicator| indicator.to_detect);
+    let distinct = BTreeSet::from_iter(
+        detected.map(|indicator| (indicator.type_name, shorten_to_line(&indicator.value, VALUE_CHARS_MAX))),
+    );
+    Ok(distinct.into_iter().collect())
 }

@@ -3,22 +3,16 @@
 //! Every method blocks. Methods that handle content take the viewer's [`Reader`] and treat hidden content as absent. The pages must
 //! check roles themselves. Actions are recorded under the person's [`derive_user_number`].
 
-mod blocking;
 mod documents;
 mod dry_run;
-mod health;
 mod log;
 mod monitor;
 mod pending;
 mod planning;
-mod plans;
 mod policy;
 mod queue;
-mod queue_types;
 mod release;
-mod status;
 mod withdrawal;
-mod work;
 
 use std::sync::Arc;
 
@@ -34,23 +28,22 @@ use cresset_hub::history::HistoryService;
 use cresset_hub::startup::HubServices;
 use cresset_report::{Report, ReportPlanner};
 
-use self::documents::PendingDocumentReader;
+use self::documents::{PendingDocumentReader, PendingPlanReader};
 use self::log::LogReader;
 use self::monitor::NodeMonitor;
 use self::planning::ConsoleReleasePlanner;
-use self::plans::PendingPlanReader;
 use self::policy::PolicyReader;
 
 pub use self::documents::derive_user_number;
 pub(crate) use self::log::{AccessEntry, Leaf};
+pub(crate) use self::monitor::{HealthCheck, HealthLevel, MemberHubRow, suggest_connection_remedy};
 pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
 pub(crate) use self::queue::DecisionQueues;
-pub(crate) use self::queue_types::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
 pub(crate) use self::release::{
-    DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm, UnitGroupDecision,
+    DocumentSource, HubPlan, OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, PlannedObject,
+    QueueDecision, ReleaseOptions, ReleasePlanView, SourceForm, UnitGroupDecision,
 };
-pub(crate) use self::status::{HealthCheck, HealthLevel, MemberHubRow, suggest_connection_remedy};
 pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.

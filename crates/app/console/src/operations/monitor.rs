@@ -1,22 +1,29 @@
 //! The state of the other hubs and of outside systems.
+//!
+//! The status of this hub, other hubs and external systems. It reveals nothing about stored content.
+//!
+//! The checks of the health page. Unlike `cresset status`, they reveal no counts of stored or pending objects.
 
 use std::sync::Arc;
 
 use cresset_control::contacts::ContactService;
-use cresset_control::disk::StoreMaintenance;
+use cresset_control::contacts::types::ContactEntry;
+use cresset_control::disk::types::DiskState;
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, StoreMaintenance};
+use cresset_control::status::StatusService;
+use cresset_control::status::checks::{self, Finding, Verdict, check_clocks, check_connections, check_deadline};
 use cresset_control::status::types::{PeerConnectionState, PeerResponse, PeerStatus};
-use cresset_control::status::{StatusService, checks};
 use cresset_feeds::BlockLists;
+use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY};
 use cresset_gateway::TargetStatus;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::log::LocalLog;
+use cresset_hub::log::status::{self, SigningStatus};
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::roster::HubEntry;
-
-use super::health;
-use super::status::{HealthCheck, HealthLevel, MemberHubRow};
+use cresset_protocol::membership::roster::{HubEntry, PqCustody};
+use cresset_ui::text::capitalise_first_letter;
 
 /// Reports locally known status, without network requests.
 pub(crate) struct NodeMonitor {
@@ -30,9 +37,9 @@ pub(crate) struct NodeMonitor {
 
 impl NodeMonitor {
     pub(crate) fn run_health_checks(&self) -> Result<Vec<HealthCheck>, ServiceError> {
-        let mut checks = health::run_core_health_checks(&self.lifecycle, &self.disk, &self.status);
-        checks.extend(health::check_block_lists(&self.block_lists)?);
-        checks.extend(self.list_connections().into_iter().filter_map(health::build_warning_for_failing_connection));
+        let mut checks = run_core_health_checks(&self.lifecycle, &self.disk, &self.status);
+        checks.extend(check_block_lists(&self.block_lists)?);
+        checks.extend(self.list_connections().into_iter().filter_map(build_warning_for_failing_connection));
         Ok(checks)
     }
 
@@ -113,4 +120,150 @@ fn classify_peer_health(peer: &PeerResponse) -> (HealthLevel, &str) {
         (PeerStatus::Active, session, _) => (HealthLevel::Warning, session.name()),
         (status, ..) => (HealthLevel::Fault, status.name()),
     }
+}
+
+/// A health level, ordered from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum HealthLevel {
+    Ok,
+    /// Working, but needs attention.
+    Warning,
+    /// Not working.
+    Fault,
+}
+
+/// The result of one health check.
+#[derive(Clone, Debug)]
+pub(crate) struct HealthCheck {
+    pub(crate) name: String,
+    pub(crate) verdict: HealthLevel,
+    /// What was found. Commands are in backticks.
+    pub(crate) finding: String,
+    /// What to do about it. Commands are in backticks.
+    pub(crate) remedy: Option<String>,
+}
+
+pub(crate) struct MemberHubRow {
+    pub(crate) country: String,
+    pub(crate) domain: String,
+    pub(crate) is_local: bool,
+    pub(crate) verdict: HealthLevel,
+    /// A short status text, such as `connected`.
+    pub(crate) status: String,
+    pub(crate) away_since: Option<u64>,
+    /// Why it is not connected, or not directly.
+    pub(crate) cause: Option<String>,
+    /// Number of known leaves of the hub's log that are not mirrored here yet.
+    pub(crate) lag: u64,
+    pub(crate) last_checkpoint: Option<UnixSeconds>,
+    /// When the member's latest confirmation of this hub's log was received.
+    pub(crate) confirmed: Option<UnixSeconds>,
+    pub(crate) contacts: Vec<ContactEntry>,
+}
+
+/// What to do about a failing connection to an external system. Commands are in backticks.
+pub(crate) fn suggest_connection_remedy(TargetStatus { kind, name, error, .. }: &TargetStatus) -> String {
+    error.as_ref().and_then(|error| error.hint.clone()).unwrap_or_else(|| match kind.as_str() {
+        "misp" | "feed" => format!("`cresset connector misp test {name}` checks the server and the key"),
+        "transfer_in" | "transfer_out" => "`cresset transfer status` has the details".to_owned(),
+        "taxii" => format!("`cresset connector taxii poll {name}` tries again"),
+        _ => format!(
+            "check the server, and its `{kind}` section with `cresset hub config check`; the hub retries and loses nothing"
+        ),
+    })
+}
+
+fn run_core_health_checks(
+    lifecycle: &LifecycleService,
+    disk: &StoreMaintenance,
+    status: &StatusService,
+) -> Vec<HealthCheck> {
+    let log = &lifecycle.log;
+    let now = log.now();
+    let mut checks = vec![check_signing(log), check_key_token_health(lifecycle, status), check_storage(disk)];
+    let peers = status.list_peers().peers;
+    checks
+        .extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
+    checks.extend(status.collect_deadlines().iter().map(|one| convert_to_health_check(check_deadline(one, now))));
+    checks.extend(status.check_backups().into_iter().map(convert_to_health_check));
+
+    let notice = |fault: String| new_check("Notice", HealthLevel::Warning, fault, "run `cresset doctor` for details");
+    checks.extend(status.collect_console_warnings(now).into_iter().map(notice));
+    checks
+}
+
+fn convert_to_health_check(found: Finding) -> HealthCheck {
+    let verdict = match found.verdict {
+        Verdict::Ok => HealthLevel::Ok,
+        Verdict::Warn => HealthLevel::Warning,
+        Verdict::Fail => HealthLevel::Fault,
+    };
+    new_check(&capitalise_first_letter(found.check), verdict, found.finding, found.remedy.unwrap_or_default())
+}
+
+/// Returns a warning if the connection is failing.
+fn build_warning_for_failing_connection(target: TargetStatus) -> Option<HealthCheck> {
+    let finding = format!("`{}` ({}): {}", target.name, target.kind, target.error.as_ref()?.message);
+    Some(new_check("Connection", HealthLevel::Warning, finding, &suggest_connection_remedy(&target)))
+}
+
+fn check_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheck>, ServiceError> {
+    let warning = |finding: &str, remedy: &str| new_check("Block lists", HealthLevel::Warning, finding, remedy);
+    let growth = (!lists.waiting_sources().is_empty())
+        .then(|| warning("a source suddenly added many values, which await an operator's approval", GROWTH_REMEDY));
+    let pap = lists.are_newest_withheld_by_pap()?.then(|| warning(PAP_FINDING, PAP_REMEDY));
+    Ok(growth.into_iter().chain(pap).collect())
+}
+
+fn check_signing(log: &LocalLog) -> HealthCheck {
+    let remedy = "publishes are queued until signing resumes; see `cresset status`";
+    match status::current_signing_status(log) {
+        SigningStatus::Open => new_healthy_check("Signing", "the hub is signing new log entries"),
+        SigningStatus::Stopped(state) => new_check("Signing", HealthLevel::Fault, state, remedy),
+    }
+}
+
+fn check_key_token_health(lifecycle: &LifecycleService, status: &StatusService) -> HealthCheck {
+    match (status.describe_token_problem(), lifecycle.keys.pq_custody()) {
+        (Some(trouble), _) => {
+            new_check("Token", HealthLevel::Fault, trouble, "`cresset doctor` tests the token and its PIN")
+        }
+        (None, PqCustody::Token) => new_healthy_check("Token", "the token responds, and holds the post-quantum keys"),
+        (None, PqCustody::Software) => {
+            new_healthy_check("Token", "the token responds; post-quantum keys are in software")
+        }
+    }
+}
+
+fn check_storage(disk: &StoreMaintenance) -> HealthCheck {
+    if let DiskState::Faulty(state) = disk.assess_disk_state() {
+        return new_check("Disk", HealthLevel::Fault, state, "`cresset doctor` checks the disk and the data keys");
+    }
+    let Some(directory) = disk.database_dir() else {
+        return new_healthy_check("Disk", "PostgreSQL accepts writes; monitor free space and backups on its server");
+    };
+
+    let free = match rustix::fs::statvfs(directory) {
+        Ok(space) => space.f_bavail.saturating_mul(space.f_frsize),
+        Err(error) => {
+            return new_check("Disk", HealthLevel::Warning, error.to_string(), "`cresset doctor` checks the disk");
+        }
+    };
+
+    let verdict = match free {
+        0..DISK_FAIL_BYTES => HealthLevel::Fault,
+        DISK_FAIL_BYTES..DISK_WARN_BYTES => HealthLevel::Warning,
+        _ => HealthLevel::Ok,
+    };
+    let remedy = "free up disk space, or lower `relay_bytes` in `[storage]`";
+    new_check("Disk", verdict, format!("{} GiB free", free >> 30), remedy)
+}
+
+fn new_healthy_check(name: &str, finding: &str) -> HealthCheck {
+    new_check(name, HealthLevel::Ok, finding, "")
+}
+
+fn new_check(name: &str, verdict: HealthLevel, finding: impl Into<String>, remedy: &str) -> HealthCheck {
+    let remedy = (verdict != HealthLevel::Ok).then(|| remedy.to_owned());
+    HealthCheck { name: name.to_owned(), verdict, finding: finding.into(), remedy }
 }

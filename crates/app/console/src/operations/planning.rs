@@ -21,19 +21,16 @@ use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_ui::SignIn;
 
-use super::blocking::describe_unblocked_values;
 use super::documents::{
-    PendingDocumentReader, block_on, derive_reader_user_number, derive_user_number, find_user_name, identify_caller,
-    not_found_error,
+    PendingDocumentReader, PendingPlanReader, block_on, derive_reader_user_number, derive_user_number, find_user_name,
+    identify_caller, not_found_error,
 };
-use super::dry_run::plan_release;
+use super::dry_run::{describe_unblocked_values, plan_release};
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
-use super::plans::PendingPlanReader;
 use super::policy::explain_decisions;
 use super::queue::DecisionQueues;
-use super::queue_types::PendingKind;
 use super::release::{
-    DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm,
+    DocumentSource, HubPlan, PendingKind, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm,
 };
 
 /// The reason recorded for operator actions taken in the console.

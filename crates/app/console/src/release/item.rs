@@ -1,19 +1,31 @@
 //! The page of one item that awaits a decision, and the handlers of its forms.
+//!
+//! The decision page for a review case, a contribution or a delayed publish.
+//!
+//! Where a release leads, and what that page says about it.
 
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
+use cresset_api::output::join_abridged;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
+use cresset_hub::publish::queued;
+use cresset_hub::publish::response::PublishedObject;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
 use cresset_ui::{
-    DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, SignIn, Viewer, render_with_status,
+    DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, Pager, SignIn, Viewer, render_with_status,
 };
 
-use super::{case, options_form, outcome, plan};
+use super::options_form::{self, ReleaseFormChoices};
+use super::plan;
+use crate::alerts::present::find_object_path_and_title;
 use crate::navigation;
+use crate::objects::units::{self, UnitRow};
 use crate::operations::{
-    DocumentSource, Operations, OperatorServices, PendingKind, QueueDecision, ReleaseOptions, SourceForm,
+    DocumentSource, OpenQuestionKind, Operations, OperatorServices, PendingDetails, PendingKind, PendingSummary,
+    QueueDecision, ReleaseOptions, SourceForm,
 };
 
 type PendingItemPath = Path<(String, String)>;
@@ -165,7 +177,7 @@ fn render_opened_item(
     }
 
     let details = operations.queue.load_item_details_if_visible(reader, kind, id)?.ok_or_else(PageError::not_found)?;
-    case::render_case(viewer, details, form)
+    render_case(viewer, details, form)
 }
 
 /// Reads the digest with which a person confirms the plan that they have read. Its absence is an error in the form.
@@ -252,10 +264,171 @@ impl PendingItemAction {
                     return Ok(ActionResult::Released { path: PendingKind::Hold.path(hold.id), notice: None, form });
                 }
                 let destination = form.as_ref().and_then(|form| form.destination.clone());
-                let path = destination.or_else(|| outcome::find_object_page(reader, &response.objects));
-                let notice = Some(outcome::describe_release(reader, &response.objects));
+                let path = destination.or_else(|| find_object_page(reader, &response.objects));
+                let notice = Some(describe_release(reader, &response.objects));
                 ActionResult::Released { path: path.unwrap_or_else(|| "/release".to_owned()), notice, form }
             }
         })
     }
+}
+
+const NAMED_MAX: usize = 10;
+const ROLES: [(&str, &str); 4] =
+    [("", "Not answered"), ("attacker", "The attacker's"), ("victim", "A victim's"), ("bystander", "A bystander's")];
+const SIGNS: [(&str, &str); 6] = [
+    ("", "Not answered"),
+    ("false-alarm", "Nothing: a false alarm"),
+    ("green", "TLP:GREEN"),
+    ("amber", "TLP:AMBER"),
+    ("amber+strict", "TLP:AMBER+STRICT"),
+    ("red", "TLP:RED"),
+];
+const MEANT_LABELS: [(&str, &str); 6] = [
+    ("", "Not answered"),
+    ("clear", "TLP:CLEAR"),
+    ("green", "TLP:GREEN"),
+    ("amber", "TLP:AMBER"),
+    ("amber+strict", "TLP:AMBER+STRICT"),
+    ("red", "TLP:RED"),
+];
+const ONLY_RED: [(&str, &str); 2] = [("", "Not answered"), ("red", "TLP:RED")];
+
+#[derive(Template)]
+#[template(path = "release/case.html")]
+struct CasePage {
+    page: Page,
+    form: FormFields,
+    item: PendingSummary,
+    obstacle: Option<String>,
+    replaces: Vec<String>,
+    units: Vec<UnitRow>,
+    pager: Pager,
+    choices: ReleaseFormChoices,
+    /// Empty unless the case asks for the role of its identifiers.
+    roles: &'static [(&'static str, &'static str)],
+    /// Options for what text such as "do not share" means; empty if the document has no such text.
+    signs: &'static [(&'static str, &'static str)],
+    /// Options for what an unclear label means; empty if there is none. The answer is given like that on `signs`.
+    meant_labels: &'static [(&'static str, &'static str)],
+    unclear_labels: Vec<String>,
+    takes_only_red: bool,
+}
+
+/// Renders a queued item's content, with the form on which an operator decides about it.
+pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormFields) -> PageResult {
+    let PendingDetails { summary: item, view, questions, unclear_labels, options, obstacle, replaces } = case;
+    let context = viewer.context();
+    let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
+    let choices = select_form_choices(viewer, item.kind, &questions);
+    let takes_only_red = questions.contains(&OpenQuestionKind::SeveralUnclearLabels);
+    let meant_labels: &[_] = if takes_only_red {
+        &ONLY_RED
+    } else if questions.contains(&OpenQuestionKind::UnclearLabel) {
+        &MEANT_LABELS
+    } else {
+        &[]
+    };
+
+    let page = CasePage {
+        page: viewer.new_page(navigation::RELEASE, units::format_heading(context, &view)),
+        form: options_form::prefill_form(form, &options),
+        item,
+        obstacle,
+        replaces,
+        units: units::build_rows_in_range(context, &view, pager.range()),
+        pager,
+        choices,
+        roles: if questions.contains(&OpenQuestionKind::Role) { &ROLES } else { &[] },
+        signs: if questions.contains(&OpenQuestionKind::Signs) { &SIGNS } else { &[] },
+        meant_labels,
+        unclear_labels,
+        takes_only_red,
+    };
+    render_with_status(page.form.status(), &page)
+}
+
+/// Selects what the form still has to ask. For a contribution, its author has decided all but the recipients.
+fn select_form_choices(viewer: &Viewer, kind: PendingKind, questions: &[OpenQuestionKind]) -> ReleaseFormChoices {
+    let hub = &viewer.context().hub;
+    match kind {
+        PendingKind::Contribution => ReleaseFormChoices::for_contribution(hub),
+        _ => ReleaseFormChoices {
+            has_label: questions.contains(&OpenQuestionKind::Label),
+            has_distribution: questions.contains(&OpenQuestionKind::Distribution),
+            ..ReleaseFormChoices::new(hub)
+        },
+    }
+}
+
+impl CasePage {
+    fn format_replaced_ids(&self) -> String {
+        join_abridged(&self.replaces, NAMED_MAX)
+    }
+
+    fn format_unclear_labels(&self) -> String {
+        join_abridged(&self.unclear_labels, NAMED_MAX)
+    }
+
+    fn is_in_queue(&self, slug: &str) -> bool {
+        self.item.kind.name() == slug
+    }
+}
+
+/// The page of a release's only object, if it is stored and the reader may see it.
+fn find_object_page(reader: &Reader<'_>, objects: &[PublishedObject]) -> Option<String> {
+    let [object] = objects else { return None };
+    find_path_and_title(reader, object).map(|(path, _)| path)
+}
+
+fn describe_release(reader: &Reader<'_>, objects: &[PublishedObject]) -> Notice {
+    let released = objects.iter().filter(|object| object.release.is_some() && find_refusal(object).is_none()).count();
+    let heading = match released {
+        0 if objects.iter().any(|object| object.release.is_some()) => "Stored at this hub only".to_owned(),
+        0 => "Nothing was released".to_owned(),
+        _ if objects.len() == 1 => "Released".to_owned(),
+        _ => format!("Released {released} of {}", format_count_with_noun(objects.len(), "object")),
+    };
+
+    let mut lines = Vec::new();
+    for object in objects {
+        let sentences = describe_object(object);
+        if objects.len() == 1 {
+            lines.extend(sentences);
+        } else {
+            let name = find_path_and_title(reader, object).map_or_else(|| object.uuid.clone(), |(_, title)| title);
+            lines.push(format!("{name}: {}", sentences.join(" ")));
+        }
+    }
+
+    let is_warning = released < objects.len() || objects.iter().any(|object| !object.queued.is_empty());
+    Notice { heading, lines, is_warning }
+}
+
+/// The release has happened, so a failed look-up must not turn it into an error.
+fn find_path_and_title(reader: &Reader<'_>, object: &PublishedObject) -> Option<(String, String)> {
+    object.release.as_ref()?;
+    find_object_path_and_title(reader, &object.uuid).ok().flatten()
+}
+
+fn describe_object(object: &PublishedObject) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if let Some(reason) = find_refusal(object) {
+        sentences.push(format!("Not released: {reason}."));
+    } else {
+        let hubs = object.hubs.iter().filter(|hub| !hub.released.is_empty());
+        let countries = Vec::from_iter(hubs.map(|hub| look_up_country_name(&hub.country)));
+        sentences.push(format!("It goes to {}.", countries.join(", ")));
+        sentences.extend(queued::describe_recipients(&object.queued).iter().map(|text| format!("It is {text}.")));
+    }
+
+    // Nothing became of the earlier versions at other hubs unless the object was logged.
+    if object.release.is_some() {
+        let earlier = object.earlier.iter().map(|earlier| earlier.format_summary(object));
+        sentences.extend(earlier.map(|text| capitalise_first_letter(text) + "."));
+    }
+    sentences
+}
+
+fn find_refusal(object: &PublishedObject) -> Option<&str> {
+    object.refused.as_deref().or(object.not_released.as_ref().map(|why| why.reason.as_str()))
 }

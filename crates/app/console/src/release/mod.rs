@@ -1,23 +1,126 @@
 //! Releasing: a file, a review case or a contribution becomes a plan, which people read, approve and confirm.
+//!
+//! The release start page: the upload form and the list of pending decisions.
 
-mod case;
 mod item;
-mod matrix;
 mod options_form;
-mod outcome;
 mod plan;
-mod start;
-mod summary;
 
+use askama::Template;
 use axum::Router;
+use axum::extract::State;
+use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, render_with_status};
+
+use self::options_form::ReleaseFormChoices;
+use crate::navigation;
+use crate::operations::{DocumentSource, Operations, OperatorServices, PendingKind, PendingSummary};
 
 pub(crate) use self::item::render_tlp_red_prompt;
-use crate::operations::OperatorServices;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
-        .route("/release", get(start::show_start_page).post(start::plan_release_of_upload))
+        .route("/release", get(show_start_page).post(plan_release_of_upload))
         .route("/release/{queue}/{id}", get(item::show_item).post(item::handle_item_action))
         .with_state(operations.clone())
+}
+
+/// Maximum upload size. Kept small, because each view of a plan repeats the dry run.
+const FILE_BYTES_MAX: usize = 16 << 20;
+const LISTED: usize = 100;
+
+#[derive(Template)]
+#[template(path = "release/start.html")]
+struct StartPage {
+    page: Page,
+    form: FormFields,
+    choices: ReleaseFormChoices,
+    waiting: Vec<PendingSummary>,
+    has_more: bool,
+    /// A confirmation message for the previous decision.
+    done: Option<&'static str>,
+}
+
+async fn show_start_page(State(operations): Operations, viewer: Viewer, form: FormFields) -> PageResult {
+    let mut waiting = viewer.read(move |reader| Ok(operations.queue.list_pending(reader, LISTED + 1)?)).await?;
+    let has_more = waiting.len() > LISTED;
+    waiting.truncate(LISTED);
+    let done = match form.text("done") {
+        "admitted" => Some("The object is admitted."),
+        "received" | "reviews" => Some("The case is dropped."),
+        "contributions" => Some("The contribution is refused."),
+        "plans" => Some("The plan is discarded. Nothing was released."),
+        "holds" => Some("The release is undone."),
+        _ => None,
+    };
+    let page = viewer.new_page(navigation::RELEASE, "Release");
+    let choices = ReleaseFormChoices::new(&viewer.context().hub);
+    render_with_status(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
+}
+
+/// Makes a release plan from an uploaded or pasted document, and leads to it. On an error, shows the form again.
+async fn plan_release_of_upload(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
+    viewer.require_operator()?;
+    let Form { fields: mut form, mut files } = submitted;
+    let options = options_form::parse_release_options(&mut form);
+    let document = read_document(&mut form, files.pop());
+
+    if let Some(SubmittedDocument { field, content }) = document
+        && form.is_valid()
+    {
+        let source = DocumentSource::File(content, Box::new(read_import_options(&form)));
+        let releases = state.releases.clone();
+        match viewer.read(move |reader| Ok(releases.create_and_store_plan(reader, source, options))).await? {
+            Ok(id) => return Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response()),
+            Err(error) => form.add_service_error(field, error)?,
+        }
+    }
+
+    show_start_page(state, viewer, form).await
+}
+
+struct SubmittedDocument {
+    /// The form field that it came in, where its errors are shown.
+    field: &'static str,
+    content: Vec<u8>,
+}
+
+/// Takes the uploaded file or the pasted text. Adds an error to the form unless there is exactly one, of allowed size.
+fn read_document(form: &mut FormFields, file: Option<Upload>) -> Option<SubmittedDocument> {
+    let document = match (file, form.optional_text("text")) {
+        (Some(file), None) => SubmittedDocument { field: "file", content: file.bytes },
+        (None, Some(text)) => SubmittedDocument { field: "text", content: text.into_bytes() },
+        (Some(_), Some(_)) => {
+            form.add_error("file", "Choose a file or paste one, not both.");
+            return None;
+        }
+        (None, None) => {
+            form.add_error("file", "Choose a file, or paste one.");
+            return None;
+        }
+    };
+
+    if document.content.len() > FILE_BYTES_MAX {
+        let reason = format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20);
+        form.add_error(document.field, reason);
+        return None;
+    }
+    Some(document)
+}
+
+/// Reads the fields that say how to interpret the document.
+fn read_import_options(form: &FormFields) -> PublishQuery {
+    let not_inspected = form.has("not_inspected", "yes");
+    let is_plain_file = not_inspected || form.has("unchanged", "yes");
+    PublishQuery {
+        format: is_plain_file.then(|| "file".to_owned()),
+        title: form.optional_text("title"),
+        encoding: form.optional_text("encoding"),
+        columns: form.optional_text("columns"),
+        seen: form.optional_text("seen"),
+        not_inspected,
+        ..PublishQuery::default()
+    }
 }

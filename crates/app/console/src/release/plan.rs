@@ -1,13 +1,22 @@
 //! The page on which a release plan (the result of a dry run) is read, approved and confirmed.
+//!
+//! A plan in one sentence, and the exceptions to that sentence.
+//!
+//! A plan as a matrix of units and hubs, with a numbered list of the rules that decided.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use askama::Template;
+use cresset_gateway::GatewayContext;
+use cresset_protocol::object::marking::Tlp;
+use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
 use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with_status};
 
-use super::matrix::PlanMatrix;
 use super::options_form::{self, ReleaseFormChoices};
-use super::summary::PlanSummary;
 use crate::navigation;
-use crate::operations::{ReleasePlanView, derive_user_number};
+use crate::objects::units::{self, UnitRow};
+use crate::operations::{HubPlan, PlannedObject, ReleasePlanView, UnitGroupDecision, derive_user_number};
 
 #[derive(Template)]
 #[template(path = "release/plan.html")]
@@ -83,6 +92,234 @@ impl PlanPermissions {
             needs_sign_in,
             may_approve: may_decide && needs_other_approver && plan.approvals.is_empty() && plan.made.user != user,
             may_release: may_decide && !needs_other_approver,
+        }
+    }
+}
+
+/// An exception names this many of the objects that it concerns.
+const TITLES_MAX: usize = 3;
+
+/// What a person must know before they release a plan.
+pub(super) struct PlanSummary {
+    /// The title of its object, or the number of its objects.
+    pub(super) subject: String,
+    /// The strictest label of the parts that leave.
+    pub(super) tlp: Option<Tlp>,
+    /// Each with the titles of the objects that it concerns, if the plan has several.
+    pub(super) exceptions: Vec<(String, String)>,
+}
+
+impl PlanSummary {
+    pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject]) -> Self {
+        let hubs = objects.iter().flat_map(|object| &object.hubs);
+        let recipients = hubs.filter(|hub| hub.outcomes.iter().any(|outcome| outcome.is_released));
+        let recipients = BTreeSet::from_iter(recipients.map(|hub| hub.domain.as_str()));
+
+        // An exception that several objects share is listed once.
+        let mut exceptions = Vec::new();
+        let mut titles = BTreeMap::<String, Vec<String>>::new();
+        for object in objects {
+            let title = units::format_heading(context, &object.view);
+            for text in list_exceptions(object, &recipients) {
+                if !titles.contains_key(&text) {
+                    exceptions.push(text.clone());
+                }
+                titles.entry(text).or_default().push(title.clone());
+            }
+        }
+
+        let with_titles = |text: String| {
+            let concerned = titles.get(&text).filter(|_| objects.len() > 1);
+            (capitalise_first_letter(text), concerned.map(|titles| abridge(titles)).unwrap_or_default())
+        };
+        let subject = match objects {
+            [object] => units::format_heading(context, &object.view),
+            several => format!("A file with {}", format_count_with_noun(several.len(), "object")),
+        };
+        let tlp = objects.iter().filter_map(find_strictest_released_tlp).max();
+        Self { subject, tlp, exceptions: exceptions.into_iter().map(with_titles).collect() }
+    }
+}
+
+fn abridge(titles: &[String]) -> String {
+    match titles.get(..TITLES_MAX) {
+        Some(first) if titles.len() > TITLES_MAX => {
+            format!("{} and {} more", first.join("; "), titles.len() - TITLES_MAX)
+        }
+        _ => titles.join("; "),
+    }
+}
+
+fn find_strictest_released_tlp(object: &PlannedObject) -> Option<Tlp> {
+    // The units of one decision have the same marking, so the first stands for all.
+    let released = object.hubs.iter().flat_map(|hub| &hub.outcomes).filter(|outcome| outcome.is_released);
+    let positions = BTreeSet::from_iter(released.filter_map(|outcome| Some(*outcome.units.first()? as usize)));
+    object.view.view().units().at(positions.iter().copied()).map(|unit| unit.marking.tlp).max()
+}
+
+/// Says what the plan's recipients do not get of an object, or get changed, and adds the warnings of the dry run.
+fn list_exceptions(object: &PlannedObject, recipients: &BTreeSet<&str>) -> Vec<String> {
+    if let Some(reason) = &object.not_released {
+        return std::iter::once(format!("stays here: {reason}")).chain(object.warnings.iter().cloned()).collect();
+    }
+
+    let mut countries = BTreeMap::<_, Vec<String>>::new();
+    for hub in object.hubs.iter().filter(|hub| recipients.contains(hub.domain.as_str())) {
+        for exception in count_exceptional_units(hub) {
+            countries.entry(exception).or_default().push(look_up_country_name(&hub.country));
+        }
+    }
+
+    let mut sentences = Vec::new();
+    for (((fate, reason), count), countries) in countries {
+        sentences.push(format!("{} {fate} {}: {reason}", format_count_with_noun(count, "part"), countries.join(", ")));
+    }
+    sentences.extend(object.warnings.iter().cloned());
+    sentences
+}
+
+/// Counts the units that a hub does not get as they are, by their fate and its reason.
+fn count_exceptional_units(hub: &HubPlan) -> BTreeMap<(&'static str, String), usize> {
+    let is_exceptional = |outcome: &&UnitGroupDecision| !outcome.is_released || !outcome.changes.is_empty();
+    let mut counts = BTreeMap::new();
+    for outcome in hub.outcomes.iter().filter(is_exceptional) {
+        let key = if outcome.is_released {
+            ("will be changed for", outcome.changes.join(", "))
+        } else {
+            ("will be withheld from", outcome.describe_rule())
+        };
+        *counts.entry(key).or_default() += outcome.units.len();
+    }
+    counts
+}
+
+/// One page of a plan, as a table of units and hubs.
+pub(super) struct PlanMatrix {
+    /// The objects that have units on this page.
+    pub(super) sections: Vec<PlanMatrixSection>,
+    /// The deciding rules of the whole plan, so that their footnote numbers are the same on every page.
+    pub(super) reasons: Vec<PlanMatrixReason>,
+    /// Names of the hubs that receive at least one unit anywhere in the plan.
+    pub(super) recipients: Vec<String>,
+}
+
+pub(super) struct PlanMatrixSection {
+    pub(super) title: String,
+    pub(super) units: usize,
+    pub(super) columns: Vec<PlanMatrixColumn>,
+    pub(super) rows: Vec<(UnitRow, Vec<PlanMatrixCell>)>,
+}
+
+pub(super) struct PlanMatrixColumn {
+    pub(super) country: String,
+    pub(super) domain: String,
+    pub(super) released: usize,
+}
+
+pub(super) struct PlanMatrixCell {
+    pub(super) is_released: bool,
+    /// One-based index into [`PlanMatrix::reasons`].
+    pub(super) reason: usize,
+    pub(super) class: &'static str,
+}
+
+#[derive(PartialEq, Eq)]
+pub(super) struct PlanMatrixReason {
+    pub(super) is_released: bool,
+    pub(super) words: String,
+    /// The rule's id and its clause of the consortium agreement.
+    pub(super) source: String,
+    pub(super) changes: String,
+}
+
+impl PlanMatrix {
+    /// Builds one page of a plan's table. `range` indexes the concatenated units of all objects.
+    pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject], range: Range<usize>) -> Self {
+        let mut matrix = Self { sections: Vec::new(), reasons: Vec::new(), recipients: Vec::new() };
+
+        // Reasons and recipients come from the whole plan, so that they are the same on every page.
+        for hub in objects.iter().flat_map(|object| &object.hubs) {
+            matrix.add_reasons_and_recipient(hub);
+        }
+        matrix.recipients.sort();
+        matrix.recipients.dedup();
+
+        // Each object that has units within `range` gets a section.
+        let mut offset = 0;
+        for object in objects {
+            let unit_count = object.view.view().units().len();
+            let part = range.start.saturating_sub(offset)..range.end.saturating_sub(offset).min(unit_count);
+            if !part.is_empty() {
+                matrix.sections.push(matrix.build_section(context, object, part));
+            }
+            offset += unit_count;
+        }
+        matrix
+    }
+
+    /// Adds the new reasons among a hub's decisions, and lists the hub as a recipient if it gets anything.
+    fn add_reasons_and_recipient(&mut self, hub: &HubPlan) {
+        for reason in hub.outcomes.iter().map(PlanMatrixReason::from_decision) {
+            if !self.reasons.contains(&reason) {
+                self.reasons.push(reason);
+            }
+        }
+        if count_released_units(hub) > 0 {
+            self.recipients.push(look_up_country_name(&hub.country));
+        }
+    }
+
+    fn build_section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> PlanMatrixSection {
+        let column = |hub: &HubPlan| PlanMatrixColumn {
+            country: hub.country.clone(),
+            domain: hub.domain.clone(),
+            released: count_released_units(hub),
+        };
+        let row = |unit: UnitRow| {
+            let cells = object.hubs.iter().map(|hub| self.build_cell(hub, unit.position)).collect();
+            (unit, cells)
+        };
+        PlanMatrixSection {
+            title: units::format_heading(context, &object.view),
+            units: object.view.view().units().len(),
+            columns: object.hubs.iter().map(column).collect(),
+            rows: units::build_rows_in_range(context, &object.view, part).into_iter().map(row).collect(),
+        }
+    }
+
+    fn build_cell(&self, hub: &HubPlan, position: usize) -> PlanMatrixCell {
+        let position = u32::try_from(position).unwrap_or(u32::MAX);
+        let outcome = hub.outcomes.iter().find(|outcome| outcome.units.binary_search(&position).is_ok());
+        let reason = outcome.map(PlanMatrixReason::from_decision);
+        let number = self.reasons.iter().position(|known| Some(known) == reason.as_ref());
+        PlanMatrixCell {
+            is_released: reason.as_ref().is_some_and(|reason| reason.is_released),
+            reason: number.map_or(0, |number| number + 1),
+            class: reason.map_or("idle", |reason| reason.css_class()),
+        }
+    }
+}
+
+fn count_released_units(hub: &HubPlan) -> usize {
+    hub.outcomes.iter().filter(|outcome| outcome.is_released).map(|outcome| outcome.units.len()).sum()
+}
+
+impl PlanMatrixReason {
+    fn from_decision(outcome: &UnitGroupDecision) -> Self {
+        let words = outcome.describe_rule();
+        Self {
+            is_released: outcome.is_released,
+            words,
+            source: outcome.cite_rule(),
+            changes: outcome.changes.join(", "),
+        }
+    }
+
+    pub(super) fn css_class(&self) -> &'static str {
+        match (self.is_released, self.changes.is_empty()) {
+            (true, true) => "ok",
+            (true, false) => "warn",
+            (false, _) => "idle",
         }
     }
 }

@@ -18,8 +18,7 @@ use url::Url;
 use url::form_urlencoded::{Serializer, byte_serialize};
 use zeroize::Zeroizing;
 
-use crate::config::SignOnConfig;
-use crate::error::OpenError;
+use crate::config::{OpenError, SignOnConfig};
 
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 /// Kept short, because a user is waiting for the response.

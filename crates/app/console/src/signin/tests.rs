@@ -9,7 +9,7 @@ use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::fixture::{Browser, account};
 
-use super::routes::sanitise_return_path;
+use super::sanitise_return_path;
 use crate::{Console, ConsoleConfig, fixture};
 
 fn console(hub: &TestGateway) -> (Console, Router) {

@@ -1,14 +1,21 @@
 //! Gives each form an address, under which its latest state is kept. Back, Reload and a plan's Edit all lead there.
+//!
+//! Hands a written document to the release pages.
 
 use std::ops::ControlFlow;
 
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
+use cresset_alerts::cases::PublishDraft;
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
+use cresset_interop::ListLayout;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{DraftStore, FormFields, PageError, Viewer, parse_object_id};
 use url::form_urlencoded::Serializer;
 
 use crate::cases::find_strictest_tlp;
+use crate::operations::{DocumentSource, OperatorServices, PendingKind, ReleaseOptions, SourceForm};
 use crate::release::render_tlp_red_prompt;
 
 /// The parameters with which a link may fill an empty form.
@@ -74,4 +81,21 @@ async fn shows_stored_red(viewer: &Viewer, form: &FormFields) -> Result<bool, Pa
     let id = parse_object_id(&id)?;
     let tlp = viewer.read(move |reader| find_strictest_tlp(reader, &id)).await?;
     Ok(tlp.ok_or_else(PageError::not_found)? == Tlp::Red)
+}
+
+/// Makes the dry run, and leads to its plan. `layout` says how a pasted text was read.
+pub(super) fn plan_draft_and_redirect(
+    operations: &OperatorServices,
+    reader: &Reader<'_>,
+    PublishDraft { document, mut query }: PublishDraft,
+    layout: Option<ListLayout>,
+    form: SourceForm,
+) -> Result<Response, ServiceError> {
+    let names =
+        |list: Option<String>| list.iter().flat_map(|list| list.split_terminator(',')).map(str::to_owned).collect();
+    let options =
+        ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
+    let source = DocumentSource::Written { document, query: Box::new(query), layout, form };
+    let id = operations.releases.create_and_store_plan(reader, source, options)?;
+    Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response())
 }

@@ -1,15 +1,12 @@
 //! Writing an event, a note or a case. Each form ends in the dry run that a file gets, and publishes nothing itself.
 
-mod correction;
 #[cfg(test)]
 mod draft_tests;
 mod drafts;
 mod editor;
 mod event;
-mod line_numbers;
 mod notes;
 mod paste;
-mod plan;
 
 use std::sync::Arc;
 

@@ -15,8 +15,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Tab, Viewer, render_with_status};
 
-use super::drafts::{open_form, reopen_form, return_to_form};
-use super::plan::plan_draft_and_redirect;
+use super::drafts::{open_form, plan_draft_and_redirect, reopen_form, return_to_form};
 use crate::alerts::forms::{self, SelectOptions, add_form_error, extract_object_id, read_text_area};
 use crate::alerts::present::find_object_path_and_title;
 use crate::cases::find_strictest_tlp;

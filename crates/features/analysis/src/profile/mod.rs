@@ -3,7 +3,6 @@
 //! A profile covers only the newest objects, which bounds its cost. Limits count only objects that are visible to the reader.
 
 mod evidence;
-mod mentions;
 mod response;
 mod seen_with;
 mod subject;
@@ -19,8 +18,10 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_provenance::StoreError;
 use cresset_ui::text::{capitalise_first_letter, defang};
 
-use self::evidence::{ProfileEvidence, count_objects_per_day, describe_reports, tally_reporters};
-use self::mentions::{find_mentions, has_phrase_outside_copied_description};
+use self::evidence::{
+    ProfileEvidence, count_objects_per_day, describe_reports, find_mentions, has_phrase_outside_copied_description,
+    tally_reporters,
+};
 use self::seen_with::Cooccurrences;
 use self::subject::ProfileSubject;
 use crate::error::{AnalysisError, QueryError};

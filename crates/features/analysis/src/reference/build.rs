@@ -13,8 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::catalogue::ReferenceCatalogue;
 use super::entity::{AliasDecision, Entity, EntityAlias, OPERATOR, Tactic, name_identity_key, topic_identity_key};
-use super::source::{GALAXY_PREFIX, ReferenceRecord, ReferenceSource};
-use super::types::ReferenceSourceStatus;
+use super::source::{GALAXY_PREFIX, ReferenceRecord, ReferenceSource, ReferenceSourceStatus};
 
 /// Maximum length of a chain of revoked entries. It also ends cycles.
 const SUCCESSORS_MAX: usize = 8;

@@ -14,7 +14,7 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::{Phrase, each_word};
 
 use super::entity::{AliasDecision, Entity, Tactic, list_topic_variants, name_identity_key, topic_identity_key};
-use super::types::{ReferenceSourceStatus, ReferenceStatus};
+use super::source::{ReferenceSourceStatus, ReferenceStatus};
 
 /// Sub-techniques are numbered from 1. Those up to this number are searched for even if no catalogue has them.
 const SUB_TECHNIQUES_ASSUMED: usize = 25;

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
 use super::parse::FILE_BYTES_MAX;
+use super::source::{AliasRequest, ReferenceImportResponse, ReferenceStatus};
 use super::store::ReferenceStore;
-use super::types::{AliasRequest, ReferenceImportResponse, ReferenceStatus};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

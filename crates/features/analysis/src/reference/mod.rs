@@ -16,7 +16,6 @@ mod source;
 mod store;
 #[cfg(test)]
 mod tests;
-mod types;
 
 use std::sync::Arc;
 
@@ -32,8 +31,8 @@ pub use self::connector::{ReferenceConfig, check_sources};
 pub(crate) use self::correlation::ReportSubjects;
 pub use self::entity::{AliasDecision, Entity, EntityAlias, Tactic, format_topic};
 pub use self::parse::FILE_BYTES_MAX;
+pub use self::source::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
 pub use self::store::ReferenceStore;
-pub use self::types::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
 
 /// The control routes, and a connector for each configured file or URL.
 pub struct ReferenceGateway {

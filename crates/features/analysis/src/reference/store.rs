@@ -17,8 +17,10 @@ use super::build::build_catalogue;
 use super::catalogue::{NAMED_KINDS, ReferenceCatalogue};
 use super::entity::{AliasDecision, format_topic, name_identity_key, topic_identity_key};
 use super::parse::parse_catalogue_file;
-use super::source::{LINKS_MAX, RECORDS_MAX, ReferenceSource, trim_and_validate_name};
-use super::types::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
+use super::source::{
+    AliasAction, AliasRequest, LINKS_MAX, RECORDS_MAX, ReferenceImportResponse, ReferenceSource, ReferenceSourceStatus,
+    ReferenceStatus, trim_and_validate_name,
+};
 use crate::error::quote_input;
 
 /// Key of a random value that changes with every write. Unlike a counter, it does not repeat after a restore.

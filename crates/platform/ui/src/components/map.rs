@@ -1,12 +1,14 @@
 //! The map of Europe, with shaded countries, positions and areas. Pages put the same facts in a table beside it.
+//!
+//! From longitude and latitude to the map: Lambert's azimuthal equal-area projection around 10°E 52°N.
+//!
+//! `map/project.mjs` draws the countries with the same constants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use askama::filters::HtmlSafe;
 use cresset_interop::alert::Geometry;
-
-use super::projection::{HEIGHT, WIDTH, is_on_map, project_onto_map};
 
 /// One country a line: code, centre, whether it needs a marker to be seen, outline.
 const COUNTRIES: &str = include_str!("../../assets/europe.txt");
@@ -191,3 +193,23 @@ fn to_css_class(shade: CountryShade) -> String {
 }
 
 impl HtmlSafe for EuropeMap {}
+
+const WIDTH: f64 = 1_000.0;
+const HEIGHT: f64 = 860.0;
+const CENTRE_DEGREES: (f64, f64) = (10.0, 52.0);
+const SCALE: f64 = 1_300.0;
+const CENTRE_ON_MAP: (f64, f64) = (465.0, 450.0);
+
+/// The position on the map, which may lie outside it.
+fn project_onto_map(longitude: f64, latitude: f64) -> (f64, f64) {
+    let (sin_lon, cos_lon) = (longitude - CENTRE_DEGREES.0).to_radians().sin_cos();
+    let (sin_lat, cos_lat) = latitude.to_radians().sin_cos();
+    let (sin_0, cos_0) = CENTRE_DEGREES.1.to_radians().sin_cos();
+    // Avoid dividing by zero at the antipode, where the projection is undefined.
+    let k = SCALE * (2.0 / (1.0 + sin_0 * sin_lat + cos_0 * cos_lat * cos_lon).max(1e-9)).sqrt();
+    (CENTRE_ON_MAP.0 + k * cos_lat * sin_lon, CENTRE_ON_MAP.1 - k * (cos_0 * sin_lat - sin_0 * cos_lat * cos_lon))
+}
+
+fn is_on_map((x, y): (f64, f64)) -> bool {
+    (0.0..=WIDTH).contains(&x) && (0.0..=HEIGHT).contains(&y)
+}

@@ -2,11 +2,8 @@
 
 mod chart;
 mod map;
-mod pager;
-mod projection;
-mod tabs;
+mod paging;
 
+pub use self::paging::{PageTabs, Pager, Tab};
 pub use chart::{BarChartTable, ColumnChart, Sparkline};
 pub use map::{CountryShade, EuropeMap, StatusTone};
-pub use pager::Pager;
-pub use tabs::{PageTabs, Tab};

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Redirect};
 use super::drafts::DraftStore;
 use super::error::{PageError, PageResult};
 use super::form::FormFields;
-use super::notice::Notice;
+use super::page::Notice;
 use super::viewer::Viewer;
 
 /// The largest form that is kept.

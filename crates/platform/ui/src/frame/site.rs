@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, header};
 use cresset_gateway::GatewayContext;
 use data_encoding::HEXLOWER;
 
-use super::layout::Layout;
+use super::page::Layout;
 use super::pivot::PivotLinkCodec;
 use super::sessions::{SessionSecret, Sessions};
 

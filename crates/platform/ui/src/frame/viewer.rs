@@ -9,8 +9,7 @@ use cresset_gateway::{Caller, GatewayContext, NavEntry, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
 
 use super::error::PageError;
-use super::notice::Notice;
-use super::page::{FORM_TOKEN, Page};
+use super::page::{FORM_TOKEN, Notice, Page};
 use super::pivot::PivotLinkCodec;
 use super::role::Role;
 use super::sessions::{SecretPurpose, SessionSecret, SignIn};

@@ -3,10 +3,13 @@
 //! Only the values are stored. Each view looks them up again, so it shows what the account may see now.
 //!
 //! Checks an uploaded log while it arrives.
+//!
+//! Keeps the first lines of a log's hits in memory for a short time, because no part of a log may be stored.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read};
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::Extension;
@@ -19,11 +22,11 @@ use cresset_interop::words::beginning;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{format_count_with_noun, format_number};
 use cresset_ui::{DraftStore, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Duration, Instant, timeout};
 
-use super::excerpts::ExcerptCache;
 use super::form::{add_field_error, build_export_response, parse_export_format, restrict_links, run_query};
 use crate::logs::{LogOccurrence, LogReport, check_log};
 use crate::lookup::{
@@ -406,4 +409,32 @@ async fn look_up_batch(viewer: &Viewer, request: LookupRequest, with_red: bool) 
         Ok(look_up_values(&context, &reader, &request).map_err(cresset_hub::error::ServiceError::from)?)
     });
     table.await.map_err(failed)
+}
+
+const LIFETIME: Duration = Duration::from_secs(30 * 60);
+/// Logs whose lines are kept. Each has at most a few megabytes.
+const LOGS_MAX: usize = 8;
+
+/// By the id of the stored list, which only its account can open.
+#[derive(Default)]
+pub(super) struct ExcerptCache(Mutex<VecDeque<(String, Arc<[String]>)>>);
+
+impl ExcerptCache {
+    pub(super) fn insert(self: Arc<Self>, id: String, excerpts: Arc<[String]>) {
+        {
+            let mut logs = self.0.lock();
+            logs.truncate(LOGS_MAX - 1);
+            logs.push_front((id.clone(), excerpts));
+        }
+
+        cresset_tasks::spawn(async move {
+            tokio::time::sleep(LIFETIME).await;
+            self.0.lock().retain(|(kept, _)| *kept != id);
+        });
+    }
+
+    /// Empty once the lines are forgotten.
+    pub(super) fn get(&self, id: &str) -> Arc<[String]> {
+        self.0.lock().iter().find(|(kept, _)| kept == id).map(|(_, excerpts)| excerpts.clone()).unwrap_or_default()
+    }
 }

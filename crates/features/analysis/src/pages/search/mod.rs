@@ -2,37 +2,57 @@
 //!
 //! Search terms must stay out of URLs, histories and proxy logs. So a form is sent by POST, and redirected to an address that
 //! has it encrypted, or that names a stored copy.
+//!
+//! The page that searches objects by words and filters.
 
-mod excerpts;
 mod form;
 mod list;
 mod saved;
 #[cfg(test)]
 mod tests;
-mod text_search;
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use askama::Template;
 use axum::extract::{DefaultBodyLimit, Path};
 use axum::response::{IntoResponse, Redirect};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use cresset_ui::{Form, FormFields, PageError, PageResult, Viewer};
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::{Reader, TimelineQuery};
+use cresset_interop::alert::SECTORS;
+use cresset_interop::short_name;
+use cresset_interop::topic::Topic;
+use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_ui::text::{format_number, humanise_format_name, humanise_sector_name, look_up_country_name};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use self::form::{parse_export_format, restrict_links};
+use self::form::{
+    add_field_error, build_export_response, parse_export_format, parse_search_request, restrict_links, run_query,
+};
+use crate::error::AnalysisError;
+use crate::export::ResultExportFormat;
+use crate::lookup::{LookupRequest, LookupTable, look_up_values};
+use crate::pages::navigation::SEARCH;
+use crate::pasted::find_typed_values;
+use crate::resolve::find_named_topics;
+use crate::search::{HITS_MAX, SearchPage, SearchRequest, search};
 
 pub use self::saved::SavedSearchCards;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/search", get(text_search::show_search_start_page).post(handle_search_form))
+        .route("/search", get(show_search_start_page).post(handle_search_form))
         .route("/search/for/{token}", get(show_search))
         .route("/search/lists/{id}", get(list::show_stored_list))
         .route("/search/log", post(list::handle_upload).layer(DefaultBodyLimit::max(list::UPLOAD_BYTES_MAX)))
         .route("/search/saved", post(saved::save_search))
         .route("/search/saved/{id}/read", post(saved::mark_hits_read))
         .route("/search/saved/{id}/delete", post(saved::delete_search))
-        .layer(Extension(Arc::new(excerpts::ExcerptCache::default())))
+        .layer(Extension(Arc::new(list::ExcerptCache::default())))
 }
 
 async fn handle_search_form(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
@@ -47,7 +67,7 @@ async fn handle_search_form(viewer: Viewer, Form { fields, .. }: Form) -> PageRe
         Some(token) if parse_export_format(&fields).is_none() => {
             Ok(Redirect::to(&format!("/search/for/{token}")).into_response())
         }
-        _ => text_search::handle_search(viewer, fields).await,
+        _ => handle_search(viewer, fields).await,
     }
 }
 
@@ -55,5 +75,231 @@ async fn show_search(viewer: Viewer, Path(token): Path<String>) -> PageResult {
     let unknown =
         || PageError::not_found().with_hint("The link is incomplete, or from another hub or session. Search again.");
     let query = viewer.pivot_link_codec().decrypt_query(&token).ok_or_else(unknown)?;
-    text_search::handle_search(viewer, FormFields::decode(query.as_bytes())).await
+    handle_search(viewer, FormFields::decode(query.as_bytes())).await
+}
+
+const ROWS: usize = 25;
+/// Maximum number of TLP:RED objects linked from the start page.
+const CLOSED_ROWS: usize = 3;
+/// The fields that select and order objects. Paging and exports send them again.
+const CONDITIONS: [&str; 12] = [
+    "text",
+    "topics",
+    "countries",
+    "sectors",
+    "formats",
+    "tlp",
+    "reported_since",
+    "reported_until",
+    "since",
+    "until",
+    "sort",
+    "red",
+];
+/// Those of them that a search cannot be saved with alone.
+const NOT_SELECTING: [&str; 4] = ["since", "until", "sort", "red"];
+type DropdownOptions = Vec<(String, String)>;
+
+#[derive(Template)]
+#[template(path = "search/words.html")]
+struct TextSearchPage {
+    page: Page,
+    form: FormFields,
+    is_cleared: bool,
+    countries: DropdownOptions,
+    sectors: DropdownOptions,
+    formats: DropdownOptions,
+    labels: DropdownOptions,
+    answer: Option<TextSearchResults>,
+    /// The UUID and arrival time of the newest TLP:RED objects. They are linked separately, because search results omit them.
+    closed: Vec<(String, UnixSeconds)>,
+}
+
+struct TextSearchResults {
+    found: SearchPage,
+    /// Has rows if the search text is a value or a pasted line.
+    value: LookupTable,
+    /// The topics that the search text names, under their preferred names.
+    topics: Vec<Topic>,
+    /// The search text, if some object contains it as a phrase and it names no topic.
+    name: Option<String>,
+}
+
+async fn show_search_start_page(viewer: Viewer) -> PageResult {
+    handle_search(viewer, FormFields::default()).await
+}
+
+/// Runs the search in `form`, and responds with a page of results, or with a file if the form asks for an export.
+///
+/// This handles the search box of the web console. `viewer` is the signed-in user, and only what that user may see
+/// is searched.
+async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageResult {
+    let viewer = restrict_links(viewer, &form);
+    let export_format = parse_export_format(&form);
+    let request = SearchRequest {
+        // An export is not limited to the rows of one page.
+        limit: if export_format.is_some() { None } else { Some(ROWS) },
+        cursor: form.optional_text("cursor"),
+        export: export_format,
+        ..parse_search_request(&form)
+    };
+
+    // An invalid field is shown on the form, in place of results.
+    let outcome =
+        run_query(&viewer, &form, move |context, reader| TextSearchResults::run_search(context, reader, &request))
+            .await?;
+    let results = match outcome {
+        Ok(results) => Some(results),
+        Err(fault) => {
+            add_field_error(&mut form, fault.field, &fault);
+            None
+        }
+    };
+
+    // Only a successful search is exported. After a mistake, the user gets the form back.
+    if let (Some(results), Some(format)) = (&results, export_format) {
+        return export_hits(&results.found, format);
+    }
+
+    render_search_page(&viewer, form, results).await
+}
+
+/// Renders the search form with its `results`, or with its errors.
+async fn render_search_page(viewer: &Viewer, form: FormFields, results: Option<TextSearchResults>) -> PageResult {
+    // The start page's results omit TLP:RED, so a cleared viewer gets links to the newest such objects.
+    let mut page = TextSearchPage::new(viewer, form, results);
+    if page.is_cleared && page.is_start_page() {
+        page.closed = viewer.read(|reader| Ok(list_newest_red_objects(&reader.with_red())?)).await?;
+    }
+    render_with_status(page.form.status(), &page)
+}
+
+/// Responds with the hits as a file. A file has no next page, so this refuses rather than export only a part.
+fn export_hits(found: &SearchPage, format: ResultExportFormat) -> PageResult {
+    if found.next.is_some() {
+        return Err(PageError::bad_request(format!("The search has more than {} hits.", format_number(HITS_MAX)))
+            .with_hint("Go back, and export one period or country at a time."));
+    }
+    build_export_response(found, format, SearchPage::to_csv)
+}
+
+/// Whether `name` consists of plain words, and some object has them as a phrase.
+fn is_plain_phrase_with_hits(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<bool, AnalysisError> {
+    let is_plain = name.chars().all(|character| character.is_alphanumeric() || " -_.'".contains(character));
+    if !is_plain {
+        return Ok(false);
+    }
+    let request = SearchRequest { text: format!("\"{name}\""), limit: Some(1), ..SearchRequest::default() };
+    Ok(!search(context, reader, &request)?.hits.is_empty())
+}
+
+/// Lists the newest TLP:RED objects without opening them, so no read is logged.
+fn list_newest_red_objects(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
+    let mut found = Vec::new();
+    let red = TimelineQuery { tlps: vec![Tlp::Red], ..TimelineQuery::default() };
+    reader.visit_timeline(&red, CLOSED_ROWS, |listed, _| {
+        found.push((listed.handle.object.uuid.hyphenated(), listed.handle.stored));
+        Ok(if found.len() < CLOSED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+    })?;
+    Ok(found)
+}
+
+impl TextSearchResults {
+    /// Runs a search. For its first page, also finds the value, topics or name that the search text stands for.
+    ///
+    /// These let the page offer a summary beside the hits. A value is something like an IP address, and a topic is
+    /// a named actor, campaign, malware or technique.
+    fn run_search(
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        request: &SearchRequest,
+    ) -> Result<Self, AnalysisError> {
+        let found = search(context, reader, request)?;
+        let values = find_typed_values(&request.text);
+        let is_value = !values.is_empty();
+        let mut value = LookupTable::default();
+        if is_value {
+            value = look_up_values(context, reader, &LookupRequest { values, ..LookupRequest::default() })?;
+        }
+        let mut results = Self { found, value, topics: Vec::new(), name: None };
+
+        // Exports and later pages, which have a cursor, need only the hits.
+        if is_value || request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
+            return Ok(results);
+        }
+
+        // Other text may name a topic, such as "APT28", with or without quotes.
+        let name = request.text.trim_matches('"');
+        results.topics = find_named_topics(context, reader, name)?;
+
+        // Text that names no topic may still be a name, if some object has it as a phrase.
+        if results.topics.is_empty()
+            && !results.found.hits.is_empty()
+            && is_plain_phrase_with_hits(context, reader, name)?
+        {
+            results.name = Some(name.to_owned());
+        }
+        Ok(results)
+    }
+}
+
+impl TextSearchPage {
+    fn new(viewer: &Viewer, form: FormFields, answer: Option<TextSearchResults>) -> Self {
+        let context = viewer.context();
+        let is_cleared = viewer.account.cleared;
+        let snapshot = context.hub.membership();
+        let countries =
+            snapshot.roster.hubs().iter().map(|hub| (hub.country.to_string(), look_up_country_name(hub.country)));
+        let formats = context.access.formats().content_types().map(short_name);
+        let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
+        Self {
+            page: viewer.new_page(SEARCH, "Search"),
+            form,
+            is_cleared,
+            countries: prepend_any_option(sort_and_dedup_options(countries)),
+            sectors: prepend_any_option(sort_and_dedup_options(
+                SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))),
+            )),
+            formats: prepend_any_option(sort_and_dedup_options(
+                formats.map(|name| (name.to_owned(), humanise_format_name(name))),
+            )),
+            labels: prepend_any_option(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
+            answer,
+            closed: Vec::new(),
+        }
+    }
+
+    fn list_filled_search_fields(&self) -> Vec<(&'static str, String)> {
+        let given =
+            CONDITIONS.into_iter().flat_map(|name| self.form.get_all(name).into_iter().map(move |value| (name, value)));
+        given.filter(|(_, value)| !value.trim().is_empty()).collect()
+    }
+
+    fn can_be_saved(&self) -> bool {
+        self.list_filled_search_fields().iter().any(|(name, _)| !NOT_SELECTING.contains(name))
+    }
+
+    fn has_filters(&self) -> bool {
+        self.list_filled_search_fields().iter().any(|(name, _)| !["text", "topics", "sort", "red"].contains(name))
+    }
+
+    fn is_start_page(&self) -> bool {
+        self.list_filled_search_fields().is_empty()
+    }
+
+    fn sort_order_options(&self) -> [(&'static str, &'static str); 4] {
+        [("relevance", "Best match"), ("newest", "Last received"), ("oldest", "First received"), ("title", "By title")]
+    }
+}
+
+fn sort_and_dedup_options(options: impl Iterator<Item = (String, String)>) -> DropdownOptions {
+    let mut options = Vec::from_iter(options);
+    options.sort_by(|one, other| one.1.cmp(&other.1));
+    options.dedup();
+    options
+}
+
+fn prepend_any_option(mut options: DropdownOptions) -> DropdownOptions {
+    options.insert(0, (String::new(), "Any".to_owned()));
+    options
 }
