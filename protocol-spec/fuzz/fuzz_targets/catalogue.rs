@@ -17,12 +17,9 @@ mod reference {
     mod build;
     mod catalogue;
     mod entity;
-    mod generic;
     mod parse;
     pub mod samples;
     mod source;
-    mod spelling;
-    mod types;
 
     /// Returns the number of files that were accepted.
     pub fn check(files: [&[u8]; 2]) -> usize {

@@ -1,6 +1,4 @@
-//! The `[console]` section of the configuration.
-//!
-//! Start-up errors.
+//! The `[console]` section of the configuration, and why a console cannot start with it.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

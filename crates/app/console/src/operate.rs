@@ -1,16 +1,4 @@
-//! The pages about the hub itself. They show no content.
-//!
-//! The hubs of the roster, on the map and in a table, with their duty contacts.
-//!
-//! The health page: the hub's overall status and the individual checks.
-//!
-//! The page that lists connections to external systems.
-//!
-//! The page of sites that hubs ask others never to block. These declarations are TLP:CLEAR, so every viewer may see them.
-//!
-//! The policy page: active rules, their history, and a preview of what another hub would receive.
-//!
-//! The provenance logs and the access log, as this hub holds them.
+//! The pages about the hub itself: consortium, health, connections, declared sites, policy and logs. They show no content.
 
 use askama::Template;
 use axum::Router;
@@ -227,6 +215,7 @@ struct SitesPage {
     hubs: Vec<HubSites>,
 }
 
+/// Shows the sites that hubs ask others never to block. These declarations are TLP:CLEAR, so every viewer may see them.
 async fn show_sites(State(operations): Operations, viewer: Viewer) -> PageResult {
     let hubs = viewer.run_blocking_for_page(move || Ok(operations.sites.list(None))).await?;
     render(&SitesPage { page: viewer.new_page(navigation::SITES, "Declared sites"), hubs })

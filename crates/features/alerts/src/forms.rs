@@ -1,7 +1,5 @@
-//! Input forms. Fields are strings, so that the API, the command line and the console share one validation, which names each
-//! invalid field. An empty string counts as absent.
-//!
-//! Builds alerts from submitted forms, collecting all validation errors.
+//! Input forms, and how they become alerts. Fields are strings, so that the API, the command line and the console share one
+//! validation, which names each invalid field. An empty string counts as absent.
 
 use cresset_hub::duration;
 use cresset_hub::publish::submit::parse_intake_options;

@@ -1,9 +1,6 @@
-//! Sends requests for information, answers and false-positive reports. Each stays within the marking and the
-//! audience of its object.
+//! Sends requests for information, answers and false-positive reports. Each stays within the marking and the audience of its object.
 //!
-//! The marking and the audience that a message inherits from the object that it is about.
-//!
-//! Removes a value that was reported as a false positive from detection at this hub, without waiting for its owner.
+//! A value that is reported as a false positive leaves detection at this hub at once, without waiting for its owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

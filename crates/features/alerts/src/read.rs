@@ -1,6 +1,4 @@
-//! Lists and shows alerts. Candidates come from the index, and the caller's `Reader` decides which are visible.
-//!
-//! Lists requests for information, answers and false-positive reports, and reads their threads.
+//! Lists and shows alerts and messages. Candidates come from the index, and the caller's `Reader` decides which are visible.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

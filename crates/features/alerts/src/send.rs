@@ -1,6 +1,4 @@
-//! Sends an alert, its updates and its all-clear.
-//!
-//! Records who sent an alert, and checks who may change it.
+//! Sends an alert, its updates and its all-clear, and records who may change it.
 
 use std::sync::Arc;
 

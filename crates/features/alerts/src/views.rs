@@ -1,6 +1,6 @@
-//! Response types of the alert service. Times are POSIX seconds, and identifiers are hyphenated UUIDs.
+//! Response types of the alert service, and the words in which lists name them. Those have no TLP:RED content.
 //!
-//! The words in which lists name alerts and messages. None has TLP:RED content.
+//! Times are POSIX seconds, and identifiers are hyphenated UUIDs.
 
 use cresset_api::output::join_abridged;
 use cresset_gateway::HubInfo;

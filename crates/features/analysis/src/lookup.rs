@@ -1,6 +1,4 @@
-//! Bulk look-up: reports which values of a list are known.
-//!
-//! Groups the known values of a list or log by the reports that have them.
+//! Bulk look-up: reports which values of a list are known, by value and by report.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};

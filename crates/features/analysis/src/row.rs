@@ -1,6 +1,4 @@
-//! An object as a row of a list.
-//!
-//! A value or topic in a response.
+//! An object, a value or a topic as a row of a list.
 
 use std::fmt::Display;
 

@@ -1,6 +1,6 @@
 //! Fetches content from its origin hub, resuming after interruptions. A fetch exists as long as its partial file does.
 //!
-//! One turn of a fetch: a time-limited transfer on one stream. Only data verified against the manifest's root is stored.
+//! It proceeds in turns, each a time-limited transfer on one stream. Only data verified against the manifest's root is stored.
 
 use std::collections::BTreeMap;
 use std::io;

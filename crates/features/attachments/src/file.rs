@@ -1,8 +1,7 @@
-//! The file of one attachment: a header, the digests of all chunks, and the encrypted chunks. Every call blocks.
+//! The file of one attachment: a header, the digests of all chunks, and the encrypted chunks (`protocol-spec/20-attachments.md`, 20.2).
+//! Every call blocks.
 //!
 //! The header has a magic number, the size of the content, and how many chunks are known to be on disk.
-//!
-//! Chunking, encryption and hashing of content (`protocol-spec/20-attachments.md`, 20.2).
 
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io;

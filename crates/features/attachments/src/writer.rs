@@ -1,6 +1,6 @@
 //! Writes consecutive chunks of an upload or a fetch. Receiving, hashing, writing and syncing overlap.
 //!
-//! Threads that hash and encrypt chunks at a lower priority, so that a transfer does not delay an alert.
+//! Chunks are hashed and encrypted on threads with a lower priority, so that a transfer does not delay an alert.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,6 +1,5 @@
-//! The hosts and products in the part of an object that policy shows, indexed for matching against assets.
-//!
-//! The hosts and vulnerabilities that an object names, as a stored extract.
+//! The hosts, vulnerabilities and products in the part of an object that policy shows, indexed for matching against assets. Hosts and
+//! vulnerabilities are also stored as an extract.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

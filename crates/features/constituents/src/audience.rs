@@ -1,6 +1,4 @@
-//! Finds the constituents whose assets an object mentions.
-//!
-//! Finds the accounts to notify about a new version of an object, or about a newly exploited vulnerability.
+//! Finds the constituents that an object or a newly exploited vulnerability concerns, and those of them for whom it is news.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;

@@ -1,6 +1,6 @@
 //! Lists the objects that concern one account. They are found through the index, so a new account also sees older objects.
 //!
-//! Finds the objects that may name some assets, through the index. The results include hidden objects.
+//! The index gives only candidates, which include hidden objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};

@@ -1,12 +1,7 @@
-//! A constituent's own page, `/feeds/mine/page`: an overview, and each of its entries in full.
+//! A constituent's own page, `/feeds/mine/page`, in the reader's language.
 //!
-//! One warning, report or advisory as the page shows it, in the reader's language.
-//!
-//! The frame of the page.
-//!
-//! The overview: open warnings, then infections, then advisories, then exploited vulnerabilities.
-//!
-//! One entry in full, with the indicators that the account may read.
+//! The overview has open warnings, then infections, then advisories, then exploited vulnerabilities. Each entry opens in full, with the
+//! indicators that the account may read.
 
 use askama::Template;
 use cresset_analysis::exploited::Day;

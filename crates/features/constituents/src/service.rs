@@ -1,6 +1,5 @@
-//! The service behind feeds, notifications, commands and console pages.
-//!
-//! Caches the policy-filtered views of one object version while it is matched against many accounts.
+//! The service behind feeds, notifications, commands and console pages, with its caches. One holds the policy-filtered views of an
+//! object version while it is matched against many accounts.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};

@@ -1,6 +1,4 @@
-//! Builds this hub's offer (the keyed hashes of its matchable values) and replaces it when needed.
-//!
-//! Selects the objects and values that an offer is built from (`protocol-spec/19-matching.md`, 19.3).
+//! Builds this hub's offer, the keyed hashes of its matchable values (`protocol-spec/19-matching.md`, 19.3), and replaces it when needed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};

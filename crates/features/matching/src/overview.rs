@@ -1,6 +1,4 @@
-//! An overview of offers, sent and received queries, and revealed values.
-//!
-//! Queries that wait for approval, as items of the work queue.
+//! An overview of offers, sent and received queries, and revealed values. Queries that wait for approval also go to the work queue.
 
 use std::cmp::Reverse;
 use std::time::Duration;

@@ -1,6 +1,4 @@
-//! The matching service and its shared helpers.
-//!
-//! Evaluates the release policy for one object, and sends it to the named hubs.
+//! The matching service: who takes part, and how an object is sent to them under the release policy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
-//! Converts values to OPRF inputs (`protocol-spec/19-matching.md`, 19.2).
+//! Converts the lines of a query to values, and values to OPRF inputs (`protocol-spec/19-matching.md`, 19.2).
 //!
-//! Extracts query values from an input line. Users paste spreadsheet rows, which would never match if queried as one string.
+//! People paste spreadsheet rows, which would never match if queried as one string.
 
 use std::collections::BTreeSet;
 

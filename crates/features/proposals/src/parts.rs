@@ -1,6 +1,5 @@
-//! The verified parts that a hub carries. Each signer has a fixed number of slots, and cannot displace another's parts.
-//!
-//! Verifies single parts against the roster and the clock.
+//! The parts that a hub carries, each verified against the roster and the clock. Each signer has a fixed number of slots, and cannot
+//! displace another's parts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

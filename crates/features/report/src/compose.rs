@@ -1,6 +1,4 @@
-//! Builds a report from an activity snapshot and the draft.
-//!
-//! Sums the daily counts for a report's period, and for the period before it.
+//! Builds a report from an activity snapshot and the draft, and compares its period with the one before.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

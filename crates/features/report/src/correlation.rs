@@ -1,8 +1,7 @@
-//! Correlates a period's objects to find cross-border campaigns and values, and exploited vulnerabilities.
+//! Correlates a period's objects to find cross-border campaigns and values, and exploited vulnerabilities. They are ranked by how many
+//! countries and objects mention them.
 //!
 //! Hashes are compared first. Only the objects of the leading entries are opened, which gives the text and confirms the match.
-//!
-//! Ranks topics, values and vulnerabilities by how many countries and objects mention them.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;

@@ -1,6 +1,5 @@
-//! Applies the draft to the entries of a report. Every section offers its entries here, and lists those that are admitted.
-//!
-//! Builds the analyst's view of the draft, with warnings about what a report leaves out.
+//! Applies the draft to the entries of a report, and tells the analyst what that leaves out. Every section offers its entries here, and
+//! lists those that are admitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

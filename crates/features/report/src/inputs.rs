@@ -1,6 +1,4 @@
 //! Opens the objects that a report cites, filters them for its audience, and accumulates the report's marking.
-//!
-//! Maps the keys of an actor's, malware's or campaign's names to its preferred name.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};

@@ -1,8 +1,6 @@
 //! The report as data. The JSON, the HTML file and the shared event are all written from it.
 //!
-//! The first page of a report as data: key points, who is affected, and what to do.
-//!
-//! A report in a few sentences. None of them draws a conclusion from a tie or from one object.
+//! No sentence of its summary draws a conclusion from a tie or from one object.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,4 @@
-//! Filters that select the objects behind a count, and their encoding as query strings.
-//!
-//! Paginated lists of the objects behind a count in the report.
+//! Selects and lists the objects behind a count. A selection is encoded as a query string.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

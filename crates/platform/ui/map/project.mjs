@@ -5,7 +5,7 @@ import { feature, merge } from "topojson-client";
 
 const world = createRequire(import.meta.url)("world-atlas/countries-50m.json");
 
-// The same as in src/components/projection.rs.
+// The same as in src/components/map.rs.
 const [WIDTH, HEIGHT] = [1000, 860];
 const projection = geoAzimuthalEqualArea().rotate([-10, -52]).scale(1300).translate([465, 450]);
 projection.clipExtent([[-2, -2], [WIDTH + 2, HEIGHT + 2]]);

@@ -1,6 +1,4 @@
-//! The page on which an operator views and edits one account.
-//!
-//! The page on which an operator sees what one account did.
+//! The pages on which an operator views and edits one account, and sees what it did.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! Helpers shared by the account pages.
-//!
-//! The fields for a constituent's networks, domains, products and contact address.
+//! What the account pages share: the row of an account, the fields of their forms, and how a change is applied.
 
 use askama::Template;
 use cresset_constituents::{ConcernService, ProductPreview};

@@ -1,6 +1,4 @@
 //! Imports constituents from CSV: a dry run, its confirmation, and the new keys as one download.
-//!
-//! An in-memory cache that carries one value per operator, such as an uploaded file, from one request to the next.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -208,6 +206,7 @@ fn render_form(pending: &PendingImports, viewer: &Viewer, form: FormFields, done
 
 const ENTRY_LIFETIME: Duration = Duration::from_secs(3_600);
 
+/// Carries one value per operator, such as an uploaded file, from one request to the next, in memory.
 pub(super) struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
 
 impl<T> Default for OperatorCache<T> {

@@ -1,6 +1,7 @@
-//! Account management pages. Changes that could bypass the two-person rule need the command line: see [`rights`].
+//! The list of accounts, which leads to the other account pages. Changes that could bypass the two-person rule need the command line:
+//! see [`rights`].
 //!
-//! The account list and its search. Searches use POST, because names and networks must stay out of URLs.
+//! Searches use POST, because names and networks must stay out of URLs.
 
 mod add;
 mod detail;

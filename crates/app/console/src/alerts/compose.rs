@@ -1,6 +1,4 @@
-//! Sending an alert, updating it, and giving the all-clear.
-//!
-//! Passing an alert on to the CSIRTs network and EU-CyCLONe.
+//! The forms that send an alert, its updates, its all-clear, and its early warning to the CSIRTs network and EU-CyCLONe.
 
 use std::sync::Arc;
 

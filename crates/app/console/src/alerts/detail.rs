@@ -1,6 +1,4 @@
 //! One alert, with who has received and acknowledged it.
-//!
-//! The card on an alert's page that names the constituents concerned, and says whether each was told.
 
 use std::sync::Arc;
 
@@ -245,6 +243,7 @@ pub(crate) struct ConstituentServices {
     pub(crate) notifier: Option<Arc<Notifier>>,
 }
 
+/// Names the constituents concerned, and says whether each was told.
 pub(super) struct ConstituentsCard {
     pub(super) named: Vec<(WarnedAccount, Option<ReachStatus>)>,
     pub(super) total: usize,

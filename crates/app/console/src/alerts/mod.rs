@@ -1,6 +1,4 @@
-//! The pages about alerts, early warnings and requests.
-//!
-//! The list of alerts.
+//! The list of alerts, which leads to the pages about alerts, early warnings and requests.
 
 mod compose;
 mod detail;

@@ -1,8 +1,4 @@
-//! Reading joint cases, and the notes on an object.
-//!
 //! The list of cases, one case, and all notes on an object. TLP:RED opens only with a POST.
-//!
-//! The indicators of a case: those of its objects, and the values that its entries name.
 
 mod card;
 #[cfg(test)]

@@ -1,10 +1,4 @@
-//! The pages of the work queue: the inbox, an item's owner and notes, and the stream that keeps the menu's count up to date.
-//!
-//! The inbox: the work queue in sections, and the new hits of a person's saved searches.
-//!
-//! An item's owner and its notes for the next shift: as a card for the item's own page, and as a page for any item.
-//!
-//! Takes news out of a person's inbox once their page has been shown, so that no page has to.
+//! The pages of the work queue: the inbox with the new hits of saved searches, and an item's owner and notes for the next shift.
 
 mod events;
 #[cfg(test)]
@@ -243,7 +237,7 @@ async fn render_item(queue: Arc<WorkQueue>, viewer: &Viewer, id: String, form: F
     render_with_status(status, &ItemPage { page, card })
 }
 
-/// Middleware for the pages that show unread items. A `POST` to such a page opens its TLP:RED.
+/// Middleware that takes news out of a person's inbox once their page has been shown. A `POST` to such a page opens its TLP:RED.
 ///
 /// A failure leaves the item in the inbox, and does not cost the page.
 pub(crate) async fn mark_shown_news_as_read(

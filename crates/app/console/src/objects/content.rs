@@ -1,6 +1,4 @@
 //! Presents an object according to its type: report, advisory, rule file or event batch.
-//!
-//! A YARA or Sigma rule: its metadata, the values in it, and its source.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -344,6 +342,7 @@ const SOURCE_CHARS_MAX: usize = 20_000;
 const SIGMA_KEYS: [&str; 8] =
     ["description", "level", "status", "logsource", "falsepositives", "author", "date", "modified"];
 
+/// A YARA or Sigma rule: its metadata, the values in it, and its source.
 pub(super) struct DetectionRuleView {
     pub(super) name: String,
     pub(super) tlp: Tlp,

@@ -1,8 +1,4 @@
-//! Reading an object, and withdrawing it.
-//!
-//! The page of one object: its content, who sent it, who has seen it, and what can be done with it.
-//!
-//! Downloads the part of an object that the viewer may see.
+//! The page of one object: its content, who sent it, who has seen it, and the download of the part that the viewer may see.
 
 mod advisory;
 mod content;

@@ -1,6 +1,4 @@
-//! Shows units (the separately labelled parts of an object, such as indicators) as table rows.
-//!
-//! Looks up an object's title and origin for display.
+//! Names an object for display, and shows its units (the separately labelled parts, such as indicators) as table rows.
 
 use std::ops::Range;
 

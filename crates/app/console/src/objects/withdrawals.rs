@@ -1,6 +1,4 @@
 //! Pages for withdrawing an object, checking receipts, listing other hubs' withdrawals and destroying a copy.
-//!
-//! Lists the indicators of a withdrawn object, for manual unblocking in tools that do not sync with the hub.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -356,7 +354,8 @@ impl ShowWithdrawal for OwnWithdrawal {
 /// Longer values, such as rules, are truncated.
 const VALUE_CHARS_MAX: usize = 2_000;
 
-/// Returns the detection indicators of an object's newest version as `(type, value)`, excluding TLP:RED.
+/// Returns the detection indicators of an object's newest version as `(type, value)`, excluding TLP:RED. People unblock them by
+/// hand in tools that do not sync with the hub.
 ///
 /// Returns nothing if only earlier versions were withdrawn. They were shared more widely than the newest version allows, and must
 /// not be shown again.

@@ -1,6 +1,4 @@
-//! Reads documents that await a decision, applying the viewer's policy as if they were published.
-//!
-//! Filters the console's pending plans by what a person may see.
+//! Reads the documents and plans that await a decision, applying the viewer's policy as if they were published.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! Turns a document into a release plan, by publishing it as a dry run.
-//!
-//! Says which values of a plan will stay out of block lists, by reading it as the block lists will.
+//! Turns a document into a release plan with its warnings, by publishing it as a dry run.
 
 use std::sync::Arc;
 
@@ -146,7 +144,8 @@ fn collect_warnings(object: &PublishedObject, maker: u32, name: &str) -> Vec<Str
     warnings
 }
 
-/// A sentence for each reason why values that are marked for detection will not be blocked.
+/// A sentence for each reason why values that are marked for detection will not be blocked. It reads the plan as the block
+/// lists will.
 pub(super) fn describe_unblocked_values(
     context: &GatewayContext,
     handle: &ObjectHandle,

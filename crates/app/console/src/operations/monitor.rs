@@ -1,8 +1,4 @@
-//! The state of the other hubs and of outside systems.
-//!
-//! The status of this hub, other hubs and external systems. It reveals nothing about stored content.
-//!
-//! The checks of the health page. Unlike `cresset status`, they reveal no counts of stored or pending objects.
+//! The health of this hub, other hubs and outside systems. Unlike `cresset status`, it reveals no counts of stored or pending objects.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Merges everything that awaits a decision into one list: review cases, contributions, release plans and delayed publishes.
-//!
-//! Reviews, contributions, plans and delayed releases, as items of the work queue.
+//! Merges everything that awaits a decision into one list, for the release pages and the inbox: review cases, contributions, release
+//! plans and delayed publishes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

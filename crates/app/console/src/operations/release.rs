@@ -1,6 +1,4 @@
-//! Releasing a document: a plan is made, read, approved and executed.
-//!
-//! Items that await a person's decision: review cases, contributions, release plans and delayed publishes.
+//! What the release pages and their back end exchange: documents, options, plans, and the items that await a decision.
 
 use std::sync::Arc;
 

@@ -1,8 +1,4 @@
-//! The page of one item that awaits a decision, and the handlers of its forms.
-//!
-//! The decision page for a review case, a contribution or a delayed publish.
-//!
-//! Where a release leads, and what that page says about it.
+//! The page of one item that awaits a decision, the handlers of its forms, and where they lead.
 
 use askama::Template;
 use axum::extract::{Path, State};

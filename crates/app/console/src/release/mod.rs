@@ -1,6 +1,5 @@
-//! Releasing: a file, a review case or a contribution becomes a plan, which people read, approve and confirm.
-//!
-//! The release start page: the upload form and the list of pending decisions.
+//! Releasing: a file, a review case or a contribution becomes a plan, which people read, approve and confirm. The start page has the
+//! upload form and the list of pending decisions.
 
 mod item;
 mod options_form;

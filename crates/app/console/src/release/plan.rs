@@ -1,8 +1,5 @@
-//! The page on which a release plan (the result of a dry run) is read, approved and confirmed.
-//!
-//! A plan in one sentence, and the exceptions to that sentence.
-//!
-//! A plan as a matrix of units and hubs, with a numbered list of the rules that decided.
+//! The page on which a release plan (the result of a dry run) is read, approved and confirmed. It has the plan in one sentence with
+//! its exceptions, and as a matrix of units and hubs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

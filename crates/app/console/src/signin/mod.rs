@@ -1,8 +1,4 @@
-//! Signing in.
-//!
-//! The pages for people who are not signed in.
-//!
-//! One-time links, which the operator makes on the command line.
+//! Signing in: by client certificate, single sign-on, or a one-time link that an operator makes on the command line.
 
 mod oidc;
 #[cfg(test)]

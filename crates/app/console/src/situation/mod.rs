@@ -1,6 +1,4 @@
 //! The situation page: open alerts and sharing activity in a period. It prints on one page, and shows no TLP:RED content.
-//!
-//! The daily counts of a period, summed for the charts and compared with the period before.
 
 mod lists;
 #[cfg(test)]
@@ -226,6 +224,7 @@ const SERIES_MAX: usize = 6;
 /// Maximum number of activity spikes shown, so that the page prints on one sheet.
 const BURSTS_MAX: usize = 4;
 
+/// The daily counts of a period, summed for the charts and compared with the period before.
 struct Trends {
     /// The strictest TLP among the counted objects.
     marking: Tlp,

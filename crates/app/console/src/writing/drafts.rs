@@ -1,6 +1,5 @@
-//! Gives each form an address, under which its latest state is kept. Back, Reload and a plan's Edit all lead there.
-//!
-//! Hands a written document to the release pages.
+//! The way of a written form to the release pages. Each form has an address, under which its latest state is kept. Back, Reload and a
+//! plan's Edit all lead there.
 
 use std::ops::ControlFlow;
 

@@ -1,6 +1,4 @@
-//! The editor of an event. Each submission carries the whole form.
-//!
-//! Loads one of this hub's events as the base of its next version.
+//! The editor of a new event, or of the next version of one of this hub's events. Each submission carries the whole form.
 
 use std::ops::ControlFlow;
 

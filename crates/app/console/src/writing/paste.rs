@@ -1,8 +1,4 @@
 //! The indicators of a pasted text, of which a person picks some. The text is read like any list, so its labels stay with its values.
-//!
-//! Makes the importer's remarks cite the lines of a text as it was pasted.
-//!
-//! The importer reads a longer text, and counts the lines of a mail from its body. Each remark quotes its line, which is looked up.
 
 use std::collections::BTreeSet;
 
@@ -288,6 +284,8 @@ fn split_at_line_number(text: &str) -> Option<&str> {
     Some(rest.strip_prefix(" of `").and_then(|sheet| sheet.split_once('`')).map_or(rest, |(_, rest)| rest))
 }
 
+/// The importer reads a longer text, and counts the lines of a mail from its body. So the line that a remark quotes is looked up in the
+/// text as it was pasted.
 fn locate(pasted: &str, quotation: &str) -> String {
     let beginning = String::from_iter(quotation.trim_end_matches(['…', '.']).chars().take(COMPARED_CHARS));
     let whole = pasted.lines().position(|line| line.trim() == quotation);

@@ -1,8 +1,6 @@
-//! Drafts the document of a note or of an addition to a case, and finds the hubs that may get it.
+//! Drafts the document of a note or of an addition to a case from its form, and finds the hubs that may get it.
 //!
-//! The forms for a new case and for a note. As in alerts' forms, an empty string counts as absent.
-//!
-//! Writes an inherited marking as the labels of a MISP event. The publisher checks the result against each input's marking.
+//! An empty field counts as absent. The publisher checks the labels of the document against the marking of each input.
 
 use std::collections::{BTreeMap, BTreeSet};
 

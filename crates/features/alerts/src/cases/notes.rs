@@ -1,6 +1,6 @@
-//! Reads the annotation events about an object. An entry that links an object is shown only if the reader may see that object.
+//! Reads the annotation events about an object into what readers get of cases and notes. Times are POSIX seconds.
 //!
-//! What readers get of cases and notes. Times are POSIX seconds.
+//! An entry that links an object is shown only if the reader may see that object.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,8 +1,4 @@
-//! Collects the sightings of a profile's subject, and what reports say about it.
-//!
-//! Counts a profile's objects by reporter and by day.
-//!
-//! Finds the objects that have a name in their own words, as opposed to a description that they copy.
+//! Collects the evidence on a profile's subject: who reported it and when, what reports say about it, and its sightings.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;

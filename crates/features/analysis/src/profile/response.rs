@@ -1,6 +1,4 @@
-//! Response types for the profile of a value, tag or topic.
-//!
-//! The part of a profile that only an actor, malware, campaign or technique has. It keeps catalogues and reports apart.
+//! Response types for the profile of a value, tag or topic. That of an entity keeps what catalogues and reports say apart.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,8 +1,7 @@
 //! The in-memory catalogue of entities: resolves a spelling, and expands it into the terms to search for.
 //!
-//! Names that identify nobody: placeholders, categories and file names, which producers give when they know no better one.
-//!
-//! How a name is written in tags, and whether it can be told from ordinary words in a title.
+//! Some names identify nobody: placeholders, categories and file names, which producers give when they know no better one. Others cannot
+//! be told from ordinary words in a title.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::LazyLock;

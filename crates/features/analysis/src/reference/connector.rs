@@ -1,6 +1,4 @@
-//! Keeps a catalogue up to date from a file or a URL.
-//!
-//! The `[[reference]]` sections of the configuration.
+//! Keeps a catalogue up to date from the file or URL of a `[[reference]]` section.
 
 use std::fs::File;
 use std::io;

@@ -1,6 +1,5 @@
-//! The names that relate reports: those in a title or plain tag, how each is looked up, and which actors are different.
-//!
-//! Tells the actors and malware that a report is about from those that it only mentions.
+//! The names that relate reports: which actors and malware a report is about and which it only mentions, how each is looked up, and
+//! which actors are different.
 
 use cresset_hub::access::{EntityTerms, NameMatch, ObjectNames, SearchTerm};
 use cresset_interop::feature::is_public_tool;

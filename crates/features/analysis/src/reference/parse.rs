@@ -1,8 +1,4 @@
-//! Reads a bundle of ATT&CK or the clusters of a MISP galaxy. The file is streamed, since most of it is not kept.
-//!
-//! Reads the objects of an ATT&CK bundle, in STIX 2.0 or 2.1.
-//!
-//! Reads the clusters of a MISP galaxy.
+//! Reads a bundle of ATT&CK in STIX 2.0 or 2.1, or the clusters of a MISP galaxy. The file is streamed, since most of it is not kept.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +12,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use super::source::ReferenceSource;
+
 use crate::error::quote_input;
 use crate::reference::source::{
     ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, is_attack_id, is_slug,

@@ -1,6 +1,4 @@
-//! One imported catalogue, reduced to what analysis needs. This is also its stored form.
-//!
-//! Requests and responses of the control routes.
+//! One imported catalogue in its stored form, reduced to what analysis needs, and what the control routes exchange about it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,4 @@
-//! Finds the visible objects that hold each candidate, with what they say about it.
-//!
-//! The values under which a value may be known.
+//! Finds the values under which a value may be known, and the visible objects that hold each, with what they say about it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;

@@ -1,8 +1,4 @@
-//! Combines what is known about a value and about everything above it.
-//!
-//! Scores a value from the objects that hold it.
-//!
-//! Finds the actors, malware, campaigns and techniques that a name can mean.
+//! Combines and scores what is known about a value and about everything above it, or about the entities that a name can mean.
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;

@@ -1,8 +1,6 @@
-//! Saved searches, which belong to one account, and their new hits.
+//! Saved searches, which belong to one account, and their HTTPS routes.
 //!
 //! No hit is stored. A search runs whenever its owner looks, with the rights that the owner has then.
-//!
-//! The HTTPS routes of saved searches.
 
 mod service;
 mod store;

@@ -1,6 +1,4 @@
 //! Saves searches, and finds their new hits.
-//!
-//! Requests and responses about saved searches.
 
 use std::collections::BTreeSet;
 

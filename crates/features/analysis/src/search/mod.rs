@@ -2,28 +2,30 @@
 //!
 //! Pages, cursors, ranks, totals and limits count only what the reader sees.
 
+mod cursor;
 mod page;
 mod ranking;
 mod request;
 mod scan;
 mod snippet;
+mod text;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, TimePosition, TimelineQuery};
 use cresset_interop::topic::Topic;
 use cresset_interop::words::NormalisedWords;
 
-use self::page::{GroupStart, ObjectSearchCursor, PageStart};
-use self::ranking::{OrderedHits, RANKED_TOGETHER, Ranking};
-use self::scan::ListedHit;
-use crate::error::{AnalysisError, QueryError};
-use crate::reference::ReferenceStore;
-
-pub(crate) use self::page::{MatchMode, decode_position, encode_position};
+use self::cursor::{GroupStart, ObjectSearchCursor, PageStart};
+pub(crate) use self::cursor::{MatchMode, decode_position, encode_position};
 pub use self::page::{ObjectSearchHit, SearchPage};
-pub use self::request::{CONDITIONS_MAX, HITS_MAX, PAGE_HITS, SearchRequest, SearchSortOrder, TEXT_BYTES_MAX};
+use self::ranking::{OrderedHits, RANKED_TOGETHER, Ranking};
+pub use self::request::{HITS_MAX, PAGE_HITS, SearchRequest, SearchSortOrder};
+use self::scan::ListedHit;
 pub(crate) use self::scan::ObjectScan;
 pub use self::snippet::Snippet;
+pub use self::text::{CONDITIONS_MAX, TEXT_BYTES_MAX};
+use crate::error::{AnalysisError, QueryError};
+use crate::reference::ReferenceStore;
 
 /// Runs a search. Blocks. `reader` must be created with the request's [`output`](crate::export::select_output_target).
 pub fn search(
@@ -94,7 +96,7 @@ fn read_ordered_hits(
         (true, Some(PageStart::Ranked(group, below))) => Ok(Ranking::new(scan, mode)?.read_page(group, below, limit)?),
         (false, None) => read_unranked(None),
         (false, Some(PageStart::After(position))) => read_unranked(Some(position)),
-        _ => Err(page::invalid_cursor_error().into()),
+        _ => Err(cursor::invalid_cursor_error().into()),
     }
 }
 
@@ -144,7 +146,7 @@ fn read_page_by_title(
         let last = found
             .iter()
             .position(|(listed, _)| listed.handle.object.uuid == after.uuid)
-            .ok_or_else(page::invalid_cursor_error)?;
+            .ok_or_else(cursor::invalid_cursor_error)?;
         found.drain(..=last);
     }
 

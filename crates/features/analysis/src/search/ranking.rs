@@ -4,8 +4,6 @@
 //! cut into groups of [`RANKED_TOGETHER`] visible hits, and each group is sorted by score. So an old report with the word in its title
 //! comes before any number of newer mentions, and paging reaches every hit.
 //!
-//! Scores how well an object matches the words of a search.
-//!
 //! A score depends only on the visible part of that one object. It uses no frequencies in the pool, which would reveal hidden objects.
 
 use std::cmp::Reverse;
@@ -18,7 +16,8 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 
-use super::page::{GroupStart, MatchMode, ObjectSearchHit, PageStart, Rank};
+use super::cursor::{GroupStart, MatchMode, PageStart, Rank};
+use super::page::ObjectSearchHit;
 use super::scan::{ListedHit, ObjectScan};
 use super::snippet::{PassageText, Snippet};
 use crate::error::AnalysisError;

@@ -14,9 +14,11 @@ use cresset_hub::catalog::PREFIX_CHARS_INDEXED;
 use cresset_interop::observable::SearchValue;
 use cresset_provenance::StoreError;
 
-use super::page::{MatchMode, ObjectSearchHit};
-use super::request::{self, CONDITIONS_MAX, SearchRequest, SearchTextCondition, TEXT_BYTES_MAX};
+use super::cursor::MatchMode;
+use super::page::ObjectSearchHit;
+use super::request::SearchRequest;
 use super::snippet::Snippet;
+use super::text::{self, CONDITIONS_MAX, SearchTextCondition, TEXT_BYTES_MAX};
 use crate::error::{AnalysisError, QueryError};
 use crate::pasted::find_typed_values;
 use crate::reference::{ReferenceCatalogue, ReferenceStore};
@@ -50,7 +52,7 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
     ) -> Result<Self, AnalysisError> {
         let catalogue = ReferenceStore::new(context).load_catalogue()?;
         let mut conditions = parse_values_or_words(context, reader, &request.text)?;
-        request::add_names_of_several_words(&mut conditions, |name| catalogue.find_entity_by_name(name).is_some());
+        text::add_names_of_several_words(&mut conditions, |name| catalogue.find_entity_by_name(name).is_some());
 
         Ok(Self {
             context,
@@ -229,7 +231,7 @@ fn parse_values_or_words(
 ) -> Result<Vec<Vec<SearchTextCondition>>, AnalysisError> {
     let values = if typed.len() <= TEXT_BYTES_MAX { find_typed_values(typed) } else { Vec::new() };
     if values.is_empty() || typed.ends_with('*') {
-        return Ok(request::parse_search_text(typed)?);
+        return Ok(text::parse_search_text(typed)?);
     }
     if values.len() > CONDITIONS_MAX {
         return Err(QueryError::new(
@@ -243,5 +245,5 @@ fn parse_values_or_words(
     let wider = resolutions.into_iter().filter_map(|resolution| resolution.matched);
     let wider =
         wider.map(|matched| SearchTextCondition::Fixed(vec![SearchTerm::Value(SearchValue::read(&matched.value))]));
-    Ok(vec![values.iter().map(|value| request::build_value_condition(value)).chain(wider).collect()])
+    Ok(vec![values.iter().map(|value| text::build_value_condition(value)).chain(wider).collect()])
 }

@@ -1,6 +1,4 @@
-//! Snippets that show where an object matched.
-//!
-//! Finds search terms in one passage, for snippets and ranks.
+//! Finds search terms in a passage, for ranks and for the snippets that show where an object matched.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;

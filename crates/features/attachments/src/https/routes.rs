@@ -1,6 +1,4 @@
 //! Listing, describing and downloading attachments.
-//!
-//! The state that the attachment routes share.
 
 use std::sync::Arc;
 
@@ -21,7 +19,7 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::AttachmentRoutes;
+
 use super::download::AttachmentDownload;
 use super::summary::{AttachmentSummary, ContentState};
 use crate::service::AttachmentService;

@@ -1,6 +1,4 @@
 //! Resumable uploads: tus 1.0.0 with its extensions creation, expiration and termination.
-//!
-//! Converts `Upload-Metadata` into an attachment description and publish options.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

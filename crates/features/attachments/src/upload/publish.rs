@@ -1,6 +1,5 @@
-//! Plans and publishes the release of a complete upload.
-//!
-//! Checks the content of an upload. An attachment cannot wait for a review, so what would need one is refused.
+//! Checks a complete upload, and plans and publishes its release. An attachment cannot wait for a review, so what would need one is
+//! refused.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! Request, status and error types for uploads.
-//!
-//! Builds and encodes the manifest of an upload.
+//! The request for an upload, the manifest that is built from it, its status and its errors.
 
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;

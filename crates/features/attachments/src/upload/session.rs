@@ -1,8 +1,7 @@
 //! Receives the content of one upload in pieces of any size, and stores only ciphertext.
 //!
-//! The incomplete last chunk of an upload. Every call blocks.
-//!
-//! Each append adds one length-prefixed encrypted fragment. Nothing is rewritten, so a crash cannot lose acknowledged bytes.
+//! Each append adds one length-prefixed encrypted fragment to the incomplete last chunk, the tail. Nothing is rewritten, so a crash
+//! cannot lose acknowledged bytes. Every call on the tail blocks.
 
 use std::fs::File;
 use std::io;

@@ -1,6 +1,5 @@
-//! What an advisory's status for a listed product means for a registered product that fits it.
-//!
-//! Compares a registered product with one product of an advisory: first by identifiers and names, then by version.
+//! What an advisory's status for a listed product means for a registered one. They are compared first by identifiers and names, then
+//! by version.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 

@@ -1,6 +1,4 @@
-//! The words of a product's name, and how the words of two names line up.
-//!
-//! A product's name in an advisory or in a list of exploited vulnerabilities.
+//! The words of a product's name, as it is registered or listed, and how the words of two names line up.
 
 use cresset_interop::assets::{Product, ProductNotation};
 use cresset_interop::words::each_word;

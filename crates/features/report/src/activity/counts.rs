@@ -1,10 +1,7 @@
-//! A snapshot of sharing activity: objects, daily counts, and participation by hub and contributor.
+//! A snapshot of sharing activity: objects, daily counts, and the participation of hubs and contributors as the console defines it.
 //!
-//! An inverted index of the terms relevant to reports: topics, vulnerabilities, and values that several hubs mention.
-//!
-//! It is built in the background for each snapshot, so that a report need not compare all terms of its period.
-//!
-//! Participation metrics of hubs and contributors, as defined on the console's participation page.
+//! It has an inverted index of topics, vulnerabilities, and values that several hubs mention. That is built in the background, so that a
+//! report need not compare all terms of its period.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;

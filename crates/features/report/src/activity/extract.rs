@@ -1,6 +1,4 @@
-//! What is stored of every object for counting.
-//!
-//! Eight-byte keys for the values, campaigns and vulnerabilities that an object mentions.
+//! What is stored of every object for counting, with eight-byte keys for the values, campaigns and vulnerabilities that it mentions.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,6 +1,4 @@
-//! Per-object statistics.
-//!
-//! When and from whom an object arrived, as one viewer sees it.
+//! The statistics of one object as one viewer sees it, including when and from whom it arrived.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! The draft as it is stored.
-//!
-//! The draft as an analyst sees it.
+//! The draft as it is stored, and as an analyst sees it.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,5 @@
-//! The situation report: read it, edit its draft, and download or share it.
-//!
-//! Reads the form of the report's page. All its buttons submit the texts too, so that none of them loses what was typed.
+//! The situation report: read it, edit its draft, and download or share it. All buttons submit the texts too, so that none of them loses
+//! what was typed.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,4 @@
 //! The map of Europe, with shaded countries, positions and areas. Pages put the same facts in a table beside it.
-//!
-//! From longitude and latitude to the map: Lambert's azimuthal equal-area projection around 10°E 52°N.
-//!
-//! `map/project.mjs` draws the countries with the same constants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -200,7 +196,9 @@ const CENTRE_DEGREES: (f64, f64) = (10.0, 52.0);
 const SCALE: f64 = 1_300.0;
 const CENTRE_ON_MAP: (f64, f64) = (465.0, 450.0);
 
-/// The position on the map, which may lie outside it.
+/// The position on the map, which may lie outside it, by Lambert's azimuthal equal-area projection around 10°E 52°N.
+///
+/// `map/project.mjs` draws the countries with the same constants.
 fn project_onto_map(longitude: f64, latitude: f64) -> (f64, f64) {
     let (sin_lon, cos_lon) = (longitude - CENTRE_DEGREES.0).to_radians().sin_cos();
     let (sin_lat, cos_lat) = latitude.to_radians().sin_cos();

@@ -1,6 +1,4 @@
-//! Paging through a long list.
-//!
-//! The tabs of a long page. Each has an address below that of the page.
+//! Splits what is long into numbered pages, or into tabs. Each tab has an address below that of its page.
 
 use std::ops::Range;
 

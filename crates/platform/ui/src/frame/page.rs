@@ -1,8 +1,4 @@
-//! What `base.html` needs, and how a template becomes a response.
-//!
-//! The navigation and the static files, combined from all features.
-//!
-//! The outcome of an action, shown on the page that the action leads to.
+//! What `base.html` needs (navigation, static files and the notice of an action), and how a template becomes a response.
 
 use std::sync::Arc;
 

@@ -1,8 +1,4 @@
-//! The one table of indicators that objects, actors and cases show, and the look-ups behind its actions.
-//!
-//! The distinct indicators of some objects, as a table or as CSV.
-//!
-//! Finds the indicators that selected values stand for.
+//! The distinct indicators of some objects or of selected values, for the one table that objects, actors and cases show, or as CSV.
 
 mod table;
 

@@ -1,6 +1,4 @@
 //! The indicator table, with its filter, selection and actions.
-//!
-//! The filter of an indicator table. Its text is a search term, so addresses have it encrypted.
 
 use askama::Template;
 use askama::filters::HtmlSafe;
@@ -137,6 +135,8 @@ impl IndicatorTableRow {
 const TEXT_BYTES_MAX: usize = 2_000;
 
 /// A text that an indicator's value, type or comment must contain. The empty filter accepts all.
+///
+/// It is a search term, so addresses have it encrypted.
 #[derive(Clone, Debug, Default)]
 pub struct IndicatorFilter {
     /// The text as it was typed.

@@ -1,8 +1,4 @@
-//! Pivoting: the profile page of a value, tag or topic, and the card of related objects.
-//!
-//! The page of a value, a tag or a topic.
-//!
-//! What the page of an actor, malware, campaign or technique shows beyond that of a value: its names and its ATT&CK matrix.
+//! The page of a value, a tag or a topic. That of an actor, malware, campaign or technique also has its names and its ATT&CK matrix.
 
 mod link;
 mod related;

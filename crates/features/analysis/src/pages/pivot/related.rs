@@ -1,6 +1,5 @@
-//! The card of an object's page that shows the related objects.
-//!
-//! The drawings of related objects. Horizontal positions are percentages, so that text keeps its size at every width.
+//! The card of an object's page that draws the related objects. Horizontal positions are percentages, so that text keeps its size at
+//! every width.
 
 use std::cmp::Reverse;
 

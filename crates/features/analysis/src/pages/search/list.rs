@@ -1,15 +1,12 @@
-//! The result for a pasted list or a log: its known values by report.
+//! Checks a pasted list, or a log while it is uploaded, and shows its known values by report.
 //!
-//! Only the values are stored. Each view looks them up again, so it shows what the account may see now.
-//!
-//! Checks an uploaded log while it arrives.
-//!
-//! Keeps the first lines of a log's hits in memory for a short time, because no part of a log may be stored.
+//! Only the values are stored. Each view looks them up again, so it shows what the account may see now. No part of a log may be stored,
+//! so the first lines of its hits are kept in memory for a short time.
 
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::time::Duration;
+
 
 use askama::Template;
 use axum::Extension;

@@ -1,9 +1,7 @@
-//! The pages that search by words, for a pasted list, and in a log.
+//! The page that searches objects by words and filters, and leads to the checks of lists and logs.
 //!
 //! Search terms must stay out of URLs, histories and proxy logs. So a form is sent by POST, and redirected to an address that
 //! has it encrypted, or that names a stored copy.
-//!
-//! The page that searches objects by words and filters.
 
 mod form;
 mod list;

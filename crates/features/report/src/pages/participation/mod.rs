@@ -1,8 +1,4 @@
-//! The participation page and its CSV download.
-//!
-//! Participation metrics as CSV: one row per hub and contributor, with counts instead of percentages.
-//!
-//! A row of the participation tables.
+//! The participation page and its CSV download, which has one row per hub and contributor, with counts instead of percentages.
 
 #[cfg(test)]
 mod tests;
