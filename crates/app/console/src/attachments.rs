@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use cresset_attachments::pages::{AttachmentRow, load_rows};
-use cresset_attachments::{AttachmentSelection, AttachmentService};
+use cresset_attachments::{AttachmentSelection, AttachmentService, AttachmentSummary};
 use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::PageError;
@@ -18,9 +17,9 @@ pub(crate) fn list_attachments_about(
     reader: &Reader<'_>,
     id: &str,
     limit: usize,
-) -> Result<Vec<AttachmentRow>, PageError> {
+) -> Result<Vec<AttachmentSummary>, PageError> {
     let (Some(Extension(attachments)), Ok(id)) = (service, ObjectUuid::parse_hyphenated(id)) else {
         return Ok(Vec::new());
     };
-    Ok(load_rows(attachments, reader, AttachmentSelection { about: Some(id), skip: 0, limit })?)
+    Ok(attachments.list_summaries(reader, AttachmentSelection { about: Some(id), skip: 0, limit })?)
 }

@@ -18,7 +18,7 @@ mod cases;
 mod config;
 #[cfg(test)]
 mod fixture;
-mod hubs;
+
 mod inbox;
 mod navigation;
 mod objects;

@@ -8,7 +8,6 @@ use cresset_control::contacts::types::ContactEntry;
 use cresset_control::log::types::LogEntriesResponse;
 use cresset_gateway::{ConnectorDirection, HubInfo, TargetStatus};
 use cresset_hub::benign::{DeclarationStatus, HubSites};
-use cresset_hub::error::ServiceError;
 use cresset_hub::history::{HistoryProgress, OutgoingHistory};
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
@@ -251,11 +250,12 @@ async fn show_policy(State(operations): Operations, viewer: Viewer, mut form: Fo
     // shown even if it fails.
     let read = move || {
         let policy = operations.policies.load_active_policy()?;
-        Ok((policy, preview_releases(&operations, recipient.as_deref())))
+        Ok((policy, recipient.map_or(Ok(Vec::new()), |domain| operations.policies.preview_releases(&domain))))
     };
     let (mut policy, previews) = viewer.run_blocking_for_page(read).await?;
 
-    sort_rules(&mut policy);
+    // National rules come first, because this hub's staff wrote them.
+    policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
 
     let previews = match previews {
         Ok(previews) => previews,
@@ -268,22 +268,6 @@ async fn show_policy(State(operations): Operations, viewer: Viewer, mut form: Fo
         }
     };
     render_with_status(form.status(), &PolicyPage { page, form, hubs, previews, policy })
-}
-
-/// Previews what the policy would release to the hub with the domain `recipient`, if there is one.
-fn preview_releases(
-    operations: &OperatorServices,
-    recipient: Option<&str>,
-) -> Result<Vec<TlpReleasePreview>, ServiceError> {
-    match recipient {
-        Some(domain) => operations.policies.preview_releases(domain),
-        None => Ok(Vec::new()),
-    }
-}
-
-/// Puts national rules first, because this hub's staff wrote them, and orders each layer by clause.
-fn sort_rules(policy: &mut PolicyInForce) {
-    policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
 }
 
 /// Lists the other hubs as `(domain, label)`, sorted by label.
@@ -324,31 +308,6 @@ struct AccessPage {
     older: Option<u64>,
 }
 
-/// What the log page reads from the store.
-struct LogExcerpt {
-    log: LogEntriesResponse,
-    leaves: Vec<Leaf>,
-    confirmation: Vec<String>,
-    /// `None` if no leaf was searched for.
-    search_result: Option<Result<Option<Leaf>, ServiceError>>,
-}
-
-impl LogExcerpt {
-    /// Loads one page of the log `origin`, and looks up the leaf `index_or_hash` if that is given.
-    fn load(
-        operations: &OperatorServices,
-        origin: Option<&str>,
-        before: Option<u64>,
-        index_or_hash: Option<&str>,
-    ) -> Result<Self, PageError> {
-        let logs = &operations.logs;
-        let confirmation = logs.load_confirmation_status(origin)?.explain_status();
-        let (log, leaves) = logs.list_leaves(origin, before, LEAVES)?;
-        let search_result = index_or_hash.map(|index_or_hash| logs.find_leaf(origin, index_or_hash));
-        Ok(Self { log, leaves, confirmation, search_result })
-    }
-}
-
 /// Shows one page of a hub's append-only log, newest leaf (entry) first. In the form, `origin` selects the log,
 /// `before` the page, and `leaf` an entry to look up.
 async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
@@ -357,9 +316,22 @@ async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormF
     let before = form.text("before").parse().ok();
 
     // The store blocks, so read everything in one call on another thread.
-    let read = move || LogExcerpt::load(&operations, origin.as_deref(), before, index_or_hash.as_deref());
-    let LogExcerpt { log, leaves, confirmation, search_result } = viewer.run_blocking_for_page(read).await?;
-    let found = take_leaf_or_record_error(&mut form, search_result)?;
+    let reading = viewer.run_blocking_for_page(move || {
+        let (logs, origin) = (&operations.logs, origin.as_deref());
+        let confirmation = logs.load_confirmation_status(origin)?.explain_status();
+        let search_result = index_or_hash.map(|sought| logs.find_leaf(origin, &sought));
+        Ok((logs.list_leaves(origin, before, LEAVES)?, confirmation, search_result))
+    });
+    let ((log, leaves), confirmation, search_result) = reading.await?;
+
+    // A failed search becomes a field error, so that the log is still shown.
+    let mut found = None;
+    match search_result {
+        Some(Ok(None)) => form.add_error("leaf", "This log has no such leaf."),
+        Some(Ok(leaf)) => found = leaf,
+        Some(Err(error)) => form.add_service_error("leaf", error)?,
+        None => {}
+    }
 
     // Offer the logs of all hubs, with the current one selected.
     let roster = viewer.context().hub.membership().roster.clone();
@@ -375,20 +347,6 @@ async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormF
         form.status(),
         &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older },
     )
-}
-
-/// Returns the leaf that was found. A failed search becomes a field error, so that the log is still shown.
-fn take_leaf_or_record_error(
-    form: &mut FormFields,
-    search_result: Option<Result<Option<Leaf>, ServiceError>>,
-) -> Result<Option<Leaf>, PageError> {
-    match search_result {
-        Some(Ok(None)) => form.add_error("leaf", "This log has no such leaf."),
-        Some(Ok(leaf)) => return Ok(leaf),
-        Some(Err(error)) => form.add_service_error("leaf", error)?,
-        None => {}
-    }
-    Ok(None)
 }
 
 /// Lists the logs of all hubs as `(origin, label)`, sorted by label.

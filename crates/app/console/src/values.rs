@@ -6,7 +6,6 @@ use std::collections::{BTreeSet, HashSet};
 
 use axum::Router;
 use axum::http::{HeaderMap, header};
-use axum::response::{IntoResponse, Redirect};
 use axum::routing::post;
 use cresset_analysis::export::{ResultExportFormat, select_output_target};
 use cresset_analysis::lookup::{LookupRequest, look_up_values};
@@ -19,7 +18,9 @@ use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_ui::text::{defang, format_count_with_noun};
-use cresset_ui::{Form, FormFields, Notice, PageError, PageResult, Viewer, parse_local_path, parse_object_id};
+use cresset_ui::{
+    Form, FormFields, Notice, PageError, PageResult, Viewer, parse_local_path, parse_object_id, redirect_to,
+};
 use tokio::time::Instant;
 
 const VALUES_MAX: usize = 10_000;
@@ -47,7 +48,7 @@ pub(crate) fn routes() -> Router {
 /// Returns to a table, with the typed filter encrypted in its address.
 async fn apply_filter(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
     let path = parse_local_path(fields.text("back")).ok_or_else(PageError::not_found)?;
-    Ok(Redirect::to(&IndicatorFilter::from_request(&viewer, &fields)?.to_address(&path)).into_response())
+    redirect_to(&IndicatorFilter::from_request(&viewer, &fields)?.to_address(&path))
 }
 
 async fn act_on_values(viewer: Viewer, headers: HeaderMap, Form { fields, .. }: Form) -> PageResult {
@@ -108,7 +109,7 @@ impl Selection {
         let context = viewer.context().clone();
         let Self { values, objects, includes_red, .. } = self.clone();
         let found = viewer.read(move |reader| {
-            let reader = if includes_red { reader.with_red() } else { reader.clone() };
+            let reader = reader.with_red_if(includes_red);
             Ok(find_indicators_by_object(&context, &reader, &objects, &values)?)
         });
         found.await
@@ -227,7 +228,7 @@ async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &Fo
     let has_amber_pap = fields.has("action", "event") && markings().any(|marking| marking.pap == Pap::Amber);
     match describe_copy(confined.len(), has_amber_pap) {
         Some(notice) => viewer.redirect_with_notice(&address, &notice),
-        None => Ok(Redirect::to(&address).into_response()),
+        None => redirect_to(&address),
     }
 }
 

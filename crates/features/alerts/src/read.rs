@@ -177,28 +177,30 @@ impl AlertService {
 
         let mut receipts = Vec::new();
         for hub in &self.list_hubs_expected_to_acknowledge(row) {
-            let mut status = self.build_recipient_status(&index, row, hub);
-            if status.overdue
-                && let Some(contacts) = contacts.get(hub)
-            {
-                status.contacts = contacts.iter().map(to_duty_contact).collect();
-            }
-            receipts.push(status);
+            let overdue = self.has_hub_missed_deadline(&index, row, hub);
+            let to_call = contacts.get(hub).filter(|_| overdue).into_iter().flatten().cloned();
+            receipts.push(AlertRecipientStatus {
+                hub: self.look_up_hub_name(hub),
+                received: if *hub == self.hub.id() {
+                    Some(row.handle.stored.0)
+                } else {
+                    index.find_receipt_time(row, hub)
+                },
+                acknowledged: index.find_acknowledgement(row, hub).map(|message| message.at),
+                overdue,
+                contacts: to_call
+                    .map(|Contact { role, name, phones, emails, hours, .. }| DutyContact {
+                        role,
+                        name,
+                        phones,
+                        emails,
+                        hours,
+                    })
+                    .collect(),
+            });
         }
         receipts.sort_by(|a, b| a.hub.cmp(&b.hub));
         Ok(receipts)
-    }
-
-    /// Reports when `hub` received and acknowledged an alert, without its duty contacts.
-    fn build_recipient_status(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> AlertRecipientStatus {
-        let overdue = self.has_hub_missed_deadline(index, row, hub);
-        AlertRecipientStatus {
-            hub: self.look_up_hub_name(hub),
-            received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.find_receipt_time(row, hub) },
-            acknowledged: index.find_acknowledgement(row, hub).map(|message| message.at),
-            overdue,
-            contacts: Vec::new(),
-        }
     }
 
     /// Lists requests, answers and false-positive reports, newest first. Empty outside the hub's own organisation.
@@ -289,11 +291,6 @@ fn find_current_grant(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Opti
 /// Whether the reader belongs to the hub's own organisation. Constituents must not see messages and receipts between hubs.
 fn is_in_own_organisation(reader: &Reader<'_>) -> bool {
     reader.principal().client.kind.is_own()
-}
-
-fn to_duty_contact(contact: &Contact) -> DutyContact {
-    let Contact { role, name, phones, emails, hours, .. } = contact.clone();
-    DutyContact { role, name, phones, emails, hours }
 }
 
 /// Maximum number of messages shown for one thread. The newest are kept.

@@ -103,7 +103,12 @@ impl AlertService {
         let AlertRelease { mut planned, parameters } = release;
         planned.store_unreleased = true;
         if self.publisher.release_now(planned, &parameters)? == Some(LeafState::Pending) {
-            add_recipients_awaiting_signature(&mut queued, &recipients);
+            // Those that are not queued for another reason wait for the signature.
+            for HubName { country, domain } in recipients.iter().cloned() {
+                if !queued.iter().any(|hub| hub.domain == domain) {
+                    queued.push(QueuedRecipient { country, domain, reason: QueueReason::Unsigned });
+                }
+            }
         }
 
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
@@ -117,35 +122,28 @@ impl AlertService {
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
     pub(crate) fn describe_withheld_parts(&self, release: &AlertRelease) -> Vec<String> {
-        let mut sentences = Vec::new();
-        for ((part, reason), mut countries) in self.group_countries_by_withholding_reason(release) {
-            countries.sort();
-            sentences.push(format!("{part} is withheld from {}: {reason}", countries.join(", ")));
-        }
-        sentences
-    }
-
-    /// Maps each withheld part and its reason to the countries of the intended recipients that miss it.
-    fn group_countries_by_withholding_reason(&self, release: &AlertRelease) -> BTreeMap<(String, String), Vec<String>> {
-        let plan = &release.planned.plan;
         let addressing = &release.parameters.addressing;
         let snapshot = self.hub.membership();
         let groups = addressing.groups.iter().filter_map(|group| snapshot.groups.get(group));
         let members: BTreeSet<&HubId> = groups.flat_map(|group| &group.members).collect();
 
-        let mut countries_by_cause = BTreeMap::<(String, String), Vec<String>>::new();
-        for hub in &plan.hubs {
-            let is_named = addressing.to.contains(&hub.hub);
+        let mut countries_by_cause = BTreeMap::<_, Vec<String>>::new();
+        for hub in &release.planned.plan.hubs {
             let is_in_audience = snapshot.may_receive(&hub.hub) && (!addressing.only || members.contains(&hub.hub));
-            if !is_named && !is_in_audience {
+            if !is_in_audience && !addressing.to.contains(&hub.hub) {
                 continue;
             }
-
             for cause in release.list_withheld_parts(hub) {
                 countries_by_cause.entry(cause).or_default().push(hub.country.to_string());
             }
         }
-        countries_by_cause
+
+        let mut sentences = Vec::new();
+        for ((part, reason), mut countries) in countries_by_cause {
+            countries.sort();
+            sentences.push(format!("{part} is withheld from {}: {reason}", countries.join(", ")));
+        }
+        sentences
     }
 }
 
@@ -169,19 +167,6 @@ impl AlertRelease {
 
     pub(crate) fn recipients(&self) -> impl Iterator<Item = &HubId> {
         self.planned.plan.views.iter().flat_map(|view| &view.hubs)
-    }
-}
-
-/// Adds the recipients of an unsigned release that are not queued for another reason.
-fn add_recipients_awaiting_signature(queued: &mut Vec<QueuedRecipient>, recipients: &[HubName]) {
-    for HubName { country, domain } in recipients {
-        if !queued.iter().any(|hub| hub.domain == *domain) {
-            queued.push(QueuedRecipient {
-                country: country.clone(),
-                domain: domain.clone(),
-                reason: QueueReason::Unsigned,
-            });
-        }
     }
 }
 

@@ -7,7 +7,7 @@ use cresset_hub::publish::OwnershipClaim;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, FieldErrors};
 use cresset_policy::Addressing;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::marking::Tlp;
 
 use crate::author::AlertAuthor;
 use crate::early_warning::{NEEDS_SECOND_PERSON, find_identifying_fields};
@@ -114,7 +114,9 @@ impl AlertService {
         let entry = self.find_changeable_alert(author, id)?;
 
         // `floor` is the current version's TLP label and handling rules.
-        let (current, floor) = self.load_current_alert(id)?;
+        let view = self.publisher.open_local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
+        let current = view.as_ref().and_then(Alert::from_view).ok_or_else(alert_not_found_error)?;
+        let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
 
         // Build and validate the next version.
         let mut parser = AlertFormParser::new(self.now());
@@ -123,17 +125,25 @@ impl AlertService {
 
         // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
         if entry.early_warning {
-            self.check_may_send_warning(&alert, floor.as_ref())?;
+            self.publisher.check_ready().map_err(not_sent_error)?;
+            if self.needs_second_approval(&alert, floor.as_ref())? {
+                return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
+            }
         }
 
         // Ask policy what may go to the earlier recipients that are still members, restricted at least by `floor`.
-        let addressing = self.load_recipients_still_in_roster(id)?;
+        let mut addressing = self.publisher.load_last_parameters(id)?.addressing;
+        addressing.to.retain(|hub| self.hub.membership().roster.hub(hub).is_some());
         let release =
             self.plan_release(&alert, floor.as_ref(), build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
 
         // That step also detects victims and personal data, which an early warning must not contain.
-        if entry.early_warning {
-            check_no_identifying_fields(&release)?;
+        if entry.early_warning
+            && let Some(field) = find_identifying_fields(&release).first()
+        {
+            return Err(
+                FieldErrors::of(field, "may identify a victim or a person, which an early warning must not").into()
+            );
         }
         Ok(self.publish_release(author, release)?)
     }
@@ -151,31 +161,6 @@ impl AlertService {
             return Err(error.with_hint("send a new alert").into());
         }
         Ok(entry)
-    }
-
-    /// Loads the current version of an alert of this hub, and its marking.
-    fn load_current_alert(&self, id: &ObjectUuid) -> Result<(Alert, Option<Marking>), AlertError> {
-        let view = self.publisher.open_local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
-        let current = view.as_ref().and_then(Alert::from_view).ok_or_else(alert_not_found_error)?;
-        let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
-        Ok((current, floor))
-    }
-
-    /// Fails if the publisher is not ready, or if the early warning would need approval.
-    fn check_may_send_warning(&self, warning: &Alert, floor: Option<&Marking>) -> Result<(), AlertError> {
-        self.publisher.check_ready().map_err(not_sent_error)?;
-        if self.needs_second_approval(warning, floor)? {
-            return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
-        }
-        Ok(())
-    }
-
-    /// Loads an alert's recipients, except for those that have left the roster.
-    fn load_recipients_still_in_roster(&self, id: &ObjectUuid) -> Result<Addressing, AlertError> {
-        let mut addressing = self.publisher.load_last_parameters(id)?.addressing;
-        let snapshot = self.hub.membership();
-        addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
-        Ok(addressing)
     }
 
     /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
@@ -211,16 +196,6 @@ impl AlertService {
             "somebody else has sent this alert; only its sender, its organisation's accounts with the alert role and the \
              hub's operators may change it",
         ))
-    }
-}
-
-/// Refuses an early warning with a field that may identify somebody.
-fn check_no_identifying_fields(release: &AlertRelease) -> Result<(), FieldErrors> {
-    match find_identifying_fields(release).first() {
-        Some(field) => {
-            Err(FieldErrors::of(field, "may identify a victim or a person, which an early warning must not"))
-        }
-        None => Ok(()),
     }
 }
 

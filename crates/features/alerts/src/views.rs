@@ -6,9 +6,10 @@ use cresset_api::output::join_abridged;
 use cresset_gateway::HubInfo;
 use cresset_hub::publish::queued::QueuedRecipient;
 use cresset_hub::text::title_with_exercise_marker;
-use cresset_interop::alert::{Alert, AlertKind, Message, MessageKind, tlp_label};
+use cresset_interop::alert::{Alert, AlertKind, Message, MessageKind, Severity, tlp_label};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::StatusTone;
 use cresset_ui::text::{humanise_identifier, humanise_sector_name};
 use serde::{Deserialize, Serialize};
 
@@ -227,6 +228,38 @@ pub fn name_alert_kind(kind: AlertKind) -> String {
 }
 
 impl AlertEntry {
+    /// The path of its page in the console.
+    pub fn path(&self) -> String {
+        format!("/alerts/{}", self.id)
+    }
+
+    /// `None` if the alert is unopened TLP:RED.
+    pub fn severity(&self) -> Option<Severity> {
+        self.alert.as_ref().map(|alert| alert.severity)
+    }
+
+    pub fn tone(&self) -> StatusTone {
+        match self.severity() {
+            Some(Severity::Critical | Severity::High) => StatusTone::Bad,
+            Some(Severity::Medium) => StatusTone::Warn,
+            Some(Severity::Low) | None => StatusTone::Idle,
+        }
+    }
+
+    pub fn status_badge(&self) -> (StatusTone, &'static str) {
+        match self {
+            Self { cleared: true, .. } => (StatusTone::Idle, "All clear"),
+            Self { overdue: true, .. } => (StatusTone::Bad, "Overdue"),
+            Self { own: true, .. } => (StatusTone::Info, "Sent"),
+            Self { acknowledged: Some(_), .. } => (StatusTone::Ok, "Acknowledged"),
+            _ => (StatusTone::Warn, "Unacknowledged"),
+        }
+    }
+
+    pub fn awaits_acknowledgement(&self) -> bool {
+        !self.own && !self.cleared && self.acknowledged.is_none()
+    }
+
     /// The title, or a placeholder if the alert is unopened TLP:RED or policy withheld the title.
     pub fn title_or_placeholder(&self) -> &str {
         match &self.alert {
@@ -250,6 +283,21 @@ impl AlertEntry {
 }
 
 impl MessageEntry {
+    /// The path of its thread in the console.
+    pub fn path(&self) -> String {
+        format!("/alerts/requests/{}", self.thread_id())
+    }
+
+    pub fn kind_name(&self) -> &'static str {
+        match self.kind {
+            MessageKind::Request => "Request",
+            MessageKind::Answer => "Answer",
+            MessageKind::FalsePositive => "False positive",
+            MessageKind::Receipt => "Receipt",
+            MessageKind::Acknowledgement => "Acknowledgement",
+        }
+    }
+
     /// The UUID under which its thread is shown: that of the request, for an answer.
     pub fn thread_id(&self) -> &str {
         let request = if self.kind == MessageKind::Answer { self.about.as_ref() } else { None };

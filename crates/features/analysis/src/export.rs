@@ -1,6 +1,6 @@
 //! Exports results as files.
 
-use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane, Reader};
+use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadLane};
 use cresset_interop::spreadsheet::quote;
 use cresset_policy::ExportSurface;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,6 @@ pub fn format_csv_row<const N: usize>(cells: [&str; N]) -> String {
     cells.map(quote).join(",") + "\r\n"
 }
 
-/// Returns `reader` with access to TLP:RED, unless the result is exported.
-pub(crate) fn allow_red_unless_exported<'a>(reader: &Reader<'a>, export: Option<ResultExportFormat>) -> Reader<'a> {
-    if export.is_some() { reader.clone() } else { reader.with_red() }
+pub(crate) fn yes_or_no(flag: bool) -> &'static str {
+    if flag { "yes" } else { "no" }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::profile::{EntityProfile, OBJECTS_MAX, ProfileRequest, SubjectProfile, TechniqueUse, build_profile};
+use crate::profile::{EntityProfile, OBJECTS_MAX, ProfileRequest, TechniqueUse, build_profile};
 use crate::reference::NAMED_KINDS;
 
 /// The legend: a label and a colour each.
@@ -48,17 +48,12 @@ pub fn build_attack_navigator_layer(
     let domain = select_attack_domain(entity, request)?;
     let techniques = entity.iter_distinct_techniques().filter(|technique| technique.domain == domain);
     let entries = Vec::from_iter(techniques.map(|technique| build_layer_entry(entity, technique)));
-    Ok(build_layer_document(&subject, domain, &entries))
-}
-
-/// Wraps the entries of techniques in a layer with its legend and marking.
-fn build_layer_document(subject: &SubjectProfile, domain: &str, entries: &[Value]) -> Value {
     // The layer is derived from the reports, so it carries their strictest label.
     let tlp = subject.objects.iter().map(|object| object.tlp).max().unwrap_or(Tlp::Clear).label();
     let description =
         format!("{tlp}. The score is the number of reports that state a technique. {}", subject.coverage.describe());
 
-    json!({
+    Ok(json!({
         "name": subject.name,
         "versions": { "layer": "4.5", "navigator": "5.1.0" },
         "domain": domain,
@@ -67,7 +62,7 @@ fn build_layer_document(subject: &SubjectProfile, domain: &str, entries: &[Value
         "techniques": entries,
         "legendItems": ([CATALOGUED, BOTH, REPORTED].map(|(label, colour)| json!({ "label": label, "color": colour }))),
         "metadata": [{ "name": "marking", "value": tlp }],
-    })
+    }))
 }
 
 /// Selects the part of ATT&CK for a layer: the requested one, or else the one in which the entity has the most techniques.
@@ -82,23 +77,20 @@ fn select_attack_domain<'e>(entity: &'e EntityProfile, request: &LayerRequest) -
         // In reverse, so that the first name wins a tie.
         None => counts.iter().rev().max_by_key(|(_, count)| **count),
     };
-    match selected {
-        Some((domain, _)) => Ok(domain),
-        None => Err(no_matching_attack_domain_error(entity, request, &Vec::from_iter(counts.into_keys()))),
+    if let Some((domain, _)) = selected {
+        return Ok(domain);
     }
-}
 
-/// The error for a request that fits none of the entity's `domains`. It suggests what to ask for instead.
-fn no_matching_attack_domain_error(entity: &EntityProfile, request: &LayerRequest, domains: &[&str]) -> QueryError {
-    if let Some(requested) = &request.domain
-        && !domains.is_empty()
-    {
-        return QueryError::unexpected_value("domain", requested, domains.join(" or "));
-    }
-    if !entity.candidates.is_empty() {
-        return QueryError::unexpected_value("topic", &request.topic, entity.candidates.join(" or "));
-    }
-    QueryError::new("topic", "neither a catalogue nor an object that you may see gives it a technique")
+    // The error suggests what to ask for instead.
+    Err(match &request.domain {
+        Some(requested) if !counts.is_empty() => {
+            QueryError::unexpected_value("domain", requested, Vec::from_iter(counts.into_keys()).join(" or "))
+        }
+        _ if !entity.candidates.is_empty() => {
+            QueryError::unexpected_value("topic", &request.topic, entity.candidates.join(" or "))
+        }
+        _ => QueryError::new("topic", "neither a catalogue nor an object that you may see gives it a technique"),
+    })
 }
 
 fn build_layer_entry(entity: &EntityProfile, technique: &TechniqueUse) -> Value {

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError, quote_input};
-use crate::export::{ResultExportFormat, format_csv_row};
+use crate::export::{ResultExportFormat, format_csv_row, yes_or_no};
 use crate::pasted::{find_line_values, read_value};
 use crate::reference::NAMED_KINDS;
 use crate::resolve::{
@@ -272,7 +272,6 @@ impl LookupTable {
 
     /// Renders the table as CSV with a header row.
     pub fn to_csv(&self) -> String {
-        let yes_or_no = |flag: bool| if flag { "yes" } else { "no" };
         let mut csv =
             "value,kind,known,objects,more,countries,first_report,last_report,benign,imported_from,verdict,matched,blocked\r\n".to_owned();
         for row in &self.values {
@@ -354,7 +353,7 @@ pub fn group_by_report(table: &LookupTable) -> Vec<ReportGroup<'_>> {
 impl ReportGroup<'_> {
     /// The report's title, or a word in its place.
     pub fn title(&self) -> &str {
-        if self.object.title.is_empty() { "Untitled" } else { &self.object.title }
+        self.object.title_or_placeholder()
     }
 
     /// The actors, malware and campaigns in the report's galaxy tags.

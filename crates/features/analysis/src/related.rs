@@ -101,38 +101,16 @@ pub fn find_objects_related_to_view(
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
         reader.find_related_with_names(opened, &context.publisher.benign().get_or_rebuild_guard(), resolve, compare)?;
 
-    let related = build_related_objects(context, reader, &hits, subjects.get())?;
+    let without_red = reader.with_all_formats().without_red_or_authorship();
+    let mut related = Vec::new();
+    for hit in &hits {
+        let Some(row) = ObjectRow::load_for_visible_object(context, &without_red, &hit.object)? else { continue };
+        let object = row.load_import_origin(&without_red, &hit.object.handle, &hit.object.grant)?;
+        related.push(RelatedObject::from_hit(object, hit, subjects.get()));
+    }
     let coverage = RelatedCoverage { terms: features, looked_up, common, cut: is_cut, indexing: is_indexing };
     let object = row.load_import_origin(reader, opened.handle(), opened.grant())?;
     Ok(RelatedObjects { object, related, total, coverage })
-}
-
-/// Builds a result for each hit that is readable without TLP:RED.
-fn build_related_objects(
-    context: &GatewayContext,
-    reader: &Reader<'_>,
-    hits: &[CorrelationHit],
-    subjects: Option<&ReportSubjects<'_>>,
-) -> Result<Vec<RelatedObject>, StoreError> {
-    let reader_without_red = reader.with_all_formats().without_red_or_authorship();
-    let mut related = Vec::new();
-    for hit in hits {
-        let Some(row) = ObjectRow::load_for_visible_object(context, &reader_without_red, &hit.object)? else {
-            continue;
-        };
-        let object = row.load_import_origin(&reader_without_red, &hit.object.handle, &hit.object.grant)?;
-        related.push(RelatedObject::from_hit(object, hit, subjects));
-    }
-    Ok(related)
-}
-
-/// Describes a feature that occurs in `objects` objects. A plain tag does not say what kind of thing it names.
-fn build_feature_mention(feature: &ObjectFeature, objects: usize, subjects: Option<&ReportSubjects<'_>>) -> Mention {
-    let kind = match (feature, subjects) {
-        (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_name_only_plain_tag(topic) => TAG_KIND,
-        _ => feature.kind(),
-    };
-    Mention::new(kind, feature, objects)
 }
 
 impl RelatedObject {
@@ -156,7 +134,12 @@ impl RelatedObject {
         let mut reasons = Vec::new();
         for group in [&values, &names, &techniques] {
             for shared in group.iter().take(REASONS_MAX) {
-                reasons.push(build_feature_mention(&shared.feature, shared.objects, subjects));
+                let kind = match (&shared.feature, subjects) {
+                    // A plain tag does not say what kind of thing it names.
+                    (ObjectFeature::Topic(topic), Some(subjects)) if subjects.is_name_only_plain_tag(topic) => TAG_KIND,
+                    (feature, _) => feature.kind(),
+                };
+                reasons.push(Mention::new(kind, &shared.feature, shared.objects));
             }
         }
 

@@ -19,7 +19,7 @@ use utoipa_axum::routes;
 
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 use crate::error::AnalysisError;
-use crate::export::{ResultExportFormat, allow_red_unless_exported, select_output_target};
+use crate::export::{ResultExportFormat, select_output_target};
 use crate::layer::{LayerRequest, build_attack_navigator_layer};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
@@ -98,13 +98,9 @@ fn build_router() -> OpenApiRouter<GatewayContext> {
 async fn search_objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let export = request.export;
-    let page = run_query_with_padded_latency(
-        context,
-        caller,
-        select_output_target(export),
-        request,
-        |context, reader, request| search(context, &allow_red_unless_exported(reader, request.export), request),
-    )
+    let page = run_query(context, caller, export, move |context, reader| {
+        search(context, &reader.with_red_if(export.is_none()), &request)
+    })
     .await?;
     let mut response = build_response(&page, export, SearchPage::to_csv);
     response.headers_mut().insert(RESULT_COUNT, page.hits.len().into());
@@ -128,13 +124,9 @@ async fn look_up_value_list(State(context): Context, caller: Caller, body: Body)
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let export = request.export;
-    let table = run_query_with_padded_latency(
-        context,
-        caller,
-        select_output_target(export),
-        request,
-        |context, reader, request| look_up_values(context, &allow_red_unless_exported(reader, request.export), request),
-    )
+    let table = run_query(context, caller, export, move |context, reader| {
+        look_up_values(context, &reader.with_red_if(export.is_none()), &request)
+    })
     .await?;
     Ok(build_response(&table, export, LookupTable::to_csv))
 }
@@ -151,7 +143,7 @@ async fn look_up_value_list(State(context): Context, caller: Caller, body: Body)
 )]
 async fn show_subject_profile(State(context): Context, caller: Caller, body: Body) -> Reply<SubjectProfile> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run_query_with_padded_latency(context, caller, OutputTarget::INTERACTIVE, request, build_profile).await?))
+    Ok(Json(run_query(context, caller, None, move |context, reader| build_profile(context, reader, &request)).await?))
 }
 
 /// Exports the techniques of an actor, malware or campaign as a layer of the ATT&CK Navigator.
@@ -167,13 +159,9 @@ async fn show_subject_profile(State(context): Context, caller: Caller, body: Bod
 async fn export_navigator_layer(State(context): Context, caller: Caller, body: Body) -> Reply<serde_json::Value> {
     let request: LayerRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(
-        run_query_with_padded_latency(
-            context,
-            caller,
-            select_output_target(Some(ResultExportFormat::Json)),
-            request,
-            build_attack_navigator_layer,
-        )
+        run_query(context, caller, Some(ResultExportFormat::Json), move |context, reader| {
+            build_attack_navigator_layer(context, reader, &request)
+        })
         .await?,
     ))
 }
@@ -204,16 +192,17 @@ async fn list_related_objects(
 }
 
 /// Runs a query as the caller. Pads the response time, which would otherwise reveal that hidden objects matched.
-async fn run_query_with_padded_latency<R: Send + 'static, T: Send + 'static>(
+async fn run_query<T: Send + 'static>(
     context: GatewayContext,
     caller: Caller,
-    target: OutputTarget,
-    request: R,
-    query: fn(&GatewayContext, &Reader<'_>, &R) -> Result<T, AnalysisError>,
+    export: Option<ResultExportFormat>,
+    query: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let access = context.access.clone();
     let started = Instant::now();
-    let found = read_as_caller(&access, caller, target, move |reader| Ok(query(&context, reader, &request)?)).await?;
+    let found =
+        read_as_caller(&access, caller, select_output_target(export), move |reader| Ok(query(&context, reader)?))
+            .await?;
     pad_search_latency(started).await;
     Ok(found)
 }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, ObjectTimes, ReadGrant, Reader, VisibleObject};
 use cresset_hub::catalog::{creator_organisation_name, extract_short_title};
-use cresset_hub::text::{UNDATED, format_day_range, format_utc_day};
+use cresset_hub::text::{UNDATED, format_day_range, format_origin_via_hub, format_utc_day, title_with_exercise_marker};
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, tlp_label};
 use cresset_interop::fields::{is_converter_tag, labels};
 use cresset_interop::short_name;
@@ -13,6 +13,7 @@ use cresset_protocol::ids::Country;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::FieldRoles;
 use cresset_provenance::StoreError;
+use cresset_ui::text::format_source_country;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -139,6 +140,20 @@ impl ObjectRow {
     /// The days on which the activity was seen.
     pub fn format_observed_days(&self) -> Option<String> {
         self.observed.map(|period| format_day_range(period.first, period.last))
+    }
+
+    /// The title or a placeholder, marked if it is an exercise.
+    pub(crate) fn format_title(&self) -> String {
+        title_with_exercise_marker(self.title_or_placeholder(), self.exercise)
+    }
+
+    pub(crate) fn title_or_placeholder(&self) -> &str {
+        if self.title.is_empty() { "Untitled" } else { &self.title }
+    }
+
+    /// The country that published it, and its origin if it was imported.
+    pub(crate) fn format_source(&self) -> String {
+        format_origin_via_hub(self.imported_from.as_deref(), format_source_country(self.country.as_deref()))
     }
 
     fn new(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant, heading: ObjectRowHeading) -> Self {

@@ -1,8 +1,11 @@
 //! What the `[[exploited]]` and `[[reference]]` sections have in common: a file or a URL that is loaded at intervals.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
+use std::time::SystemTime;
 
+use cresset_protocol::diagnostic::Problem;
 use serde::Deserializer;
 use url::Url;
 
@@ -29,6 +32,27 @@ impl<'c> SourceLocation<'c> {
 /// The polling interval in seconds. `url_every_s` is the default for a URL.
 pub(crate) fn polling_interval(every: Option<u64>, file: Option<&Path>, url_every_s: u64) -> u64 {
     every.unwrap_or(if file.is_some() { FILE_EVERY_S } else { url_every_s })
+}
+
+/// The size and modification time of a file, by which a change is noticed.
+pub(crate) type FileStamp = (u64, SystemTime);
+
+/// Read this before the content, so that a concurrent change is detected on the next run.
+pub(crate) fn read_file_stamp(path: &Path) -> io::Result<FileStamp> {
+    let metadata = path.metadata()?;
+    // Opening a FIFO would block.
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+
+    Ok((metadata.len(), metadata.modified()?))
+}
+
+pub(crate) fn unreadable_file_error(path: &Path, error: io::Error) -> Problem {
+    Problem::hinted(
+        format!("cannot read `{}`: {error}", path.display()),
+        "the hub's system user must be able to read the file",
+    )
 }
 
 /// Validates the `[[kind]]` sections, each given as its name, its `every`, and the fault in its location.

@@ -22,7 +22,7 @@ mod fetch;
 mod file;
 mod https;
 mod maintenance;
-pub mod pages;
+mod pages;
 mod serve;
 mod service;
 mod status;

@@ -6,16 +6,15 @@ use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method};
-use axum::response::{IntoResponse, Redirect};
+use axum::response::IntoResponse;
 use axum::routing::{get, post};
-use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_ui::{
-    EuropeMap, Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, parse_object_id, render, text,
+    EuropeMap, Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, parse_object_id, redirect_to, render,
+    text,
 };
-use tokio::time::Instant;
 
 use crate::https::{AttachmentDownload, AttachmentSummary, ContentState};
 use crate::service::AttachmentService;
@@ -31,7 +30,7 @@ type Service = State<Arc<AttachmentService>>;
 #[template(path = "list.html")]
 struct ListPage {
     page: Page,
-    rows: Vec<AttachmentRow>,
+    rows: Vec<AttachmentSummary>,
     is_filtered: bool,
     older: Option<String>,
 }
@@ -40,14 +39,8 @@ struct ListPage {
 #[template(path = "detail.html")]
 struct DetailPage {
     page: Page,
-    row: AttachmentRow,
+    row: AttachmentSummary,
     map: Option<EuropeMap>,
-}
-
-/// An attachment on a page.
-pub struct AttachmentRow {
-    /// Its manifest and state.
-    pub summary: AttachmentSummary,
 }
 
 pub(crate) fn routes(attachments: Arc<AttachmentService>) -> Router {
@@ -59,22 +52,13 @@ pub(crate) fn routes(attachments: Arc<AttachmentService>) -> Router {
         .with_state(attachments)
 }
 
-/// The selected attachments that the reader may see.
-pub fn load_rows(
-    attachments: &AttachmentService,
-    reader: &Reader<'_>,
-    selection: AttachmentSelection,
-) -> Result<Vec<AttachmentRow>, ServiceError> {
-    let listed = attachments.list(reader, selection)?;
-    Ok(listed.into_iter().map(|one| AttachmentRow { summary: attachments.summarise(one) }).collect())
-}
-
 async fn handle_list(service: Service, viewer: Viewer, query: FormFields) -> PageResult {
     let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(parse_object_id).transpose()?;
     let skip = query.text("from").parse::<usize>().unwrap_or(0);
     let selection = AttachmentSelection { about, skip, limit: PER_PAGE + 1 };
     let mut rows =
-        read_as_viewer(service, &viewer, move |attachments, reader| load_rows(attachments, reader, selection)).await?;
+        read_as_viewer(service, &viewer, move |attachments, reader| attachments.list_summaries(reader, selection))
+            .await?;
     let filter = about.map(|about| format!("&about={}", about.hyphenated())).unwrap_or_default();
     let older = (rows.len() > PER_PAGE).then(|| format!("/attachments?from={}{filter}", skip + PER_PAGE));
     rows.truncate(PER_PAGE);
@@ -86,7 +70,7 @@ async fn handle_show(service: Service, viewer: Viewer, Path(id): Path<String>) -
     let status = read_as_viewer(service, &viewer, move |attachments, reader| {
         Ok(attachments.summarise(attachments.load_status(reader, &id)?))
     });
-    let row = AttachmentRow { summary: status.await? };
+    let row = status.await?;
     render(&DetailPage { page: viewer.new_page(ATTACHMENTS, row.title()), map: row.build_map(), row })
 }
 
@@ -94,7 +78,7 @@ async fn handle_show(service: Service, viewer: Viewer, Path(id): Path<String>) -
 async fn handle_fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
     let id = parse_object_id(&id)?;
     read_as_viewer(service, &viewer, move |attachments, reader| attachments.start_or_resume_fetch(reader, &id)).await?;
-    Ok(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response())
+    redirect_to(&format!("/attachments/{}", id.hyphenated()))
 }
 
 async fn handle_download(
@@ -116,45 +100,40 @@ async fn read_as_viewer<T: Send + 'static>(
     viewer: &Viewer,
     work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, PageError> {
-    let started = Instant::now();
-    match viewer.read(move |reader| Ok(work(&attachments, reader))).await? {
-        Err(error) if error.kind == ErrorKind::NotFound => {
-            pad_latency(started).await;
-            Err(PageError::not_found())
-        }
-        done => Ok(done?),
-    }
+    let to_page_error =
+        |error: ServiceError| if error.kind == ErrorKind::NotFound { PageError::not_found() } else { error.into() };
+    viewer.look_up(move |_, reader| work(&attachments, reader).map_err(to_page_error)).await
 }
 
-impl AttachmentRow {
+impl AttachmentSummary {
     /// Its UUID.
     pub fn id(&self) -> String {
-        self.summary.manifest.id.hyphenated()
+        self.manifest.id.hyphenated()
     }
 
     /// Its title, or a placeholder.
     pub fn title(&self) -> &str {
-        Some(self.summary.manifest.description.title.as_str()).filter(|title| !title.is_empty()).unwrap_or("Attachment")
+        Some(self.manifest.description.title.as_str()).filter(|title| !title.is_empty()).unwrap_or("Attachment")
     }
 
     /// The name of its kind.
     pub fn kind(&self) -> String {
-        text::humanise_identifier(self.summary.manifest.description.kind)
+        text::humanise_identifier(self.manifest.description.kind)
     }
 
     /// Its size, with a unit.
     pub fn size(&self) -> String {
-        format_size(self.summary.manifest.size)
+        format_size(self.manifest.size)
     }
 
     /// The country that shared it.
-    pub fn origin(&self) -> String {
-        let country = self.summary.origin.as_deref().and_then(|name| name.split(' ').next());
+    pub fn origin_country(&self) -> String {
+        let country = self.origin.as_deref().and_then(|name| name.split(' ').next());
         country.map_or_else(|| "Not named".to_owned(), text::look_up_country_name)
     }
 
     fn state_badge(&self) -> (&'static str, &'static str) {
-        match self.summary.state {
+        match self.state {
             ContentState::Here => ("ok", "At this hub"),
             ContentState::Absent => ("idle", "At its origin"),
             ContentState::Fetching => ("info", "Being fetched"),
@@ -165,15 +144,15 @@ impl AttachmentRow {
     }
 
     fn has_state(&self, state: &str) -> bool {
-        self.summary.state.name() == state
+        self.state.name() == state
     }
 
     fn format_progress(&self) -> String {
-        format!("{} of {}", format_size(self.summary.bytes_here), self.size())
+        format!("{} of {}", format_size(self.bytes_here), self.size())
     }
 
     fn build_map(&self) -> Option<EuropeMap> {
-        let geometry = self.summary.manifest.description.geometry.as_ref()?;
+        let geometry = self.manifest.description.geometry.as_ref()?;
         let mut map = EuropeMap::new("Map of Europe with the place that the attachment shows");
         map.draw_geometry(geometry, StatusTone::Info, self.title()).then(|| map.zoom_to_last_point())
     }

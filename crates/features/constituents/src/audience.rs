@@ -115,7 +115,10 @@ impl ConcernService {
             }
         }
 
-        sort_by_severity(&mut rows);
+        rows.sort_by_cached_key(|(account, reasons, _)| {
+            let most_severe = reasons.iter().map(|reason| reason.status).min();
+            (most_severe, account.organisation.name.to_lowercase(), account.name.clone())
+        });
         let exploited = self.exploited.load_catalogue()?;
         Ok(Some(ConcernedAccounts { object, rows, exploited }))
     }
@@ -230,26 +233,31 @@ impl ConcernService {
             return Ok(Vec::new());
         }
 
-        let enabled = candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled());
-        let previous = Self::find_previous_version(&reader, handle)?;
-        let previous_views =
-            previous.as_ref().map(|previous| ObjectViewCache::new(&self.access, &products, previous, false));
-        select_accounts_with_new_matches(&Vec::from_iter(enabled), views, previous_views)
-    }
-
-    /// Finds the newest version before `handle` that was not withdrawn.
-    fn find_previous_version(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ObjectHandle>, StoreError> {
         let versions = reader.list_version_handles(&handle.object.uuid)?;
-        Ok(versions.into_iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn))
-    }
-}
+        let previous =
+            versions.iter().rfind(|other| other.object.version < handle.object.version && !other.is_withdrawn);
+        let mut previous_views =
+            previous.map(|previous| ObjectViewCache::new(&self.access, &products, previous, false));
 
-/// Sorts accounts by their most severe match, and then by name.
-fn sort_by_severity(rows: &mut [(Arc<Account>, Reasons, ReasonVisibility)]) {
-    rows.sort_by_cached_key(|(account, reasons, _)| {
-        let most_severe = reasons.iter().map(|reason| reason.status).min();
-        (most_severe, account.organisation.name.to_lowercase(), account.name.clone())
-    });
+        // The versions are compared as each account sees them, so that a hidden change notifies nobody.
+        let mut recipients = Vec::new();
+        for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
+            let reasons = views.find_matches_visible_to_account(account)?;
+            if reasons.is_empty() {
+                continue;
+            }
+
+            let previous_reasons = match &mut previous_views {
+                Some(previous) => previous.find_matches_visible_to_account(account)?,
+                None => Vec::new(),
+            };
+            if has_new_match_details(&reasons, &previous_reasons) {
+                recipients.push(account.id);
+            }
+        }
+
+        Ok(recipients)
+    }
 }
 
 /// An entry that was listed longer ago is not news, even if this hub has only just loaded it.
@@ -262,38 +270,6 @@ pub struct ExploitedNews {
     pub position: u64,
     /// The CVE ids for each enabled account that registered their product.
     pub accounts: BTreeMap<AccountId, BTreeSet<String>>,
-}
-
-/// Compares two versions of an object as each account sees them, so that a hidden change notifies nobody.
-fn select_accounts_with_new_matches(
-    accounts: &[&Arc<Account>],
-    mut current: ObjectViewCache<'_>,
-    mut previous: Option<ObjectViewCache<'_>>,
-) -> Result<Vec<AccountId>, StoreError> {
-    let mut recipients = Vec::new();
-    for account in accounts {
-        if has_new_match_for(account, &mut current, previous.as_mut())? {
-            recipients.push(account.id);
-        }
-    }
-    Ok(recipients)
-}
-
-/// Whether `account` sees a match in the `current` version of an object that the `previous` one lacked.
-fn has_new_match_for(
-    account: &Account,
-    current: &mut ObjectViewCache<'_>,
-    previous: Option<&mut ObjectViewCache<'_>>,
-) -> Result<bool, StoreError> {
-    let reasons = current.find_matches_visible_to_account(account)?;
-    if reasons.is_empty() {
-        return Ok(false);
-    }
-    let previous_reasons = match previous {
-        Some(previous) => previous.find_matches_visible_to_account(account)?,
-        None => Vec::new(),
-    };
-    Ok(has_new_match_details(&reasons, &previous_reasons))
 }
 
 /// One detail of an asset match. Only details new in a version notify, so merely removing a vulnerability notifies nobody.

@@ -154,23 +154,20 @@ async fn serve_concerns_feed(
     let account = caller.clone();
     let read = move |reader: &Reader<'_>| Ok(concerns.list_oldest_first(reader, &account, &selection)?);
     let found = search_with_padded_latency(read_as_caller(&access, caller, OUTPUT, read)).await?;
-    Ok(render_feed(found, options.format.unwrap_or(ConcernFeedFormat::Json)))
-}
-
-/// Renders a page of the feed, with its label and its cursor as headers.
-fn render_feed(found: ConcernList, format: ConcernFeedFormat) -> Response {
+    let tlp = found.items.iter().map(|item| item.object.parse_tlp_or_red()).max().unwrap_or(Tlp::Clear);
     let headers = [
         ("cache-control", "no-store".to_owned()),
-        ("x-tlp", find_strictest_tlp(&found).label().to_owned()),
+        ("x-tlp", tlp.label().to_owned()),
         ("x-next-cursor", found.cursor.clone()),
         ("x-more", found.more.to_string()),
     ];
-    match format {
-        ConcernFeedFormat::Json => (headers, Json(found)).into_response(),
-        ConcernFeedFormat::Csv => {
-            (headers, [(CONTENT_TYPE, "text/csv; charset=utf-8")], render_concerns_csv(&found, false)).into_response()
+
+    Ok(match options.format {
+        None | Some(ConcernFeedFormat::Json) => (headers, Json(found)).into_response(),
+        Some(ConcernFeedFormat::Csv) => {
+            (headers, [(CONTENT_TYPE, cresset_ui::CSV)], render_concerns_csv(&found, false)).into_response()
         }
-    }
+    })
 }
 
 /// Shows what concerns your organisation as a web page: open warnings, then infections, then advisories.
@@ -211,8 +208,4 @@ async fn show_concerns_page(
 ))]
 async fn serve_stylesheet() -> Response {
     ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("../templates/page.css")).into_response()
-}
-
-fn find_strictest_tlp(found: &ConcernList) -> Tlp {
-    found.items.iter().map(|item| item.object.parse_tlp_or_red()).max().unwrap_or(Tlp::Clear)
 }

@@ -52,7 +52,7 @@ pub fn list_open_warnings(alerts: &AlertService, reader: &Reader<'_>) -> Result<
     open.retain(|entry| {
         !entry.alert.as_ref().and_then(|alert| alert.warns_of.as_ref()).is_some_and(|id| ids.contains(id))
     });
-    open.sort_by_key(|entry| (entry.exercise, Reverse(entry.alert.as_ref().map(|alert| alert.severity))));
+    open.sort_by_key(|entry| (entry.exercise, Reverse(entry.severity())));
     Ok(open)
 }
 

@@ -17,7 +17,7 @@ use crate::compose::{ComposedReport, compose_report};
 use crate::draft::{Draft, DraftChange, DraftStore, DraftView, EntryBasis, EntryChange, EntryState};
 use crate::inputs::{AliasCache, ReportObjectReader};
 use crate::model::Report;
-use crate::request::{ReportRequest, ValidatedReportRequest};
+use crate::request::ReportRequest;
 use crate::selection::{ActivitySelection, ReportObjectPage};
 
 /// How long a request waits for counting before the caller is told to retry. Counting continues meanwhile.
@@ -108,54 +108,34 @@ impl ReportService {
             if let Some(change) = pending {
                 apply_unsaved_change(&mut draft, change)?;
             }
-            reports.compose_from_snapshot(reader, &snapshot, &draft, author, scope, now)
+            // Only staff see how many constituents are affected: the numbers would tell one constituent, or another state, about
+            // the others. Matching objects to them is of use only if some have registered assets.
+            let context = &reports.context;
+            let counts_constituents = author == Author::Staff && !scope.audience.is_shared;
+            let has_assets = context.accounts.snapshot().all().any(|account| account.assets.is_some());
+
+            let exploited = reports.exploited.load_catalogue()?;
+            let aliases = reports.aliases.get_or_rebuild(context)?;
+            let opener = ReportObjectReader {
+                context,
+                reader,
+                snapshot: &snapshot,
+                countries: &HubCountries::from_roster(&context.hub),
+                aliases: &aliases,
+                draft: &draft,
+                exploited: &exploited,
+                counts_constituents,
+                concerns: (counts_constituents && has_assets).then_some(&reports.concerns),
+                audience: scope.audience,
+                locale: &scope.locale.clone(),
+                now,
+            };
+
+            let mut composed = compose_report(&opener, &reports.alerts, scope)?;
+            composed.report.console = reports.console.get().cloned();
+            Ok(composed)
         })
         .await
-    }
-
-    /// Builds a situation report from the already counted objects in `snapshot` and the analysts' edits in `draft`,
-    /// after loading the reference data that it needs. `scope` gives the period and the audience. Blocks the
-    /// thread.
-    fn compose_from_snapshot(
-        &self,
-        reader: Reader<'_>,
-        snapshot: &ActivitySnapshot,
-        draft: &Draft,
-        author: Author,
-        scope: ValidatedReportRequest,
-        now: u64,
-    ) -> Result<ComposedReport, ServiceError> {
-        let context = &self.context;
-
-        // Constituents are the organisations that this hub serves. Only staff see how many are affected: the numbers
-        // would tell one constituent, or another state, about the others.
-        let counts_constituents = author == Author::Staff && !scope.audience.is_shared;
-        let has_assets = context.accounts.snapshot().all().any(|account| account.assets.is_some());
-
-        // Load the known exploited vulnerabilities, and the alternative names of topics such as threat actors.
-        let exploited = self.exploited.load_catalogue()?;
-        let aliases = self.aliases.get_or_rebuild(context)?;
-        let locale = scope.locale.clone();
-        let opener = ReportObjectReader {
-            context,
-            reader,
-            snapshot,
-            countries: &HubCountries::from_roster(&context.hub),
-            aliases: &aliases,
-            draft,
-            exploited: &exploited,
-            counts_constituents,
-
-            // Matching objects to constituents is of use only if some have registered assets, such as networks.
-            concerns: (counts_constituents && has_assets).then_some(&self.concerns),
-            audience: scope.audience,
-            locale: &locale,
-            now,
-        };
-
-        let mut composed = compose_report(&opener, &self.alerts, scope)?;
-        composed.report.console = self.console.get().cloned();
-        Ok(composed)
     }
 
     /// Saves an edit to the draft of the situation report, completely or not at all. The edit may clear the draft,

@@ -166,6 +166,11 @@ impl Reader<'_> {
         reader
     }
 
+    /// Returns a copy [with TLP:RED](Self::with_red) if that is wanted, and otherwise a plain copy.
+    pub fn with_red_if(&self, is_wanted: bool) -> Self {
+        if is_wanted { self.with_red() } else { self.clone() }
+    }
+
     /// Returns a copy for what is shown beside the requested object, such as related objects and scores. Neither a
     /// [request for TLP:RED](Self::with_red) nor [authorship](Self::unredacted_if_author) extends to those.
     pub fn without_red_or_authorship(&self) -> Self {

@@ -76,7 +76,8 @@ fn parse_add_request(
     let organisation = form.require_text("organisation");
 
     // This check also catches a form that is submitted twice.
-    if has_account(viewer, &organisation, &name) {
+    let accounts = viewer.context().accounts.snapshot();
+    if accounts.all().any(|account| account.name == name && account.organisation.name == organisation) {
         form.add_error("name", "the organisation has an account of this name already");
     }
 
@@ -108,12 +109,6 @@ fn parse_add_request(
         read_only: form.has("read_only", "yes"),
         days: parse_key_days(form),
     }
-}
-
-/// Whether the organisation already has an account of this name.
-fn has_account(viewer: &Viewer, organisation: &str, name: &str) -> bool {
-    let accounts = viewer.context().accounts.snapshot();
-    accounts.all().any(|account| account.name == name && account.organisation.name == organisation)
 }
 
 /// Adds the account with its email and assets, or not at all.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::Path;
-use axum::response::{IntoResponse, Redirect};
 use cresset_constituents::ProductPreview;
 use cresset_control::activity::report::{build_report, list_warnings};
 use cresset_control::activity::types::{ActivityQuery, ActivityReport, ObjectActivity};
@@ -16,9 +15,9 @@ use cresset_hub::access::{AccountId, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
-use cresset_protocol::ids::{GroupId, ObjectUuid, SECONDS_PER_DAY};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text::humanise_sector_name;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with_status};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render, render_with_status};
 
 use super::forms::{
     self, AccountRow, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
@@ -59,14 +58,6 @@ pub(super) async fn show_account(viewer: Viewer, Path(id): Path<String>, query: 
     render_account(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
 }
 
-pub(super) async fn handle_account_action(
-    viewer: Viewer,
-    Path(id): Path<String>,
-    Form { fields, .. }: Form,
-) -> PageResult {
-    change_account_and_respond(&viewer, &id, fields).await
-}
-
 fn find_account_as_operator(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
     viewer.require_operator()?;
     let accounts = viewer.context().accounts.snapshot();
@@ -76,23 +67,27 @@ fn find_account_as_operator(viewer: &Viewer, id: &str) -> Result<Arc<Account>, P
 /// Carries out the form's `action` on an account, if the operator is allowed to.
 ///
 /// Responds with the new API key if one was made, with the form if it has errors, and otherwise with a redirect.
-async fn change_account_and_respond(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
-    let target = find_account_as_operator(viewer, id)?;
+pub(super) async fn handle_account_action(
+    viewer: Viewer,
+    Path(id): Path<String>,
+    Form { fields: mut form, .. }: Form,
+) -> PageResult {
+    let target = find_account_as_operator(&viewer, &id)?;
     let action = form.text("action").to_owned();
     authorise_action(&viewer.account, &target, &action)?;
 
-    if let Some(changed) = apply_account_action(viewer, &target, &action, &mut form).await?
+    if let Some(changed) = apply_account_action(&viewer, &target, &action, &mut form).await?
         && changed.key.is_some()
     {
-        return render_new_api_key(viewer, changed, false);
+        return render_new_api_key(&viewer, changed, false);
     }
     if !form.is_valid() {
-        return render_account(viewer, target, form, false, Vec::new());
+        return render_account(&viewer, target, form, false, Vec::new());
     }
 
     // After a change of assets, the page also shows which advisories the products match.
     let preview_query = if action == "assets" { "&products=yes" } else { "" };
-    Ok(Redirect::to(&format!("/accounts/{}?saved=yes{preview_query}", target.id)).into_response())
+    redirect_to(&format!("/accounts/{}?saved=yes{preview_query}", target.id))
 }
 
 /// Applies an authorised action. Returns the response of the account service, for actions that have one.
@@ -106,18 +101,15 @@ async fn apply_account_action(
 
     match action {
         "assets" => {
-            let request = parse_asset_request(target, form);
+            // Empty fields remove all assets.
+            let assets = forms::parse_assets(form);
+            let order = if assets == AssetLists::default() { AssetChange::Clear } else { AssetChange::Replace };
+            let request = AssetRequest { order, account: target.id.to_string(), assets };
             apply_change_collecting_form_errors(viewer, form, move |admin| admin.change_assets(user, &request)).await?;
             Ok(None)
         }
-        "rights" => {
-            update_rights_and_groups(viewer, target, form).await?;
-            Ok(None)
-        }
-        "sector" => {
-            update_sector(viewer, target, form).await?;
-            Ok(None)
-        }
+        "rights" => update_rights_and_groups(viewer, target, form).await.map(|()| None),
+        "sector" => update_sector(viewer, target, form).await.map(|()| None),
         _ => {
             let request = parse_account_request(target, action, form)?;
             apply_change_collecting_form_errors(viewer, form, move |admin| {
@@ -175,19 +167,14 @@ fn authorise_action(operator: &Account, account: &Account, action: &str) -> Resu
     Ok(())
 }
 
-/// Parses the asset fields. Empty ones remove all assets.
-fn parse_asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
-    let assets = forms::parse_assets(form);
-    let order = if assets == AssetLists::default() { AssetChange::Clear } else { AssetChange::Replace };
-    AssetRequest { order, account: account.id.to_string(), assets }
-}
-
 /// Updates the permissions and groups that the form offered, and leaves the others unchanged.
 async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
     let offered = rights::list_grantable_rights(&viewer.account, account.kind);
     let chosen = rights::parse_chosen_rights(&viewer.account, account.kind, form)?;
 
-    let offered_groups = list_offered_groups(viewer, account);
+    // Only constituents are offered any groups.
+    let mut offered_groups = Vec::from_iter(viewer.context().hub.membership().groups.values().map(|group| group.id));
+    offered_groups.retain(|_| account.is_constituent());
     let mut chosen_groups = offered_groups.clone();
     chosen_groups.retain(|id| form.has("groups", *id));
 
@@ -233,14 +220,6 @@ async fn update_and_record_account(
     viewer.run_blocking_for_page(update).await?;
     tracing::info!(account = %id, uid, action, "an account was changed");
     Ok(())
-}
-
-/// Lists the sharing groups that the form offers for an account. Only constituents are offered any.
-fn list_offered_groups(viewer: &Viewer, account: &Account) -> Vec<GroupId> {
-    if !account.is_constituent() {
-        return Vec::new();
-    }
-    viewer.context().hub.membership().groups.values().map(|group| group.id).collect()
 }
 
 /// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.

@@ -45,7 +45,12 @@ impl AccountRow {
     pub(super) fn new(account: &Account, now: u64) -> Self {
         // An account can have several keys during a rotation. The one that lasts longest decides.
         let key_expires = account.keys.iter().map(|key| key.expires).max();
-        let (tone, state) = choose_account_status_badge(account, key_expires, now);
+        let (tone, state) = match key_expires.map(|time| time.0.saturating_sub(now)) {
+            _ if !account.is_enabled() => (StatusTone::Idle, "Disabled"),
+            Some(0) => (StatusTone::Bad, "Key expired"),
+            Some(1..KEY_WARN_S) => (StatusTone::Warn, "Key expires soon"),
+            _ => (StatusTone::Ok, "Active"),
+        };
 
         Self {
             id: account.id.to_string(),
@@ -62,21 +67,6 @@ impl AccountRow {
             state,
             key_expires,
         }
-    }
-}
-
-/// Returns the colour and text of an account's status badge.
-fn choose_account_status_badge(
-    account: &Account,
-    key_expires: Option<UnixSeconds>,
-    now: u64,
-) -> (StatusTone, &'static str) {
-    let seconds_left = key_expires.map(|time| time.0.saturating_sub(now));
-    match seconds_left {
-        _ if !account.is_enabled() => (StatusTone::Idle, "Disabled"),
-        Some(0) => (StatusTone::Bad, "Key expired"),
-        Some(1..KEY_WARN_S) => (StatusTone::Warn, "Key expires soon"),
-        _ => (StatusTone::Ok, "Active"),
     }
 }
 

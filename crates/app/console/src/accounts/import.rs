@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::State;
-use axum::response::{IntoResponse, Redirect};
 use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
 use cresset_ui::{
-    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, build_download_response, render,
+    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, build_download_response, redirect_to, render,
     render_with_status,
 };
 use parking_lot::Mutex;
@@ -91,8 +90,18 @@ async fn stage_and_preview_import(
     mut form: FormFields,
     files: Vec<Upload>,
 ) -> PageResult {
-    let options = parse_import_options(&mut form);
-    let file = require_file(&mut form, files);
+    // These are the options of the real import. The check before it sets `dry_run` on a copy.
+    let options = ImportOptions {
+        dry_run: false,
+        days: parse_key_days(&mut form),
+        read_only: form.has("read_only", "yes"),
+        new_keys: form.has("new_keys", "yes"),
+        ignore_columns: form.text("ignore_columns").to_owned(),
+    };
+    let file = files.into_iter().next().map(|file| file.bytes).unwrap_or_default();
+    if file.is_empty() {
+        form.add_error("file", "choose a CSV file that is not empty");
+    }
 
     // Check the file without changing any account. If it is refused, the form shows why.
     let operator = viewer.account.clone();
@@ -118,26 +127,6 @@ async fn stage_and_preview_import(
         previews,
         ticket,
     })
-}
-
-/// Reads the options of the real import. The check before it sets `dry_run` on a copy.
-fn parse_import_options(form: &mut FormFields) -> ImportOptions {
-    ImportOptions {
-        dry_run: false,
-        days: parse_key_days(form),
-        read_only: form.has("read_only", "yes"),
-        new_keys: form.has("new_keys", "yes"),
-        ignore_columns: form.text("ignore_columns").to_owned(),
-    }
-}
-
-/// Returns the uploaded file's content, and adds a field error if there is none.
-fn require_file(form: &mut FormFields, files: Vec<Upload>) -> Vec<u8> {
-    let file = files.into_iter().next().map(|file| file.bytes).unwrap_or_default();
-    if file.is_empty() {
-        form.add_error("file", "choose a CSV file that is not empty");
-    }
-    file
 }
 
 /// Creates and updates the accounts in a CSV file, once the operator has confirmed its dry run. The new API keys
@@ -170,7 +159,7 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
     };
 
     match apply_change_collecting_form_errors(viewer, &mut form, apply).await? {
-        Some(result_path) => Ok(Redirect::to(&result_path).into_response()),
+        Some(result_path) => redirect_to(&result_path),
         None => render_form(pending, viewer, form, None),
     }
 }

@@ -10,10 +10,9 @@ use cresset_alerts::{
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status, text};
 
 use super::forms::{
-    self, Alerts, SelectOptions, add_form_error, extract_object_id, read_text_area, redirect_or_show_warnings,
+    self, Alerts, SelectOptions, add_form_error, extract_object_id, redirect_or_show_warnings,
     split_form_field_into_words, to_page_error,
 };
-use super::present::ShowAlert;
 use crate::navigation;
 
 #[derive(Template)]
@@ -63,7 +62,7 @@ fn read_alert_form(fields: &FormFields) -> AlertForm {
     AlertForm {
         id: text("id"),
         title: text("title"),
-        description: read_text_area(fields, "description"),
+        description: fields.text_area("description"),
         severity: text("severity"),
         kind: text("kind"),
         label: text("label"),
@@ -109,9 +108,9 @@ pub(super) async fn update_alert(
 /// Reads the fields of an alert's update. The alert service validates them.
 fn read_update_form(fields: &FormFields) -> UpdateForm {
     UpdateForm {
-        note: read_text_area(fields, "note"),
+        note: fields.text_area("note"),
         title: fields.text("title").to_owned(),
-        description: read_text_area(fields, "description"),
+        description: fields.text_area("description"),
         severity: fields.text("severity").to_owned(),
         sectors: fields.get_all("sectors"),
         countries: split_form_field_into_words(fields, "countries"),
@@ -131,24 +130,21 @@ pub(super) async fn send_all_clear(
     let fields = form.fields;
     let entry = load_own_alert(&alerts, &viewer, &id).await?;
     let author = AlertAuthor::from_console_account(&viewer.account);
-    let reason = read_text_area(&fields, "reason");
+    let reason = fields.text_area("reason");
 
     match alerts.send_all_clear(&author, parse_object_id(&id)?, reason).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(mut error) => {
-            move_note_errors_to_reason(&mut error);
+            // The service calls this form's field `note`.
+            if let AlertError::Invalid(invalid) = &mut error {
+                for fault in invalid.0.iter_mut().filter(|fault| fault.field == "note") {
+                    fault.field = "reason".into();
+                }
+            }
             let mut form = prefill_update_form(&entry).with_value("reason", fields.raw("reason"));
             add_form_error(&mut form, error)?;
             render_update_form(&viewer, entry, form)
         }
-    }
-}
-
-/// Moves errors in the service's field `note` to the all-clear form's field `reason`.
-fn move_note_errors_to_reason(error: &mut AlertError) {
-    let AlertError::Invalid(invalid) = error else { return };
-    for fault in invalid.0.iter_mut().filter(|fault| fault.field == "note") {
-        fault.field = "reason".into();
     }
 }
 
@@ -210,8 +206,8 @@ pub(super) async fn send_early_warning(
 ) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
-    let description = read_text_area(&fields, "description");
-    let note = read_text_area(&fields, "note");
+    let description = fields.text_area("description");
+    let note = fields.text_area("note");
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
     match alerts
         .send_early_warning(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?, warning)

@@ -6,19 +6,20 @@ use askama::Template;
 use axum::Extension;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport, alert_work_id};
-use cresset_attachments::pages::AttachmentRow;
+use cresset_attachments::AttachmentSummary;
 use cresset_constituents::{ConcernService, WarnedAccount};
-use cresset_control::inbox::WorkQueue;
 use cresset_control::inbox::types::InboxChange;
 use cresset_hub::access::Reader;
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_notify::{Notifier, ReachStatus};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{EuropeMap, Form, Notice, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
+use cresset_ui::{
+    EuropeMap, Form, Notice, Page, PageError, PageResult, ViewRequest, Viewer, parse_object_id, render, text,
+};
 
 use super::forms::{Alerts, to_page_error};
-use super::present::{self, ShowAlert, ShowMessage};
+use super::present;
 use crate::attachments::{self, AttachmentsExtension};
 use crate::inbox::{HandoverCard, Queue};
 use crate::navigation;
@@ -35,7 +36,7 @@ struct DetailPage {
     map: Option<EuropeMap>,
     /// Paths and titles of the related objects that the viewer sees.
     related: Vec<(String, String)>,
-    attached: Vec<AttachmentRow>,
+    attached: Vec<AttachmentSummary>,
     /// Who has acknowledged the alert for this hub.
     acknowledger: Option<String>,
     handover: Option<HandoverCard>,
@@ -46,45 +47,45 @@ pub(super) async fn show_alert(
     State(alerts): Alerts,
     files: AttachmentsExtension,
     Extension(queue): Queue,
-    concerns: Concerns,
+    Extension(constituents): Extension<ConstituentServices>,
     viewer: Viewer,
     Path(id): Path<String>,
+    request: ViewRequest,
 ) -> PageResult {
     let id = parse_object_id(&id)?;
-    let service = alerts.clone();
-    let entry = viewer
-        .read(move |reader| service.find_entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found))
-        .await?;
-    if entry.alert.is_none() {
-        let page = viewer.new_page(navigation::ALERTS, entry.title());
-        let acknowledger = name_acknowledger(&alerts, &viewer, &entry).await?;
-        let (related, attached) = Default::default();
-        return render(&DetailPage {
-            page,
-            entry,
-            detail: None,
-            map: None,
-            related,
-            attached,
-            acknowledger,
-            handover: None,
-            constituents: None,
-        });
-    }
-    render_alert_including_tlp_red(alerts, files, queue, concerns, &viewer, &entry.id).await
-}
+    let rendering = viewer.look_up(move |viewer, reader| {
+        let entry = alerts.find_entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
+        if entry.alert.is_none() && !request.opens_red {
+            return render(&DetailPage::without_content(&alerts, viewer, entry)?);
+        }
 
-/// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
-pub(super) async fn open_red_alert(
-    State(alerts): Alerts,
-    files: AttachmentsExtension,
-    Extension(queue): Queue,
-    concerns: Concerns,
-    viewer: Viewer,
-    Path(id): Path<String>,
-    _: Form,
-) -> PageResult {
-    render_alert_including_tlp_red(alerts, files, queue, concerns, &viewer, &id).await
+        let detail = alerts.read_detail(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
+        let entry = detail.entry.clone();
+        let mut related = Vec::new();
+        for related_id in entry.alert.iter().flat_map(|alert| &alert.related) {
+            related.extend(present::find_object_path_and_title(reader, related_id)?);
+        }
+
+        // Only the page of a TLP:RED alert was opened on request.
+        let item = alert_work_id(&entry.id);
+        let work = if entry.tlp == Tlp::Red {
+            queue.find_with_red_notes(reader, &item)?
+        } else {
+            queue.find(reader, &item)?
+        };
+
+        let mut map = EuropeMap::new("Map of Europe with the reported position");
+        render(&DetailPage {
+            detail: Some(detail),
+            map: present::draw_sensor_geometry(&mut map, &entry).then(|| map.zoom_to_last_point()),
+            related,
+            attached: attachments::list_attachments_about(&files, reader, &entry.id, ATTACHED_MAX)?,
+            handover: work.map(|work| HandoverCard::new(viewer, work)),
+            constituents: constituents.build_card(reader, &id)?,
+            ..DetailPage::without_content(&alerts, viewer, entry)?
+        })
+    });
+    rendering.await
 }
 
 /// Acknowledges an alert, and gives it to the viewer unless it has an owner, so that it stays in the inbox.
@@ -127,81 +128,30 @@ pub(super) async fn acknowledge_alert(
     viewer.redirect_with_notice(&next, &notice)
 }
 
-/// Renders an alert in full, even if it is TLP:RED, with its related objects, attachments and map.
-async fn render_alert_including_tlp_red(
-    alerts: Arc<AlertService>,
-    files: AttachmentsExtension,
-    queue: Arc<WorkQueue>,
-    concerns: Concerns,
-    viewer: &Viewer,
-    id: &str,
-) -> PageResult {
-    let id = parse_object_id(id)?;
-    let mut page = viewer.new_page(navigation::ALERTS, "");
-
-    let service = alerts.clone();
-    let reading = viewer.read(move |reader| {
-        let detail = service.read_detail(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
-        let related = resolve_related_objects(reader, &detail.entry)?;
-        let attached = attachments::list_attachments_about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;
-
-        // Only the page of a TLP:RED alert was opened on request.
-        let item = alert_work_id(&detail.entry.id);
-        let is_red = detail.entry.tlp == Tlp::Red;
-        let work = if is_red { queue.find_with_red_notes(reader, &item)? } else { queue.find(reader, &item)? };
-        Ok((detail, related, attached, work))
-    });
-    let (detail, related, attached, work) = reading.await?;
-    let acknowledger = name_acknowledger(&alerts, viewer, &detail.entry).await?;
-    let handover = work.map(|entry| HandoverCard::new(viewer, entry));
-
-    let constituents = ConstituentsCard::load(concerns, viewer, id).await?;
-    let map = draw_sensor_map(&detail.entry);
-    detail.entry.title().clone_into(&mut page.title);
-    render(&DetailPage {
-        page,
-        entry: detail.entry.clone(),
-        detail: Some(detail),
-        map,
-        related,
-        attached,
-        acknowledger,
-        handover,
-        constituents,
-    })
-}
-
-async fn name_acknowledger(
-    alerts: &Arc<AlertService>,
-    viewer: &Viewer,
-    entry: &AlertEntry,
-) -> Result<Option<String>, PageError> {
-    let (alerts, entry) = (alerts.clone(), entry.clone());
-    let account = viewer.run_blocking_for_page(move || Ok(alerts.find_acknowledger(&entry)?)).await?;
-    Ok(account.map(|id| match viewer.context().accounts.snapshot().get(&id) {
-        Some(account) => account.name.clone(),
-        None if id == AlertAuthor::operator().principal().account => "an operator, at the command line".to_owned(),
-        None => "an account that has been removed".to_owned(),
-    }))
-}
-
-/// Returns a link to each object that the alert refers to and the reader may see.
-fn resolve_related_objects(reader: &Reader<'_>, entry: &AlertEntry) -> Result<Vec<(String, String)>, PageError> {
-    let ids = entry.alert.iter().flat_map(|alert| &alert.related);
-    let mut related = Vec::new();
-    for related_id in ids {
-        related.extend(present::find_object_path_and_title(reader, related_id)?);
-    }
-    Ok(related)
-}
-
-/// Draws a map around the position that the alert reports, if it has one.
-fn draw_sensor_map(entry: &AlertEntry) -> Option<EuropeMap> {
-    let mut map = EuropeMap::new("Map of Europe with the reported position");
-    present::draw_sensor_geometry(&mut map, entry).then(|| map.zoom_to_last_point())
-}
-
 impl DetailPage {
+    fn without_content(alerts: &AlertService, viewer: &Viewer, entry: AlertEntry) -> Result<Self, PageError> {
+        let acknowledger =
+            alerts.find_acknowledger(&entry)?.map(|id| match viewer.context().accounts.snapshot().get(&id) {
+                Some(account) => account.name.clone(),
+                None if id == AlertAuthor::operator().principal().account => {
+                    "an operator, at the command line".to_owned()
+                }
+                None => "an account that has been removed".to_owned(),
+            });
+
+        Ok(Self {
+            page: viewer.new_page(navigation::ALERTS, entry.title_or_placeholder()),
+            entry,
+            detail: None,
+            map: None,
+            related: Vec::new(),
+            attached: Vec::new(),
+            acknowledger,
+            handover: None,
+            constituents: None,
+        })
+    }
+
     /// Summarises the recipients' acknowledgements, as in `2 of 3 acknowledged`.
     fn format_acknowledgements(&self) -> String {
         let receipts = self.detail.as_ref().map_or(&[][..], |detail| &detail.receipts);
@@ -234,8 +184,6 @@ impl DetailPage {
 
 const NAMED_MAX: usize = 8;
 
-pub(super) type Concerns = Extension<ConstituentServices>;
-
 /// Who is concerned, and who was told.
 #[derive(Clone)]
 pub(crate) struct ConstituentServices {
@@ -249,20 +197,18 @@ pub(super) struct ConstituentsCard {
     pub(super) total: usize,
 }
 
-impl ConstituentsCard {
+impl ConstituentServices {
     /// `None` for an alert that is cleared or TLP:RED, which no constituent is shown.
-    pub(super) async fn load(services: Concerns, viewer: &Viewer, id: ObjectUuid) -> Result<Option<Self>, PageError> {
-        let reading = viewer.read(move |reader| {
-            let Some(concerned) = services.concerns.find_warned_accounts(reader, &id)? else { return Ok(None) };
-            let total = concerned.len();
+    fn build_card(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<ConstituentsCard>, PageError> {
+        let Some(concerned) = self.concerns.find_warned_accounts(reader, id)? else { return Ok(None) };
+        let total = concerned.len();
 
-            let mut named = Vec::new();
-            for warned in concerned.into_iter().take(NAMED_MAX) {
-                let reach = services.notifier.as_ref().map(|notifier| notifier.describe_reach(&warned.account, &id));
-                named.push((warned, reach.transpose()?));
-            }
-            Ok(Some(Self { named, total }))
-        });
-        reading.await
+        let mut named = Vec::new();
+        for warned in concerned.into_iter().take(NAMED_MAX) {
+            let reach = self.notifier.as_ref().map(|notifier| notifier.describe_reach(&warned.account, id));
+            named.push((warned, reach.transpose()?));
+        }
+
+        Ok(Some(ConstituentsCard { named, total }))
     }
 }

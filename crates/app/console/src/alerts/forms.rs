@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertError, AlertKind, AlertSendResult, AlertService, SECTORS, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::publish::queued;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{self, humanise_sector_name};
-use cresset_ui::{FormFields, Notice, PageError, PageResult, Viewer};
-
-use super::present::kind_name;
+use cresset_ui::{FormFields, Notice, PageError, PageResult, Viewer, redirect_to};
 
 pub(super) type Alerts = State<Arc<AlertService>>;
 
@@ -24,7 +22,7 @@ pub(crate) type SelectOptions = Vec<(String, String)>;
 pub(super) fn redirect_or_show_warnings(viewer: &Viewer, sent: AlertSendResult, next: String) -> PageResult {
     let warnings = [queued::describe_recipients(&sent.queued), sent.warnings].concat();
     if warnings.is_empty() {
-        return Ok(Redirect::to(&next).into_response());
+        return redirect_to(&next);
     }
 
     let heading = match sent.queued.len() {
@@ -75,11 +73,6 @@ pub(crate) fn extract_object_id(text: &str) -> String {
     text.split(['/', '?', '#']).find(|part| ObjectUuid::parse_hyphenated(part).is_ok()).unwrap_or(text).to_owned()
 }
 
-/// Returns a text area's content, with CR LF normalised to LF.
-pub(crate) fn read_text_area(form: &FormFields, name: &str) -> String {
-    form.text(name).replace("\r\n", "\n")
-}
-
 pub(super) fn severity_options() -> SelectOptions {
     Severity::ALL.iter().map(|severity| (severity.to_string(), text::humanise_identifier(severity))).collect()
 }
@@ -87,7 +80,7 @@ pub(super) fn severity_options() -> SelectOptions {
 /// The alert kinds that a person can choose. Sensor reports come from machines, and early warnings from existing alerts.
 pub(super) fn kind_options() -> SelectOptions {
     let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
-    kinds.map(|kind| (kind.to_string(), kind_name(*kind))).collect()
+    kinds.map(|kind| (kind.to_string(), cresset_alerts::name_alert_kind(*kind))).collect()
 }
 
 pub(crate) fn sector_options() -> SelectOptions {
@@ -105,23 +98,32 @@ pub(crate) fn format_tlp_option(tlp: Tlp) -> String {
     tlp.label().trim_start_matches("TLP:").to_lowercase()
 }
 
-pub(super) fn deadline_options(default: &str) -> SelectOptions {
-    let periods = [
+pub(super) fn deadline_options(default: &str) -> [(&str, &str); 6] {
+    [
         ("", default),
         ("15m", "15 minutes"),
         ("1h", "1 hour"),
         ("4h", "4 hours"),
         ("24h", "24 hours"),
         ("none", "No deadline"),
-    ];
-    periods.into_iter().map(|(value, text)| (value.to_owned(), text.to_owned())).collect()
+    ]
 }
 
 pub(crate) fn list_hub_options(hub: &HubInfo) -> SelectOptions {
-    crate::hubs::list_recipient_options(
-        hub,
-        hub.membership().roster.hubs().iter().filter(|other| other.status.in_standing()),
-    )
+    list_recipient_options(hub, hub.membership().roster.hubs().iter().filter(|other| other.status.in_standing()))
+}
+
+/// Lists `hubs` except this one as `(domain, country name)`, sorted by name. Hubs of the same country also show their domain.
+pub(crate) fn list_recipient_options<'a>(local: &HubInfo, hubs: impl Iterator<Item = &'a HubEntry>) -> SelectOptions {
+    let others: Vec<_> = hubs.filter(|other| other.id != local.id()).collect();
+    let mut options = Vec::from_iter(others.iter().map(|hub| {
+        let is_ambiguous = others.iter().filter(|other| other.country == hub.country).count() > 1;
+        let domain = if is_ambiguous { format!(" ({})", hub.domain) } else { String::new() };
+        (hub.domain.clone(), text::look_up_country_name(hub.country) + &domain)
+    }));
+
+    options.sort_by(|a, b| a.1.cmp(&b.1));
+    options
 }
 
 pub(super) fn list_group_options(hub: &HubInfo) -> SelectOptions {

@@ -18,7 +18,6 @@ use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
 use cresset_ui::{FormFields, Page, PageResult, Viewer, render};
 
 use self::forms::Alerts;
-use self::present::ShowAlert;
 use crate::navigation;
 
 pub(crate) use self::detail::ConstituentServices;
@@ -30,7 +29,7 @@ pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
         .route("/alerts/requests", get(requests::show_requests))
         .route("/alerts/requests/new", get(requests::show_request_form).post(requests::send_request))
         .route("/alerts/requests/{id}", get(requests::show_thread).post(requests::send_answer))
-        .route("/alerts/{id}", get(detail::show_alert).post(detail::open_red_alert))
+        .route("/alerts/{id}", get(detail::show_alert).post(detail::show_alert))
         .route("/alerts/{id}/acknowledge", post(detail::acknowledge_alert))
         .route("/alerts/{id}/update", get(compose::show_update_form).post(compose::update_alert))
         .route("/alerts/{id}/clear", post(compose::send_all_clear))

@@ -5,14 +5,12 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertFilter, AlertService, MessageEntry, MessageForm, MessageKind};
-use cresset_gateway::GatewayContext;
-use cresset_hub::access::Reader;
 use cresset_matching::LocalMatches;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render, render_with_status};
 
-use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, redirect_or_show_warnings};
-use super::present::{self, ShowMessage};
+use super::forms::{self, Alerts, SelectOptions, add_form_error, redirect_or_show_warnings};
+use super::present;
 use crate::navigation;
 
 const ROWS_MAX: usize = 200;
@@ -73,7 +71,7 @@ pub(super) async fn send_request(State(alerts): Alerts, viewer: Viewer, Form { m
         about,
         unit,
         label,
-        text: read_text_area(&fields, "text"),
+        text: fields.text_area("text"),
         to: fields.get_all("to"),
         all_holders: false,
     };
@@ -99,7 +97,15 @@ pub(super) async fn send_answer(
     viewer.require_operator()?;
 
     let about = parse_object_id(&id)?.hyphenated();
-    let message = read_answer_form(&fields, about.clone());
+    let message = MessageForm {
+        kind: MessageKind::Answer.to_string(),
+        about: about.clone(),
+        text: fields.text_area("text"),
+        label: fields.text("label").to_owned(),
+        to: fields.get_all("to"),
+        unit: String::new(),
+        all_holders: fields.has("all_holders", "yes"),
+    };
 
     match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, format!("/alerts/requests/{about}")),
@@ -107,19 +113,6 @@ pub(super) async fn send_answer(
             add_form_error(&mut fields, error)?;
             render_thread(alerts, &viewer, &id, fields).await
         }
-    }
-}
-
-/// Reads the fields of an answer to the request `about`.
-fn read_answer_form(fields: &FormFields, about: String) -> MessageForm {
-    MessageForm {
-        kind: MessageKind::Answer.to_string(),
-        about,
-        text: read_text_area(fields, "text"),
-        label: fields.text("label").to_owned(),
-        to: fields.get_all("to"),
-        unit: String::new(),
-        all_holders: fields.has("all_holders", "yes"),
     }
 }
 
@@ -132,35 +125,26 @@ fn render_request_form(viewer: &Viewer, form: FormFields) -> PageResult {
 
 async fn render_thread(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form: FormFields) -> PageResult {
     let id = parse_object_id(id)?;
-    let page = viewer.new_page(navigation::ALERTS, "");
-    let context = viewer.context().clone();
-
-    let thread = viewer.read(move |reader| ThreadPage::load(&alerts, &context, reader, &id, page, form)).await?;
-    render_with_status(thread.form.status(), &thread)
-}
-
-impl ThreadPage {
-    /// Loads the request `id`, its answers, and the objects that it refers to.
-    fn load(
-        alerts: &AlertService,
-        context: &GatewayContext,
-        reader: &Reader<'_>,
-        id: &ObjectUuid,
-        mut page: Page,
-        form: FormFields,
-    ) -> Result<Self, PageError> {
-        let messages = alerts.read_thread(&reader.with_red(), id)?;
+    let rendering = viewer.look_up(move |viewer, reader| {
+        let context = viewer.context();
+        let messages = alerts.read_thread(&reader.with_red(), &id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
-        let is_published_here = reader.current_handle(id)?.is_some_and(|handle| handle.origin == context.hub.id());
+        let is_published_here = reader.current_handle(&id)?.is_some_and(|handle| handle.origin == context.hub.id());
 
-        let subject = match &first.about {
-            Some(about) => present::find_object_path_and_title(reader, about)?,
-            None => None,
+        let about = first.about.as_deref().unwrap_or_default();
+        let subject = present::find_object_path_and_title(reader, about)?;
+        let holding = match ObjectUuid::parse_hyphenated(about) {
+            Ok(uuid) => cresset_matching::find_local_matches(&context.access, context.hub.id(), reader, &uuid)?,
+            Err(_) => None,
         };
-        let holding = present::find_objects_with_disclosed_value(context, reader, &first)?;
 
-        page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
-        Ok(Self { page, first, is_published_here, messages, subject, holding, form })
-    }
+        let page =
+            viewer.new_page(navigation::ALERTS, format!("{} from {}", first.kind_name(), first.from.country_name()));
+        render_with_status(
+            form.status(),
+            &ThreadPage { page, first, is_published_here, messages, subject, holding, form },
+        )
+    });
+    rendering.await
 }

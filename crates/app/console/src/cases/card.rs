@@ -39,7 +39,7 @@ impl NotesCard {
         Ok(Self {
             page: viewer.new_page(navigation::CASES, ""),
             about: id.hyphenated(),
-            list: list.unwrap_or(NoteList { notes: Vec::new(), more: false }),
+            list: list.unwrap_or_default(),
             has_closed_red: has_red_notes(reader, &id)?,
             takes_notes: viewer.may_make_changes() && is_content && object.grant().kind() == ObjectKind::Intelligence,
             is_correctable: viewer.may_make_changes() && can_editor_create_next_version(hub, object),

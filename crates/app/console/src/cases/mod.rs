@@ -16,14 +16,14 @@ use cresset_alerts::cases::{
     CaseDetail, CaseFilter, CaseList, LinkedObject, NoteList, TimelineEntry, has_red_notes, is_case,
 };
 use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorList, IndicatorTable, IndicatorTableRow};
-use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::Reader;
 use cresset_interop::observable::{Observable, in_text};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::look_up_country_name;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, PageTabs, Tab, Viewer, parse_object_id, render};
-use tokio::time::Instant;
+use cresset_ui::{
+    FormFields, Page, PageError, PageResult, PageTabs, Tab, ViewRequest, Viewer, parse_object_id, render,
+};
 
 use crate::alerts::present::find_object_path_and_title;
 use crate::navigation;
@@ -33,21 +33,15 @@ pub(crate) use card::{NotesCard, can_editor_create_next_version, find_dedicated_
 pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
         .route("/cases", get(show_cases))
-        .route("/cases/{id}", get(show_case).post(show_case_including_tlp_red))
-        .route("/cases/{id}/{tab}", get(show_case).post(show_case_including_tlp_red))
-        .route("/notes/{id}", get(show_notes).post(show_notes_including_tlp_red))
+        .route("/cases/{id}", get(show_case).post(show_case))
+        .route("/cases/{id}/{tab}", get(show_case).post(show_case))
+        .route("/notes/{id}", get(show_notes).post(show_notes))
         .with_state(alerts)
 }
 
 const ROWS_MAX: usize = 200;
 
 type Alerts = State<Arc<AlertService>>;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum RedContent {
-    Closed,
-    Opened,
-}
 
 #[derive(Template)]
 #[template(path = "cases/list.html")]
@@ -96,80 +90,44 @@ async fn show_case(
     State(alerts): Alerts,
     viewer: Viewer,
     Path(path): Path<Vec<String>>,
-    query: FormFields,
+    request: ViewRequest,
 ) -> PageResult {
-    serve_case(alerts, viewer, &path, query, RedContent::Closed).await
+    let (id, tab) = Tab::parse_path(&path)?;
+    let id = parse_object_id(id)?;
+
+    let viewer = viewer.with_private_links_if(request.opens_red);
+    viewer.look_up(move |viewer, reader| render_case(&alerts, viewer, reader, &id, tab, request)).await
 }
 
-async fn show_case_including_tlp_red(
-    State(alerts): Alerts,
-    viewer: Viewer,
-    Path(path): Path<Vec<String>>,
-    form: Form,
-) -> PageResult {
-    serve_case(alerts, viewer.with_private_links(), &path, form.fields, RedContent::Opened).await
-}
-
-async fn show_notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    serve_notes(alerts, viewer, &id, RedContent::Closed).await
-}
-
-async fn show_notes_including_tlp_red(
+async fn show_notes(
     State(alerts): Alerts,
     viewer: Viewer,
     Path(id): Path<String>,
-    _: Form,
+    ViewRequest { opens_red, .. }: ViewRequest,
 ) -> PageResult {
-    serve_notes(alerts, viewer.with_private_links(), &id, RedContent::Opened).await
-}
+    let id = parse_object_id(&id)?;
+    let viewer = viewer.with_private_links_if(opens_red);
 
-async fn serve_case(
-    alerts: Arc<AlertService>,
-    viewer: Viewer,
-    path: &[String],
-    fields: FormFields,
-    red: RedContent,
-) -> PageResult {
-    let (id, tab) = Tab::parse_path(path)?;
-    render_page_padding_error_latency(viewer, id, move |viewer, reader, id| {
-        render_case(&alerts, viewer, reader, id, red, tab, &fields)
-    })
-    .await
-}
+    let rendering = viewer.look_up(move |viewer, reader| {
+        let about = id.hyphenated();
+        let subject = find_object_path_and_title(reader, &about)?.ok_or_else(PageError::not_found)?;
+        let list = alerts.list_notes(&reader.with_red_if(opens_red), &id)?.unwrap_or_default();
+        let has_closed_red = !opens_red && has_red_notes(reader, &id)?;
 
-async fn serve_notes(alerts: Arc<AlertService>, viewer: Viewer, id: &str, red: RedContent) -> PageResult {
-    render_page_padding_error_latency(viewer, id, move |viewer, reader, id| {
-        render_notes(&alerts, viewer, reader, id, red)
-    })
-    .await
-}
-
-async fn render_page_padding_error_latency(
-    viewer: Viewer,
-    id: &str,
-    draw: impl FnOnce(&Viewer, &Reader<'_>, &ObjectUuid) -> PageResult + Send + 'static,
-) -> PageResult {
-    let started = Instant::now();
-    let id = parse_object_id(id)?;
-    let person = viewer.clone();
-    let page = viewer.read(move |reader| draw(&person, reader, &id)).await;
-    if page.is_err() {
-        // The response time must not distinguish a hidden object from an absent one.
-        pad_latency(started).await;
-    }
-    page
+        render(&NotesPage { page: viewer.new_page(navigation::CASES, "Notes"), about, subject, list, has_closed_red })
+    });
+    rendering.await
 }
 
 /// Renders a case (an investigation that hubs share), or "not found" if the viewer may see none of it. Reading
-/// TLP:RED content is logged, so the page only offers to open it, unless `red` says that the viewer has asked to.
+/// TLP:RED content is logged, so the page only offers to open it, unless the viewer has asked to.
 fn render_case(
     alerts: &AlertService,
     viewer: &Viewer,
     reader: &Reader<'_>,
     id: &ObjectUuid,
-    red: RedContent,
     tab: Tab,
-    fields: &FormFields,
+    ViewRequest { fields, opens_red }: ViewRequest,
 ) -> PageResult {
     // Find the most restrictive label on what the viewer may see. A hidden object, a missing one and one that is not
     // a case all get the same answer.
@@ -179,25 +137,23 @@ fn render_case(
     }
 
     // Read the case, leaving out TLP:RED content unless the viewer has asked for it.
-    let detail = alerts.read_case(&red.enable_tlp_red_if_opened(reader), id)?;
+    let content_reader = reader.with_red_if(opens_red);
+    let detail = alerts.read_case(&content_reader, id)?;
 
     // A case that cannot be read still gets a page if the viewer can open it as TLP:RED.
     let has_red = tlp == Tlp::Red || has_red_notes_in_case(reader, id, detail.as_ref())?;
-    let has_closed_red = has_red && red == RedContent::Closed;
+    let has_closed_red = has_red && !opens_red;
     if detail.is_none() && !has_closed_red {
         return Err(PageError::not_found());
     }
 
     // While the whole case is closed, a placeholder stands in for its title.
-    let title = match &detail {
-        Some(detail) => detail.case.title.as_str(),
-        None => "Opens on request",
-    };
+    let title = detail.as_ref().map_or("Opens on request", |detail| &detail.case.title);
     let page = viewer.new_page(navigation::CASES, title);
 
     let about = id.hyphenated();
     let base = format!("/cases/{about}");
-    let is_opened = has_red && red == RedContent::Opened;
+    let is_opened = has_red && opens_red;
     let mut tabs = PageTabs::new(&base, tab);
     tabs.add(Tab::Indicators, None);
     if is_opened {
@@ -206,9 +162,9 @@ fn render_case(
 
     let (indicators, readers) = match (&detail, tab) {
         (Some(detail), Tab::Indicators) => {
-            (Some(build_table(viewer, reader, detail, fields, is_opened)?), String::new())
+            (Some(build_indicator_table(viewer, reader, detail, &fields, is_opened)?), String::new())
         }
-        _ => (None, format_readers(viewer, &red.enable_tlp_red_if_opened(reader), id)?),
+        _ => (None, format_readers(viewer, &content_reader, id)?),
     };
     render(&CasePage { page, about, detail, has_closed_red, path: tab.path(&base), tabs, indicators, readers })
 }
@@ -236,22 +192,6 @@ fn has_red_notes_in_case(reader: &Reader<'_>, id: &ObjectUuid, detail: Option<&C
     Ok(false)
 }
 
-fn render_notes(
-    alerts: &AlertService,
-    viewer: &Viewer,
-    reader: &Reader<'_>,
-    id: &ObjectUuid,
-    red: RedContent,
-) -> PageResult {
-    let about = id.hyphenated();
-    let subject = find_object_path_and_title(reader, &about)?.ok_or_else(PageError::not_found)?;
-    let list = alerts
-        .list_notes(&red.enable_tlp_red_if_opened(reader), id)?
-        .unwrap_or(NoteList { notes: Vec::new(), more: false });
-    let has_closed_red = red == RedContent::Closed && has_red_notes(reader, id)?;
-    render(&NotesPage { page: viewer.new_page(navigation::CASES, "Notes"), about, subject, list, has_closed_red })
-}
-
 /// The strictest label of what the reader may see or open of an object. It reads no content.
 pub(crate) fn find_strictest_tlp(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Tlp>, PageError> {
     let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
@@ -262,12 +202,6 @@ pub(crate) fn find_strictest_tlp(reader: &Reader<'_>, id: &ObjectUuid) -> Result
 fn list_linked_objects(detail: &CaseDetail) -> Vec<&LinkedObject> {
     let mut seen = BTreeSet::new();
     detail.timeline.iter().filter_map(|entry| entry.object.as_ref()).filter(|object| seen.insert(&object.id)).collect()
-}
-
-impl RedContent {
-    fn enable_tlp_red_if_opened<'a>(self, reader: &Reader<'a>) -> Reader<'a> {
-        if self == Self::Opened { reader.with_red() } else { reader.clone() }
-    }
 }
 
 impl CasePage {
@@ -285,8 +219,10 @@ impl CasePage {
     }
 }
 
-/// Builds the table of a case. `reader` has TLP:RED closed: that of an object opens only on the object's own page.
-fn build_table(
+/// Lists the indicators of a case's objects, and the values that its entries name.
+///
+/// `reader` has TLP:RED closed: that of an object opens only on the object's own page.
+fn build_indicator_table(
     viewer: &Viewer,
     reader: &Reader<'_>,
     detail: &CaseDetail,

@@ -10,19 +10,17 @@ use askama::Template;
 use axum::extract::{Path, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
 use cresset_alerts::{AlertService, Severity};
 use cresset_analysis::pages::SavedSearchCards;
 use cresset_control::inbox::WorkQueue;
 use cresset_control::inbox::types::{InboxChange, InboxEntry};
-use cresset_gateway::limits::pad_latency;
 use cresset_gateway::work::{WorkItem, WorkKind, WorkState};
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_ui::text::humanise_identifier;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with_status};
-use tokio::time::Instant;
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render, render_with_status};
 use tokio_util::sync::CancellationToken;
 
 use crate::navigation;
@@ -203,7 +201,11 @@ async fn change_item(
     let user = derive_user_number(&viewer.account.id);
     let changing = (queue.clone(), id.clone());
     match viewer.read(move |reader| Ok(changing.0.change(reader, user, &changing.1, change))).await? {
-        Ok(entry) => Ok(Redirect::to(&choose_next_page(&form, entry)).into_response()),
+        Ok(entry) => match form.text("back") {
+            "inbox" => redirect_to("/inbox"),
+            "item" => redirect_to(&entry.item.path),
+            _ => redirect_to(&format!("/inbox/{}", entry.item.id)),
+        },
         Err(error) => {
             form.add_service_error(field, error)?;
             render_item(queue, &viewer, id, form).await
@@ -211,25 +213,13 @@ async fn change_item(
     }
 }
 
-fn choose_next_page(form: &FormFields, entry: InboxEntry) -> String {
-    match form.text("back") {
-        "inbox" => "/inbox".to_owned(),
-        "item" => entry.item.path,
-        _ => format!("/inbox/{}", entry.item.id),
-    }
-}
-
 async fn render_item(queue: Arc<WorkQueue>, viewer: &Viewer, id: String, form: FormFields) -> PageResult {
-    let started = Instant::now();
     let opens_red = form.has("open", "yes");
-    let finding = viewer.read(move |reader| {
-        Ok(if opens_red { queue.find_with_red_notes(reader, &id)? } else { queue.find(reader, &id)? })
+    let finding = viewer.look_up(move |_, reader| {
+        let entry = if opens_red { queue.find_with_red_notes(reader, &id)? } else { queue.find(reader, &id)? };
+        entry.ok_or_else(PageError::not_found)
     });
-    let Some(entry) = finding.await? else {
-        // The response time must not distinguish a hidden item from an absent one.
-        pad_latency(started).await;
-        return Err(PageError::not_found());
-    };
+    let entry = finding.await?;
 
     let page = viewer.new_page(navigation::INBOX, entry.item.title.clone());
     let status = form.status();

@@ -24,7 +24,7 @@ use super::advisory::{Advisory, Vulnerability};
 use super::indicators as rows;
 use super::outline::{CollapsibleText, ObjectPageOutline, read_field_text, shorten_to_line, truncate_and_escape_text};
 use super::sightings::ObjectSightingCounts;
-use super::units::{self, UnitRow};
+use super::units::{self, UNITS_PER_PAGE, UnitRow};
 
 /// The overview shows this many indicators, and leaves the rest to their tab.
 const INDICATORS_IN_OVERVIEW: usize = 10;
@@ -77,13 +77,6 @@ pub(super) struct ObjectRequest {
 pub(super) struct ExploitationNote {
     pub(super) is_known: bool,
     pub(super) words: String,
-}
-
-impl ObjectRequest {
-    /// A request for a tab, with TLP:RED closed.
-    pub(super) fn new(exploited: Arc<ExploitedListStore>, fields: FormFields, tab: Tab) -> Self {
-        Self { exploited, fields, tab, as_parts: false, opens_red: false }
-    }
 }
 
 impl Memo for ObjectOverview {
@@ -154,19 +147,6 @@ impl ObjectOverview {
         }
     }
 
-    /// Creates the pager for the list that a page of this `kind` shows.
-    fn create_pager(&self, kind: ObjectPageKind, unit_count: usize, request: &ObjectRequest) -> Pager {
-        let listed_count = self.outline.listed.len();
-        let (total, per_page) = match kind {
-            // The table of indicators has a pager of its own.
-            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => (0, 1),
-            ObjectPageKind::Advisory => (self.vulnerabilities().len(), VULNERABILITIES_PER_PAGE),
-            ObjectPageKind::Rules => (listed_count, RULES_PER_PAGE),
-            ObjectPageKind::Other => return Pager::new(&request.fields, unit_count, request.opens_red),
-        };
-        Pager::with_page_size(&request.fields, total, per_page, request.opens_red)
-    }
-
     /// Returns one page of the advisory's vulnerabilities. Exploited ones come first, regardless of severity.
     fn list_vulnerabilities(
         &self,
@@ -200,15 +180,30 @@ impl PagedObjectContent {
     ) -> Result<Self, PageError> {
         let context = viewer.context();
         let (kind, _) = ObjectPageKind::from_media_type(&object.view().share().media_type);
-        let all_units = object.view().units();
+
         let overview = reader.memoise(object.grant(), || ObjectOverview::new(context, object, kind));
 
         // The plain list of units is shown on request, and for an advisory that cannot be parsed.
         let is_unreadable = kind == ObjectPageKind::Advisory && overview.advisory.is_none();
         let kind = if request.as_parts || is_unreadable { ObjectPageKind::Other } else { kind };
 
-        let pager = overview.create_pager(kind, all_units.len(), request);
-        let mut content = Self::new_empty(kind, overview, pager);
+        let (total, per_page) = match kind {
+            // The table of indicators has a pager of its own.
+            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => (0, 1),
+            ObjectPageKind::Advisory => (overview.vulnerabilities().len(), VULNERABILITIES_PER_PAGE),
+            ObjectPageKind::Rules => (overview.outline.listed.len(), RULES_PER_PAGE),
+            ObjectPageKind::Other => (object.view().units().len(), UNITS_PER_PAGE),
+        };
+        let pager = Pager::new(&request.fields, total, per_page, request.opens_red);
+        let mut content = Self {
+            kind,
+            overview,
+            pager,
+            indicators: None,
+            vulnerabilities: Vec::new(),
+            rules: Vec::new(),
+            parts: Vec::new(),
+        };
         let lists_indicators = match request.tab {
             Tab::Overview => content.count_indicators() > 0,
             Tab::Indicators => content.has_indicator_tab(),
@@ -241,7 +236,7 @@ impl PagedObjectContent {
         let listed = &self.overview.outline.listed;
         let filtered = (!filter.is_empty()).then(|| rows::filter_positions(context, object, listed, &filter));
         let positions = filtered.as_ref().unwrap_or(listed);
-        let pager = Pager::with_page_size(fields, positions.len(), per_page, request.opens_red);
+        let pager = Pager::new(fields, positions.len(), per_page, request.opens_red);
 
         let mut scored =
             rows::build_scored_rows(context, reader, object, positions.get(pager.range()).unwrap_or_default())?;
@@ -259,19 +254,6 @@ impl PagedObjectContent {
         table.text_tlp = Some(object.grant().strictest_tlp());
         table.object_path = Some(path);
         Ok(table)
-    }
-
-    /// Creates a page that has no rows yet.
-    fn new_empty(kind: ObjectPageKind, overview: Arc<ObjectOverview>, pager: Pager) -> Self {
-        Self {
-            kind,
-            overview,
-            pager,
-            indicators: None,
-            vulnerabilities: Vec::new(),
-            rules: Vec::new(),
-            parts: Vec::new(),
-        }
     }
 
     /// Fills in the current page of the vulnerabilities of an advisory, the rules of a file, or the units of any other object.

@@ -64,8 +64,9 @@ pub(super) fn build_scored_rows(
     positions: &[usize],
 ) -> Result<Vec<IndicatorRow>, StoreError> {
     // Start with unscored rows, indexed by UUID so that each indicator can find its row.
+    let unscored = |unit| IndicatorRow { unit, decision: None, is_reported: false, event: None };
     let mut rows: Vec<_> =
-        units::build_unit_rows_at_positions(context, object, positions).into_iter().map(IndicatorRow::new).collect();
+        units::build_unit_rows_at_positions(context, object, positions).into_iter().map(unscored).collect();
     let mut rows_by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
 
     // A unit is at most one indicator, so the rest of a large object need not be read.
@@ -91,11 +92,6 @@ pub(super) fn build_scored_rows(
 }
 
 impl IndicatorRow {
-    /// Creates a row that has no score yet.
-    fn new(unit: UnitRow) -> Self {
-        Self { unit, decision: None, is_reported: false, event: None }
-    }
-
     /// Adds one unit of this row's IntelMQ event. The unit with a UUID has the details; the others add values.
     fn add_event_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
         if unit.uuid.is_some() {

@@ -19,13 +19,11 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use cresset_analysis::exploited::ExploitedListStore;
 use cresset_analysis::pages::{RelatedObjectsCard, SEARCH};
 use cresset_control::objects::convert::convert_view;
 use cresset_gateway::GatewayContext;
-use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::creator_organisation_name;
 use cresset_hub::error::ServiceError;
@@ -41,10 +39,9 @@ use cresset_interop::{Formats, short_name};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{
-    Form, FormFields, Page, PageError, PageResult, PageTabs, StatusTone, Tab, Viewer, build_download_response,
-    parse_object_id, render,
+    FormFields, Page, PageError, PageResult, PageTabs, StatusTone, Tab, ViewRequest, Viewer, build_download_response,
+    parse_object_id, redirect_to, render,
 };
-use tokio::time::Instant;
 
 use self::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
 use self::outline::TopicNameList;
@@ -54,9 +51,9 @@ use crate::cases::{NotesCard, find_dedicated_page_path};
 
 pub(crate) fn routes(context: &GatewayContext) -> Router {
     Router::new()
-        .route("/objects/{uuid}", get(show_object).post(show_object_including_tlp_red))
-        .route("/objects/{uuid}/{tab}", get(show_object).post(show_object_including_tlp_red))
-        .route("/objects/{uuid}/parts", get(show_parts).post(show_parts_including_tlp_red))
+        .route("/objects/{uuid}", get(show_object).post(show_object))
+        .route("/objects/{uuid}/{tab}", get(show_object).post(show_object))
+        .route("/objects/{uuid}/parts", get(show_parts).post(show_parts))
         .route("/objects/{uuid}/download", get(download_object))
         .route("/objects/{uuid}/sightings", post(sightings::handle_sighting_form))
         .with_state(Arc::new(ExploitedListStore::new(context)))
@@ -102,7 +99,7 @@ struct ObjectPageDetails {
     is_imported: bool,
     /// The log origin and leaf index; `None` if they would identify an anonymous publisher.
     leaf: Option<(String, u64)>,
-    anchoring: (StatusTone, String),
+    anchoring: (StatusTone, &'static str),
     /// The number of other hubs that have countersigned the log entry. They say nothing about the content.
     witnesses: usize,
     /// The direct deliveries that still wait.
@@ -115,88 +112,67 @@ struct ObjectPageDetails {
 type ExploitedState = State<Arc<ExploitedListStore>>;
 
 async fn show_object(
-    state: ExploitedState,
+    State(exploited): ExploitedState,
     viewer: Viewer,
     Path(path): Path<Vec<String>>,
-    fields: FormFields,
+    ViewRequest { fields, opens_red }: ViewRequest,
 ) -> PageResult {
     let (id, tab) = Tab::parse_path(&path)?;
-    serve_object_page(viewer, id, ObjectRequest::new(state.0, fields, tab)).await
+    serve_object_page(viewer, id, ObjectRequest { exploited, fields, tab, as_parts: false, opens_red }).await
 }
 
-/// Opening TLP:RED requires a POST, so that a link or prefetch cannot cause a logged read.
-async fn show_object_including_tlp_red(
-    state: ExploitedState,
+async fn show_parts(
+    State(exploited): ExploitedState,
     viewer: Viewer,
-    Path(path): Path<Vec<String>>,
-    form: Form,
+    id: Path<String>,
+    ViewRequest { fields, opens_red }: ViewRequest,
 ) -> PageResult {
-    let (id, tab) = Tab::parse_path(&path)?;
-    serve_object_page(viewer, id, ObjectRequest { opens_red: true, ..ObjectRequest::new(state.0, form.fields, tab) })
+    serve_object_page(viewer, &id, ObjectRequest { exploited, fields, tab: Tab::Overview, as_parts: true, opens_red })
         .await
 }
 
-async fn show_parts(state: ExploitedState, viewer: Viewer, id: Path<String>, fields: FormFields) -> PageResult {
-    let request = ObjectRequest::new(state.0, fields, Tab::Overview);
-    serve_object_page(viewer, &id, ObjectRequest { as_parts: true, ..request }).await
-}
-
-async fn show_parts_including_tlp_red(
-    state: ExploitedState,
-    viewer: Viewer,
-    id: Path<String>,
-    form: Form,
-) -> PageResult {
-    let request = ObjectRequest::new(state.0, form.fields, Tab::Overview);
-    serve_object_page(viewer, &id, ObjectRequest { as_parts: true, opens_red: true, ..request }).await
-}
-
 async fn serve_object_page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult {
-    let started = Instant::now();
     let id = parse_object_id(uuid)?;
-    let person = if request.opens_red { viewer.clone().with_private_links() } else { viewer.clone() };
-    let read = viewer.read(move |reader| render_object_or_redirect(&person, reader, &id, request));
-    let Some(response) = read.await? else {
-        // The response time must not distinguish a hidden object from an absent one.
-        pad_latency(started).await;
-        return Err(PageError::not_found());
-    };
-    Ok(response)
+    let viewer = viewer.with_private_links_if(request.opens_red);
+    viewer.look_up(move |viewer, reader| render_object_or_redirect(viewer, reader, &id, request)).await
 }
 
-/// Renders the web page of a shared object, or redirects to the dedicated page for its type. Parts labelled
-/// TLP:RED, the most restricted level, are shown only on request. Returns `None` both if the object is absent and
-/// if it is hidden from the viewer, who must not be able to tell the difference.
+/// Renders the page of an object, or redirects to the dedicated page for its type. TLP:RED is shown only on request.
 fn render_object_or_redirect(
     viewer: &Viewer,
     reader: &Reader<'_>,
     id: &ObjectUuid,
     mut request: ObjectRequest,
-) -> Result<Option<Response>, PageError> {
-    // Find the current version, and check whether what the viewer may see of it includes TLP:RED.
-    let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
-    let red_reader = reader.with_red();
-    let Some(grant) = red_reader.resolve_visibility(&handle)?.grant() else { return Ok(None) };
+) -> PageResult {
+    let handle = reader.current_handle(id)?.ok_or_else(PageError::not_found)?;
+    let grant = reader.with_red().resolve_visibility(&handle)?.grant().ok_or_else(PageError::not_found)?;
     let has_red = grant.strictest_tlp() == Tlp::Red;
 
     // Some types have their own page, unless the viewer asks for the plain list of the object's parts.
     if !request.as_parts
         && let Some(path) = find_page_for_media_type(&handle, id, has_red)
     {
-        return Ok(Some(Redirect::to(&path).into_response()));
+        return redirect_to(&path);
     }
 
     // Reading TLP:RED is logged, so it stays closed until the viewer asks for it.
     request.opens_red &= has_red;
     let has_closed_red = has_red && !request.opens_red;
-    let content_reader = if request.opens_red { &red_reader } else { reader };
-
-    match content_reader.open(&handle)? {
-        Some(object) => render_authorised_object_page(viewer, reader, &object, &request, has_closed_red).map(Some),
-
+    match reader.with_red_if(request.opens_red).open(&handle)? {
+        Some(object) => render_authorised_object_page(viewer, reader, &object, &request, has_closed_red),
         // Nothing is readable without TLP:RED, so the page only offers to open it.
-        None if has_closed_red => render_tlp_red_opening_prompt(viewer, id, &request).map(Some),
-        None => Ok(None),
+        None if has_closed_red => render(&ObjectPage {
+            page: viewer.new_page(SEARCH, CLOSED),
+            uuid: id.hyphenated(),
+            as_parts: request.as_parts,
+            has_closed_red,
+            details: None,
+            tab: request.tab,
+            tabs: None,
+            related: None,
+            notes: None,
+        }),
+        None => Err(PageError::not_found()),
     }
 }
 
@@ -207,21 +183,6 @@ fn find_page_for_media_type(handle: &ObjectHandle, id: &ObjectUuid, has_red: boo
         ATTACHMENT_MEDIA_TYPE if !has_red => Some(format!("/attachments/{}", id.hyphenated())),
         _ => None,
     }
-}
-
-/// Renders a page without content, which only offers to open a TLP:RED object.
-fn render_tlp_red_opening_prompt(viewer: &Viewer, id: &ObjectUuid, request: &ObjectRequest) -> PageResult {
-    render(&ObjectPage {
-        page: viewer.new_page(SEARCH, CLOSED),
-        uuid: id.hyphenated(),
-        as_parts: request.as_parts,
-        has_closed_red: true,
-        details: None,
-        tab: request.tab,
-        tabs: None,
-        related: None,
-        notes: None,
-    })
 }
 
 /// Renders the page of an object that has passed the access check, with its notes and related objects.
@@ -236,14 +197,12 @@ fn render_authorised_object_page(
 ) -> PageResult {
     let as_parts = request.as_parts;
 
-    // An ordinary reader leaves out TLP:RED. Use one that includes it only if the viewer has asked.
-    let red_reader = reader.with_red();
-    let content_reader = if request.opens_red { &red_reader } else { reader };
+    let content_reader = &reader.with_red_if(request.opens_red);
 
     // Cases, notes and messages have their own pages too, but are recognised only once they are open.
     let may_redirect = !as_parts && !request.opens_red;
     if may_redirect && let Some(path) = find_dedicated_page_path(reader, object)? {
-        return Ok(Redirect::to(&path).into_response());
+        return redirect_to(&path);
     }
 
     let uuid = object.handle().object.uuid.hyphenated();
@@ -261,7 +220,7 @@ fn render_authorised_object_page(
         && content.has_indicator_tab()
         && let Ok(number) = request.fields.text("page").parse::<usize>()
     {
-        return Ok(Redirect::to(&format!("{}?page={number}", Tab::Indicators.path(&path))).into_response());
+        return redirect_to(&format!("{}?page={number}", Tab::Indicators.path(&path)));
     }
 
     // The plain list of an object's parts has no tabs.
@@ -317,7 +276,10 @@ impl ObjectPageDetails {
         // Its history: the entry in the provenance log, its versions, and the objects that it was derived from.
         let leaf = find_log_position(context, object);
         let versions = list_visible_versions(reader, &handle.object.uuid)?;
-        let inputs = list_visible_inputs(reader, handle)?;
+        let mut inputs = Vec::new();
+        for input in reader.list_visible_inputs(handle)? {
+            inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
+        }
 
         // Its content, in the layout for its media type.
         let schema = units::find_schema(context, object);
@@ -364,27 +326,15 @@ impl ObjectPageDetails {
     }
 }
 
-/// Lists the objects that this one was derived from, as far as the reader may see them.
-fn list_visible_inputs(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<TitledObject>, PageError> {
-    let mut inputs = Vec::new();
-    for input in reader.list_visible_inputs(handle)? {
-        inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
-    }
-    Ok(inputs)
-}
-
 /// Describes the direct deliveries of one of this hub's objects that are not acknowledged yet.
-fn describe_queued_deliveries(context: &GatewayContext, object: &AuthorisedView) -> Result<Vec<String>, PageError> {
+fn describe_queued_deliveries(context: &GatewayContext, object: &AuthorisedView) -> Result<Vec<String>, ServiceError> {
     let handle = object.handle();
-    let is_local = handle.origin == context.hub.id();
-
     // A direct delivery reveals that the object has TLP:RED parts, and who gets them.
-    let deliveries = if is_local && object.grant().strictest_tlp() == Tlp::Red {
-        context.publisher.find_unacknowledged_recipients(&handle.object.uuid).map_err(ServiceError::from)?
-    } else {
-        Vec::new()
-    };
-    Ok(queued::describe_recipients(&deliveries))
+    if handle.origin != context.hub.id() || object.grant().strictest_tlp() != Tlp::Red {
+        return Ok(Vec::new());
+    }
+
+    Ok(queued::describe_recipients(&context.publisher.find_unacknowledged_recipients(&handle.object.uuid)?))
 }
 
 /// Returns the log origin and leaf index of an object; `None` if they would identify an anonymous publisher.
@@ -411,11 +361,11 @@ fn list_visible_versions(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Vec<Obj
     Ok(versions)
 }
 
-fn choose_signing_status_badge(level: AnchoringLevel) -> (StatusTone, String) {
+fn choose_signing_status_badge(level: AnchoringLevel) -> (StatusTone, &'static str) {
     match level {
-        AnchoringLevel::Confirmed | AnchoringLevel::Signed => (StatusTone::Info, "Signed by its hub".to_owned()),
-        AnchoringLevel::Pending => (StatusTone::Idle, "Not signed yet".to_owned()),
-        AnchoringLevel::Held => (StatusTone::Bad, "Its hub's records conflict".to_owned()),
+        AnchoringLevel::Confirmed | AnchoringLevel::Signed => (StatusTone::Info, "Signed by its hub"),
+        AnchoringLevel::Pending => (StatusTone::Idle, "Not signed yet"),
+        AnchoringLevel::Held => (StatusTone::Bad, "Its hub's records conflict"),
     }
 }
 
@@ -432,17 +382,13 @@ fn list_conversion_formats(media_type: &str) -> Vec<(&'static str, &'static str)
 
 /// TLP:RED is never exported.
 async fn download_object(viewer: Viewer, Path(uuid): Path<String>, request: FormFields) -> PageResult {
-    let started = Instant::now();
     let id = parse_object_id(&uuid)?;
-    let context = viewer.context().clone();
-    let read = viewer.read(move |reader| {
-        let Some(object) = reader.get(&id)? else { return Ok(None) };
-        build_download_file(context.access.formats(), object, request.text("as")).map(Some)
+    let reading = viewer.look_up(move |viewer, reader| {
+        let object = reader.get(&id)?.ok_or_else(PageError::not_found)?;
+        build_download_file(viewer.context().access.formats(), object, request.text("as"))
     });
-    let Some((name, content)) = read.await? else {
-        pad_latency(started).await;
-        return Err(PageError::not_found());
-    };
+    let (name, content) = reading.await?;
+
     // The content is untrusted, so use a media type that browsers do not render.
     Ok(build_download_response(&name, "application/octet-stream", content))
 }
@@ -458,7 +404,10 @@ fn build_download_file(
     let media_type = object.view().share().media_type.clone();
     let stem = format!("{}_{}", tlp.label().replace([':', '+'], "-"), object.handle().object.uuid.hyphenated());
 
-    if let Some(format) = choose_download_conversion_format(&media_type, format) {
+    // Convert MISP and STIX even to their own format, because conversion adds the labels that the hub assumed by default.
+    let own_format = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
+    let conversion_format = if format.is_empty() { own_format } else { Some(format) };
+    if let Some(format) = conversion_format {
         let conversion = convert_view(formats, object.into_view(), stored, format)?;
         return Ok((format!("{stem}.{format}.json"), conversion.native.to_string().into_bytes()));
     }
@@ -473,13 +422,6 @@ fn build_download_file(
     let content = content.ok_or_else(PageError::not_found)?;
 
     Ok((format!("{stem}.{extension}"), prepend_tlp_comment(content, comment_prefix, tlp)))
-}
-
-/// Returns the format to convert a download to, if any.
-fn choose_download_conversion_format<'a>(media_type: &str, format: &'a str) -> Option<&'a str> {
-    // Convert MISP and STIX even to their own format, because conversion adds the labels that the hub assumed by default.
-    let own_format = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
-    if format.is_empty() { own_format } else { Some(format) }
 }
 
 /// States the TLP in a file's first line, if its format has comments.

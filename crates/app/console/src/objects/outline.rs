@@ -70,7 +70,8 @@ impl ObjectPageOutline {
     pub(super) fn new(schema: &dyn Schema, units: &Units, is_listed: impl Fn(&Unit) -> bool) -> Self {
         let mut names = NameCollector::default();
         let mut listed = Vec::new();
-        let mut descriptions = DescriptionCollector::default();
+        // Keyed by rank and position, so that the least general description is the one that is dropped.
+        let mut descriptions = BTreeMap::new();
         let mut first_tlp = None;
 
         for (position, unit) in units.iter().enumerate() {
@@ -84,10 +85,16 @@ impl ObjectPageOutline {
                 listed.push(position);
             }
             names.add_unit(schema, &unit);
-            descriptions.add_unit(position, &unit, object_tlp);
+            if let Some((rank, prose)) = find_description(&unit) {
+                let tlp = Some(unit.marking.tlp).filter(|tlp| *tlp != object_tlp);
+                descriptions.insert((rank, position), CollapsibleText { tlp, ..prose });
+            }
+            if descriptions.len() > DESCRIPTIONS_MAX {
+                descriptions.pop_last();
+            }
         }
 
-        Self { descriptions: descriptions.ranked.into_values().collect(), names: names.into_lists(), listed }
+        Self { descriptions: descriptions.into_values().collect(), names: names.into_lists(), listed }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -96,29 +103,6 @@ impl ObjectPageOutline {
         names
             + size_of_val(self.listed.as_slice())
             + self.descriptions.iter().map(CollapsibleText::memory_bytes).sum::<usize>()
-    }
-}
-
-/// Keeps the most general descriptions of an object.
-#[derive(Default)]
-struct DescriptionCollector {
-    /// Keyed by rank, and then by the unit's position.
-    ranked: BTreeMap<(usize, usize), CollapsibleText>,
-}
-
-impl DescriptionCollector {
-    /// Adds the unit's description, if it has one, with its TLP if that differs from the object's.
-    fn add_unit(&mut self, position: usize, unit: &Unit, object_tlp: Tlp) {
-        let Some((rank, mut prose)) = find_description(unit) else { return };
-        if unit.marking.tlp != object_tlp {
-            prose.tlp = Some(unit.marking.tlp);
-        }
-
-        // The map is ordered by rank, so the least general description is the one that is dropped.
-        self.ranked.insert((rank, position), prose);
-        if self.ranked.len() > DESCRIPTIONS_MAX {
-            self.ranked.pop_last();
-        }
     }
 }
 

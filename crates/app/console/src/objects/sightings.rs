@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Path;
-use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::sightings::{SightingAuthority, SightingReporter, VisibleSighting};
@@ -12,7 +11,7 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_ui::text::look_up_country_name;
-use cresset_ui::{Form, FormFields, PageError, PageResult, Tab, Viewer, parse_local_path, parse_object_id};
+use cresset_ui::{Form, PageError, PageResult, Tab, Viewer, parse_local_path, parse_object_id, redirect_to};
 
 const SOURCE: &str = "console";
 
@@ -89,29 +88,24 @@ pub(super) async fn handle_sighting_form(
 ) -> PageResult {
     viewer.require_operator()?;
 
-    let (action, attribute) = find_pressed_button(&fields)?;
+    let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional_text(name)?)));
+    let (action, attribute) =
+        pressed.ok_or_else(|| PageError::bad_request("The form does not specify an indicator."))?;
     let event = parse_object_id(&uuid)?;
     let attribute = parse_object_id(&attribute)?;
 
     let context = viewer.context().clone();
     let opens_red = fields.has("open", "yes");
-    let recording = viewer.read(move |reader| {
-        let with_red = reader.with_red();
-        let reader = if opens_red { &with_red } else { reader };
-        record_or_remove_sighting(&context, reader, action, event, attribute)
-    });
-    recording.await?;
+    viewer
+        .read(move |reader| {
+            record_or_remove_sighting(&context, &reader.with_red_if(opens_red), action, event, attribute)
+        })
+        .await?;
 
     let table = parse_local_path(fields.text("back"));
     let table = table.unwrap_or_else(|| Tab::Indicators.path(&format!("/objects/{}", event.hyphenated())));
     let row_url = format!("{table}#i-{}", attribute.hyphenated());
-    Ok(Redirect::to(&row_url).into_response())
-}
-
-/// Returns the pressed button's name as the action, and its value, which is the indicator's UUID.
-fn find_pressed_button(fields: &FormFields) -> Result<(SightingFormAction, String), PageError> {
-    let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional_text(name)?)));
-    pressed.ok_or_else(|| PageError::bad_request("The form does not specify an indicator."))
+    redirect_to(&row_url)
 }
 
 /// Records or removes a sighting of the indicator `attribute` in the object `event`.
@@ -159,24 +153,12 @@ fn remove_false_positives(
     }
 
     // The value may have been reported in another object, which may no longer have it.
-    remove_false_positives_by_value(context, reader, object, attribute)
-}
-
-/// Removes this hub's false-positive reports on the value of the indicator `attribute`, whichever object they name.
-fn remove_false_positives_by_value(
-    context: &GatewayContext,
-    reader: &Reader<'_>,
-    object: &AuthorisedView,
-    attribute: ObjectUuid,
-) -> Result<(), PageError> {
-    let sightings = &context.sightings;
-    let principal = reader.principal();
     let schema = super::units::find_schema(context, object);
-
     for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
         for sighting in sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, &indicator) {
             sightings.remove_first_removable_sighting(principal, &sighting, |uuid| *uuid == sighting)?;
         }
     }
+
     Ok(())
 }

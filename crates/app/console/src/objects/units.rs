@@ -16,6 +16,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind};
 use cresset_provenance::StoreError;
 use cresset_ui::text::{format_utc_date_time, look_up_country_name};
 
+pub(crate) const UNITS_PER_PAGE: usize = 100;
 /// Longer texts are collapsed.
 const LINE_CHARS_MAX: usize = 240;
 /// Longer values, such as rules, are collapsed.
@@ -92,58 +93,33 @@ pub(crate) fn describe_object_restrictions(context: &GatewayContext, object: &Au
 
 /// Describes each handling restriction of a marking other than its TLP, such as "only to DE, FR".
 fn describe_handling_restrictions(context: &GatewayContext, marking: &Marking) -> Vec<String> {
-    let mut limits = describe_usage_restrictions(marking);
-    limits.extend(describe_recipient_restrictions(context, marking));
+    let role = match marking.identifier_role {
+        Some(IdentifierRole::Victim) => Some("identifies a victim"),
+        Some(IdentifierRole::Bystander) => Some("identifies a bystander"),
+        Some(IdentifierRole::Unknown) => Some("may identify a person"),
+        _ => None,
+    };
+    let name_group =
+        |id| context.hub.membership().groups.get(id).map_or("another group", |group| &group.name).to_owned();
+    let excluded = &marking.not_releasable_to;
 
-    if let Some(time) = marking.not_before {
-        limits.push(format!("embargo until {}", format_utc_date_time(time)));
-    }
-    if let Some(time) = marking.destroy_by {
-        limits.push(format!("destroy by {}", format_utc_date_time(time)));
-    }
-    limits
+    let limits = [
+        marking.exercise.then(|| "exercise".to_owned()),
+        marking.tlp_is_default.then(|| "no TLP stated".to_owned()),
+        (marking.pap != Pap::Amber).then(|| marking.pap.to_string()),
+        role.map(str::to_owned),
+        marking.releasable_to.as_ref().map(|allowed| format!("only to {}", join_recipients(allowed.iter()))),
+        (!excluded.is_empty()).then(|| format!("not to {}", join_recipients(excluded.iter()))),
+        marking.groups.as_ref().map(|groups| format!("only to {}", join_recipients(groups.iter().map(name_group)))),
+        marking.not_before.map(|time| format!("embargo until {}", format_utc_date_time(time))),
+        marking.destroy_by.map(|time| format!("destroy by {}", format_utc_date_time(time))),
+    ];
+    limits.into_iter().flatten().collect()
 }
 
-/// Describes what the content is, and what may be done with it.
-fn describe_usage_restrictions(marking: &Marking) -> Vec<String> {
-    let mut limits = Vec::new();
-    if marking.exercise {
-        limits.push("exercise".to_owned());
-    }
-    if marking.tlp_is_default {
-        limits.push("no TLP stated".to_owned());
-    }
-    if marking.pap != Pap::Amber {
-        limits.push(marking.pap.to_string());
-    }
-    match marking.identifier_role {
-        Some(IdentifierRole::Victim) => limits.push("identifies a victim".to_owned()),
-        Some(IdentifierRole::Bystander) => limits.push("identifies a bystander".to_owned()),
-        Some(IdentifierRole::Unknown) => limits.push("may identify a person".to_owned()),
-        _ => {}
-    }
-    limits
-}
-
-/// Describes who may receive the content.
-fn describe_recipient_restrictions(context: &GatewayContext, marking: &Marking) -> Vec<String> {
-    let mut limits = Vec::new();
-    if let Some(allowed) = &marking.releasable_to {
-        let names = allowed.iter().map(ToString::to_string).collect();
-        limits.push(format!("only to {}", join_recipients(names)));
-    }
-    if !marking.not_releasable_to.is_empty() {
-        let names = marking.not_releasable_to.iter().map(ToString::to_string).collect();
-        limits.push(format!("not to {}", join_recipients(names)));
-    }
-    if let Some(groups) = &marking.groups {
-        let names = groups.iter().map(|id| match context.hub.membership().groups.get(id) {
-            Some(group) => group.name.clone(),
-            None => "another group".to_owned(),
-        });
-        limits.push(format!("only to {}", join_recipients(names.collect())));
-    }
-    limits
+fn join_recipients(recipients: impl Iterator<Item = impl ToString>) -> String {
+    let names = Vec::from_iter(recipients.map(|name| name.to_string()));
+    if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
 }
 
 /// Returns the unit's first value, unless it is too long or is prose.
@@ -152,10 +128,6 @@ fn find_indicator_value(schema: &dyn Schema, unit: &Unit) -> Option<String> {
     let is_text = schema.value_type(unit).is_some_and(|value_type| value_type.single() == Some(ValueKind::Text));
     let is_indicator = |value: &String| value.len() <= VALUE_BYTES_MAX && !(is_text && value.contains(' '));
     values_in(schema, unit).next().filter(is_indicator)
-}
-
-fn join_recipients(names: Vec<String>) -> String {
-    if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
 }
 
 impl UnitRow {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect};
+use axum::response::Redirect;
 use axum::routing::get;
 use cresset_control::withdrawals::types::{
     CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS,
@@ -21,13 +21,14 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, format_utc_date_time};
 use cresset_ui::{
-    Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render_with_status,
+    Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, redirect_to,
+    render_with_status,
 };
 
 use super::outline::shorten_to_line;
 use super::units::{self, TitledObject};
 use crate::navigation;
-use crate::operations::{OperatorServices, WithdrawalList, WithdrawalRegister};
+use crate::operations::{OperatorServices, WithdrawalRegister};
 
 /// Placeholder title for a destroyed object.
 const DESTROYED: &str = "Destroyed object";
@@ -49,7 +50,8 @@ type RegisterState = State<Arc<WithdrawalRegister>>;
 struct ListPage {
     page: Page,
     form: FormFields,
-    list: WithdrawalList,
+    own: Vec<OwnWithdrawal>,
+    received: Vec<ReceivedWithdrawal>,
     /// Keyed by object UUID.
     names: BTreeMap<String, TitledObject>,
 }
@@ -95,10 +97,9 @@ pub(crate) fn routes(operations: &OperatorServices) -> Router {
 
 /// Shows the list of withdrawals, or the confirmation form if the request specifies an object.
 async fn show_list_or_confirmation(State(register): RegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
-    let person = viewer.clone();
-    let rendering = viewer.read(move |reader| match form.parse_field("object", parse_uuid) {
-        Some(object) if person.may_make_changes() => render_confirmation(&register, &person, reader, &object, form),
-        _ => render_list(&register, &person, reader, form),
+    let rendering = viewer.look_up(move |viewer, reader| match form.parse_field("object", parse_uuid) {
+        Some(object) if viewer.may_make_changes() => render_confirmation(&register, viewer, reader, &object, form),
+        _ => render_list(&register, viewer, reader, form),
     });
     rendering.await
 }
@@ -116,7 +117,10 @@ fn render_confirmation(
     if let Some(named) = find_object_masking_held_title(register, reader, object)?
         && named.handle.origin == own_hub
     {
-        let derived = list_derived_objects(register, reader, object)?;
+        let mut derived = Vec::new();
+        for id in register.list_derived_objects(object)? {
+            derived.extend(find_object_masking_held_title(register, reader, &id)?);
+        }
         let page = viewer.new_page(navigation::WITHDRAWALS, "Withdraw this object?");
         return render_with_status(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named, derived });
     }
@@ -127,33 +131,19 @@ fn render_confirmation(
     render_list(register, viewer, reader, form)
 }
 
-/// Lists the visible objects that would be withdrawn together with `object`.
-fn list_derived_objects(
-    register: &WithdrawalRegister,
-    reader: &Reader<'_>,
-    object: &ObjectUuid,
-) -> Result<Vec<TitledObject>, PageError> {
-    let mut derived = Vec::new();
-    for id in register.list_derived_objects(object)? {
-        derived.extend(find_object_masking_held_title(register, reader, &id)?);
-    }
-    Ok(derived)
-}
-
 fn render_list(register: &WithdrawalRegister, viewer: &Viewer, reader: &Reader<'_>, form: FormFields) -> PageResult {
-    let list = register.list_visible(reader, LISTED)?;
-    let own = list.own.iter().map(|withdrawal| &withdrawal.object);
-    let received = list.received.iter().map(|withdrawal| &withdrawal.object);
+    let own = register.list_own_withdrawals(reader, LISTED)?;
+    let received = register.list_received(reader, LISTED)?;
 
     let mut names = BTreeMap::new();
-    for object in own.chain(received) {
+    for object in own.iter().map(|own| &own.object).chain(received.iter().map(|received| &received.object)) {
         if let Some(named) = find_object_masking_held_title(register, reader, &parse_object_id(object)?)? {
             names.insert(object.clone(), named);
         }
     }
 
     let page = viewer.new_page(navigation::WITHDRAWALS, "Withdrawals");
-    render_with_status(form.status(), &ListPage { page, form, list, names })
+    render_with_status(form.status(), &ListPage { page, form, own, received, names })
 }
 
 async fn withdraw_object(state: RegisterState, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
@@ -169,7 +159,7 @@ async fn withdraw_object(state: RegisterState, viewer: Viewer, Form { fields: mu
     {
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.withdraw(reader, &object, class, &reason))).await? {
-            Ok(()) => return Ok(Redirect::to(&format!("/withdrawals/{}", object.hyphenated())).into_response()),
+            Ok(()) => return redirect_to(&format!("/withdrawals/{}", object.hyphenated())),
             Err(error) if error.kind == ErrorKind::NotFound => form.add_error("object", error),
             Err(error) => form.add_service_error("", error)?,
         }
@@ -185,8 +175,7 @@ async fn show_withdrawal(
     form: FormFields,
 ) -> PageResult {
     let object = parse_object_id(&object)?;
-    let person = viewer.clone();
-    viewer.read(move |reader| render_withdrawal(&register, &person, reader, &object, form)).await
+    viewer.look_up(move |viewer, reader| render_withdrawal(&register, viewer, reader, &object, form)).await
 }
 
 /// Renders the page about an object that its publisher has withdrawn (taken back). If this hub withdrew it, the
@@ -219,7 +208,7 @@ fn render_withdrawal(
     };
 
     // Show one page of the values. `false` says that no TLP:RED content has been opened.
-    let pager = Pager::new(&form, indicators.len(), false);
+    let pager = Pager::new(&form, indicators.len(), units::UNITS_PER_PAGE, false);
     let values = indicators.get(pager.range()).unwrap_or_default().to_vec();
     render_with_status(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
 }
@@ -237,7 +226,7 @@ async fn destroy_copy(state: RegisterState, viewer: Viewer, path: Path<String>, 
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.destroy_copy(reader, &object, reason))).await? {
             // Redirect to the list: the object's page may be gone, along with the data that decides who may see it.
-            Ok(()) => return Ok(Redirect::to("/withdrawals?done=destroyed").into_response()),
+            Ok(()) => return redirect_to("/withdrawals?done=destroyed"),
             Err(error) => form.add_service_error("", error)?,
         }
     }

@@ -32,7 +32,13 @@ pub(super) fn plan_release(
     input: PlanInput,
     options: ReleaseOptions,
 ) -> Result<PendingPlan, ServiceError> {
-    reject_options_overriding_author(&input, &options)?;
+    // The options must not override what the document's author has decided.
+    if options.widens_distribution && !input.may_widen {
+        return Err(ServiceError::usage_error("only the author of this event can change its distribution"));
+    }
+    if options.label.is_some() && matches!(input.origin, PlanOrigin::Contribution(_)) {
+        return Err(ServiceError::usage_error("a contribution is released with its author's label"));
+    }
     let query = build_dry_run_query(&input.query, &options);
     let views = parse_objects(documents, maker, &input.document, &query)?;
 
@@ -45,39 +51,16 @@ pub(super) fn plan_release(
     let maker_name = find_user_name(&documents.accounts, maker);
     let has_effect = response.objects.iter().any(PublishedObject::would_release_or_store);
     let affected = response.objects.iter().map(|object| object.affected.clone()).collect();
-    let objects = build_pending_objects(views, response.objects, input.notes.clone(), maker, &maker_name);
-
-    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, affected, has_effect })
-}
-
-/// Refuses options that would override what the document's author has decided.
-fn reject_options_overriding_author(input: &PlanInput, options: &ReleaseOptions) -> Result<(), ServiceError> {
-    if options.widens_distribution && !input.may_widen {
-        return Err(ServiceError::usage_error("only the author of this event can change its distribution"));
-    }
-    if options.label.is_some() && matches!(input.origin, PlanOrigin::Contribution(_)) {
-        return Err(ServiceError::usage_error("a contribution is released with its author's label"));
-    }
-    Ok(())
-}
-
-/// Pairs each object's content with its result in the dry run.
-fn build_pending_objects(
-    views: Vec<VerifiedView>,
-    results: Vec<PublishedObject>,
-    mut file_notes: Vec<String>,
-    maker: u32,
-    maker_name: &str,
-) -> Vec<PendingObject> {
+    let mut file_notes = input.notes.clone();
     let mut objects = Vec::new();
-    for (view, object) in views.into_iter().zip(results) {
+    for (view, object) in views.into_iter().zip(response.objects) {
         // The notes on the file as a whole are shown once, with the first object.
         let mut warnings = std::mem::take(&mut file_notes);
-        warnings.extend(collect_warnings(&object, maker, maker_name));
-        let not_released = object.not_released.map(|refusal| refusal.reason);
-        objects.push(PendingObject { view, not_released, warnings });
+        warnings.extend(collect_warnings(&object, maker, &maker_name));
+        objects.push(PendingObject { view, not_released: object.not_released.map(|refusal| refusal.reason), warnings });
     }
-    objects
+
+    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, affected, has_effect })
 }
 
 /// Parses a document as a publish would, and refuses more objects than a person can review.

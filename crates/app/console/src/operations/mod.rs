@@ -28,7 +28,7 @@ use cresset_hub::history::HistoryService;
 use cresset_hub::startup::HubServices;
 use cresset_report::{Report, ReportPlanner};
 
-use self::documents::{PendingDocumentReader, PendingPlanReader};
+use self::documents::PendingDocumentReader;
 use self::log::LogReader;
 use self::monitor::NodeMonitor;
 use self::planning::ConsoleReleasePlanner;
@@ -44,7 +44,7 @@ pub(crate) use self::release::{
     DocumentSource, HubPlan, OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, PlannedObject,
     QueueDecision, ReleaseOptions, ReleasePlanView, SourceForm, UnitGroupDecision,
 };
-pub(crate) use self::withdrawal::{WithdrawalList, WithdrawalRegister};
+pub(crate) use self::withdrawal::WithdrawalRegister;
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.
 #[derive(Clone)]
@@ -74,15 +74,12 @@ impl OperatorServices {
         // Warm the cache, which is quick because start-up has just read the log. On error, the page retries and reports it.
         let _ = control.policies.list_changes();
 
-        // The decision queues and the release planner share their readers of unpublished documents and plans.
+        // The decision queues and the release planner share their reader of unpublished documents and plans.
         let queues = Arc::new(build_decision_queues(services, control, context, pending));
-        let documents = queues.documents.clone();
-        let plans = queues.plans.clone();
 
         Self {
             releases: Arc::new(ConsoleReleasePlanner {
-                documents,
-                plans,
+                documents: queues.documents.clone(),
                 queues: queues.clone(),
                 approvals: control.plans.clone(),
                 context: context.clone(),
@@ -137,9 +134,11 @@ fn build_decision_queues(
         access: context.access.clone(),
         accounts: context.accounts.clone(),
         publisher: services.publisher.clone(),
+        pending,
+        withdrawals: services.withdrawals.clone(),
     };
+
     DecisionQueues {
-        plans: PendingPlanReader { documents: documents.clone(), pending, withdrawals: services.withdrawals.clone() },
         documents,
         reviews: control.reviews.clone(),
         submissions: control.submissions.clone(),

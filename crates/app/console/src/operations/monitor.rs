@@ -18,7 +18,7 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, SigningStatus};
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::membership::roster::{HubEntry, PqCustody};
+use cresset_protocol::membership::roster::PqCustody;
 use cresset_ui::text::capitalise_first_letter;
 
 /// Reports locally known status, without network requests.
@@ -33,9 +33,42 @@ pub(crate) struct NodeMonitor {
 
 impl NodeMonitor {
     pub(crate) fn run_health_checks(&self) -> Result<Vec<HealthCheck>, ServiceError> {
-        let mut checks = run_core_health_checks(&self.lifecycle, &self.disk, &self.status);
-        checks.extend(check_block_lists(&self.block_lists)?);
-        checks.extend(self.list_connections().into_iter().filter_map(build_warning_for_failing_connection));
+        let Self { lifecycle, log, status, disk, block_lists, .. } = self;
+        let now = log.now();
+        let mut checks = vec![check_signing(log), check_key_token_health(lifecycle, status), check_storage(disk)];
+
+        let peers = status.list_peers().peers;
+        let mut findings = check_connections(&peers);
+        findings.push(check_clocks(&peers, now));
+        findings.extend(status.collect_deadlines().iter().map(|deadline| check_deadline(deadline, now)));
+        findings.extend(status.check_backups());
+        checks.extend(findings.into_iter().map(convert_to_health_check));
+
+        let mut warn = |name: &str, finding: &str, remedy: &str| {
+            checks.push(new_check(name, HealthLevel::Warning, finding, remedy))
+        };
+        for fault in status.collect_console_warnings(now) {
+            warn("Notice", &fault, "run `cresset doctor` for details");
+        }
+        if !block_lists.waiting_sources().is_empty() {
+            warn(
+                "Block lists",
+                "a source suddenly added many values, which await an operator's approval",
+                GROWTH_REMEDY,
+            );
+        }
+        if block_lists.are_newest_withheld_by_pap()? {
+            warn("Block lists", PAP_FINDING, PAP_REMEDY);
+        }
+        for target in self.list_connections() {
+            let Some(error) = &target.error else { continue };
+            warn(
+                "Connection",
+                &format!("`{}` ({}): {}", target.name, target.kind, error.message),
+                &suggest_connection_remedy(&target),
+            );
+        }
+
         Ok(checks)
     }
 
@@ -57,47 +90,32 @@ impl NodeMonitor {
         for hub in snapshot.roster.hubs() {
             // The only hub that is not among the peers is this one.
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
-            let mut row = self.build_member_row(hub, peer);
-            if peer.is_none() {
-                row.last_checkpoint = own_head.as_ref().map(|head| head.timestamp);
-            }
-
-            // Whether that hub has confirmed this hub's own log.
+            let (verdict, status) = peer.map_or((HealthLevel::Ok, "this hub"), classify_peer_health);
             let confirmation = observations
                 .iter()
                 .find(|(observer, observation)| *observer == hub.id && observation.confirmed_by.is_some());
-            row.confirmed = confirmation.map(|(_, observation)| observation.heard);
-
-            // Add the people on duty there.
             let cards = contact_cards.iter().filter(|card| card.domain == hub.domain);
-            row.contacts = cards.flat_map(|card| &card.contacts).cloned().collect();
-            members.push(row);
+
+            members.push(MemberHubRow {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                is_local: hub.id == self.log.me,
+                verdict,
+                status: status.to_owned(),
+                away_since: peer.and_then(|peer| peer.away_since),
+                cause: peer.and_then(checks::describe_connection_problem),
+                lag: peer.map_or(0, |peer| peer.lag),
+                last_checkpoint: match peer {
+                    Some(peer) => peer.head_time.map(UnixSeconds),
+                    None => own_head.as_ref().map(|head| head.timestamp),
+                },
+                confirmed: confirmation.map(|(_, observation)| observation.heard),
+                contacts: cards.flat_map(|card| &card.contacts).cloned().collect(),
+            });
         }
 
         members.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
         Ok(members)
-    }
-
-    /// Builds a hub's row from the state of the connection to it. `peer` is `None` for this hub.
-    fn build_member_row(&self, hub: &HubEntry, peer: Option<&PeerResponse>) -> MemberHubRow {
-        let (verdict, status) = match peer {
-            Some(peer) => classify_peer_health(peer),
-            None => (HealthLevel::Ok, "this hub"),
-        };
-
-        MemberHubRow {
-            country: hub.country.to_string(),
-            domain: hub.domain.clone(),
-            is_local: hub.id == self.log.me,
-            verdict,
-            status: status.to_owned(),
-            away_since: peer.and_then(|peer| peer.away_since),
-            cause: peer.and_then(checks::describe_connection_problem),
-            lag: peer.map_or(0, |peer| peer.lag),
-            last_checkpoint: peer.and_then(|peer| peer.head_time).map(UnixSeconds),
-            confirmed: None,
-            contacts: Vec::new(),
-        }
     }
 
     pub(crate) fn list_connections(&self) -> Vec<TargetStatus> {
@@ -169,25 +187,6 @@ pub(crate) fn suggest_connection_remedy(TargetStatus { kind, name, error, .. }: 
     })
 }
 
-fn run_core_health_checks(
-    lifecycle: &LifecycleService,
-    disk: &StoreMaintenance,
-    status: &StatusService,
-) -> Vec<HealthCheck> {
-    let log = &lifecycle.log;
-    let now = log.now();
-    let mut checks = vec![check_signing(log), check_key_token_health(lifecycle, status), check_storage(disk)];
-    let peers = status.list_peers().peers;
-    checks
-        .extend(check_connections(&peers).into_iter().chain([check_clocks(&peers, now)]).map(convert_to_health_check));
-    checks.extend(status.collect_deadlines().iter().map(|one| convert_to_health_check(check_deadline(one, now))));
-    checks.extend(status.check_backups().into_iter().map(convert_to_health_check));
-
-    let notice = |fault: String| new_check("Notice", HealthLevel::Warning, fault, "run `cresset doctor` for details");
-    checks.extend(status.collect_console_warnings(now).into_iter().map(notice));
-    checks
-}
-
 fn convert_to_health_check(found: Finding) -> HealthCheck {
     let verdict = match found.verdict {
         Verdict::Ok => HealthLevel::Ok,
@@ -195,20 +194,6 @@ fn convert_to_health_check(found: Finding) -> HealthCheck {
         Verdict::Fail => HealthLevel::Fault,
     };
     new_check(&capitalise_first_letter(found.check), verdict, found.finding, found.remedy.unwrap_or_default())
-}
-
-/// Returns a warning if the connection is failing.
-fn build_warning_for_failing_connection(target: TargetStatus) -> Option<HealthCheck> {
-    let finding = format!("`{}` ({}): {}", target.name, target.kind, target.error.as_ref()?.message);
-    Some(new_check("Connection", HealthLevel::Warning, finding, &suggest_connection_remedy(&target)))
-}
-
-fn check_block_lists(lists: &BlockLists) -> Result<Vec<HealthCheck>, ServiceError> {
-    let warning = |finding: &str, remedy: &str| new_check("Block lists", HealthLevel::Warning, finding, remedy);
-    let growth = (!lists.waiting_sources().is_empty())
-        .then(|| warning("a source suddenly added many values, which await an operator's approval", GROWTH_REMEDY));
-    let pap = lists.are_newest_withheld_by_pap()?.then(|| warning(PAP_FINDING, PAP_REMEDY));
-    Ok(growth.into_iter().chain(pap).collect())
 }
 
 fn check_signing(log: &LocalLog) -> HealthCheck {

@@ -88,6 +88,10 @@ impl PendingPlan {
     pub(crate) fn expires_at(&self) -> UnixSeconds {
         UnixSeconds(self.plan.made.0.saturating_add(LIFE_S))
     }
+
+    pub(crate) fn needs_second_person(&self) -> bool {
+        self.plan.objects.iter().any(|object| object.table.needs_second_person())
+    }
 }
 
 impl PendingPlans {

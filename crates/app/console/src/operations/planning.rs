@@ -1,5 +1,6 @@
 //! Making, approving and executing the console's plans, as `cresset publish --plan-out`, `review plan approve` and `publish --plan` do.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_api::caller::Caller;
@@ -16,14 +17,13 @@ use cresset_hub::review::{LocalReviewCase, ReviewQueueCase};
 use cresset_hub::text::format_utc_time;
 use cresset_interop::feed::refuse_feed_header;
 use cresset_policy::Engine;
-use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_ui::SignIn;
 
 use super::documents::{
-    PendingDocumentReader, PendingPlanReader, block_on, derive_reader_user_number, derive_user_number, find_user_name,
-    identify_caller, not_found_error,
+    PendingDocumentReader, block_on, derive_reader_user_number, derive_user_number, find_user_name, identify_caller,
+    not_found_error,
 };
 use super::dry_run::{describe_unblocked_values, plan_release};
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
@@ -39,7 +39,7 @@ const REASON: &str = "in the console";
 /// Manages the console's plans. A plan is visible only to its creator and to people who may see its whole document.
 pub(crate) struct ConsoleReleasePlanner {
     pub(super) documents: PendingDocumentReader,
-    pub(super) plans: PendingPlanReader,
+
     pub(super) queues: Arc<DecisionQueues>,
     pub(super) approvals: PlanApprovalService,
     pub(super) context: GatewayContext,
@@ -61,43 +61,36 @@ impl ConsoleReleasePlanner {
             options,
         )?;
         self.check_replaced_objects_fully_visible(reader, &plan)?;
-        if self.plans.summarise_plan(reader, &plan)?.is_none() {
+        if self.documents.summarise_plan(reader, &plan)?.is_none() {
             return Err(ServiceError::usage_error("with these options your account may not see all of the document"));
         }
 
-        self.add_blocking_warnings(&mut plan)?;
+        let mut objects = std::mem::take(&mut plan.objects);
+        for object in &mut objects {
+            let unpublished = self.documents.build_planned_object(&plan, &object.view);
+            object.warnings.splice(..0, describe_unblocked_values(&self.context, unpublished.handle(), &object.view)?);
+        }
+        plan.objects = objects;
 
         let id = plan.id;
-        self.plans.prune_and_list_pending_plans()?;
-        self.plans.pending.remove_edited(&plan.input);
-        self.plans.pending.add(Arc::new(plan))?;
+        self.documents.prune_and_list_pending_plans()?;
+        self.documents.pending.remove_edited(&plan.input);
+        self.documents.pending.add(Arc::new(plan))?;
         if let Some(replaced) = replaced {
-            self.plans.pending.remove(replaced);
+            self.documents.pending.remove(replaced);
         }
         Ok(id)
     }
 
-    fn add_blocking_warnings(&self, plan: &mut PendingPlan) -> Result<(), ServiceError> {
-        let mut warnings = Vec::new();
-        for object in &plan.objects {
-            let unpublished = self.plans.build_unpublished_object(plan, &object.view);
-            warnings.push(describe_unblocked_values(&self.context, unpublished.handle(), &object.view)?);
-        }
-        for (object, warnings) in plan.objects.iter_mut().zip(warnings) {
-            object.warnings = [warnings, std::mem::take(&mut object.warnings)].concat();
-        }
-        Ok(())
-    }
-
     /// The form in which the document of a plan was written, if it was.
     pub(crate) fn find_source_form(&self, id: u64) -> Option<SourceForm> {
-        self.plans.pending.list().iter().find(|plan| plan.id == id)?.input.form.clone()
+        self.documents.pending.list().iter().find(|plan| plan.id == id)?.input.form.clone()
     }
 
     /// Whether the reader has supplied the document of a plan.
     pub(crate) fn is_author(&self, reader: &Reader<'_>, id: u64) -> bool {
         let own = PlanOrigin::Upload(derive_reader_user_number(reader));
-        self.plans.pending.list().iter().any(|plan| plan.id == id && plan.input.origin == own)
+        self.documents.pending.list().iter().any(|plan| plan.id == id && plan.input.origin == own)
     }
 
     /// Opens a plan for its page: what each hub would receive, and who has approved it.
@@ -108,13 +101,13 @@ impl ConsoleReleasePlanner {
         reader: &Reader<'_>,
         id: u64,
     ) -> Result<Option<ReleasePlanView>, ServiceError> {
-        let Some(plan) = self.plans.find_visible(reader, id)? else { return Ok(None) };
+        let Some(plan) = self.documents.find_visible_plan(reader, id)? else { return Ok(None) };
         let engine = self.documents.publisher.policy().current_engine();
 
         let mut objects = Vec::new();
         let mut is_author_only = false;
         for ((object, planned), affected) in plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected) {
-            let unpublished = self.plans.build_unpublished_object(&plan, &object.view);
+            let unpublished = self.documents.build_planned_object(&plan, &object.view);
             let Some(view) = unpublished.open_if_fully_visible(reader, object.view.clone())? else { return Ok(None) };
 
             // An author always sees their own upload. Find out whether policy alone would allow that too.
@@ -126,49 +119,34 @@ impl ConsoleReleasePlanner {
             objects.push(PlannedObject { view, hubs, not_released: object.not_released.clone(), warnings });
         }
 
-        let edit_address = plan.input.form.as_ref().filter(|_| self.is_author(reader, id)).map(SourceForm::address);
-        Ok(Some(ReleasePlanView { edit_address, ..self.build_plan_view(&plan, &engine, objects, is_author_only)? }))
-    }
-
-    /// Gathers what the console shows about a plan, which is a prepared publication that says which hub would get
-    /// what. Combines its content, already opened as `objects`, with who made it, who has approved it and when it
-    /// expires.
-    fn build_plan_view(
-        &self,
-        plan: &PendingPlan,
-        engine: &Engine,
-        objects: Vec<PlannedObject>,
-        is_author_only: bool,
-    ) -> Result<ReleasePlanView, ServiceError> {
         // The approval service knows who has approved, and whether the plan can still be executed.
-        let (query, body) = encode_plan_request(plan);
+        let (query, body) = encode_plan_request(&plan);
         let state = self.approvals.report_plan_status(&query, &body)?;
-
-        // People are recorded by number, so look up their names for display.
         let sign_off = |user, at| PlanSignOff { user, name: find_user_name(&self.documents.accounts, user), at };
         let approvals = state.approved_by.iter().map(|approval| sign_off(approval.uid, UnixSeconds(approval.at)));
 
-        Ok(ReleasePlanView {
+        let mut second_person = BTreeSet::new();
+        for planned in &plan.plan.objects {
+            second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
+        }
+
+        Ok(Some(ReleasePlanView {
             digest: state.digest,
             made: sign_off(plan.maker, plan.plan.made),
             options: plan.options.clone(),
             is_contribution: matches!(plan.input.origin, PlanOrigin::Contribution(_)),
             is_written: plan.input.form.is_some(),
-            edit_address: None,
+            edit_address: plan.input.form.as_ref().filter(|_| self.is_author(reader, id)).map(SourceForm::address),
             expires: plan.expires_at(),
-
-            // The policy rules that demand a second person's approval.
-            second_person: list_rules_requiring_second_approver(engine, &plan.plan),
+            second_person,
             is_author_only,
             approvals: approvals.collect(),
             outdated: state.outdated,
             has_effect: plan.has_effect,
-
-            // Whether the operator must confirm having read free text that the hub cannot interpret.
             asks_about_text: plan.input.has_unread_text(),
             layout: plan.input.layout.clone(),
             objects,
-        })
+        }))
     }
 
     pub(crate) fn approve_plan(
@@ -179,9 +157,8 @@ impl ConsoleReleasePlanner {
         digest: &str,
     ) -> Result<(), ServiceError> {
         let plan = self.find_confirmed_plan(reader, id, digest)?;
-        if plan.maker == derive_reader_user_number(reader)
-            || plan.input.origin == PlanOrigin::Upload(derive_reader_user_number(reader))
-        {
+        let user = derive_reader_user_number(reader);
+        if plan.maker == user || plan.input.origin == PlanOrigin::Upload(user) {
             return Err(ServiceError::usage_error("you cannot approve your own plan")
                 .with_hint("a second person signs in and approves it"));
         }
@@ -211,16 +188,16 @@ impl ConsoleReleasePlanner {
 
         // The operator must be able to see all that the plan replaces, and the two-person rule must be met.
         self.check_replaced_objects_fully_visible(reader, &plan)?;
-        self.enforce_two_person_rule(sign_in.method, &plan.plan)?;
+        self.enforce_two_person_rule(sign_in.method, &plan)?;
 
         // Remove the plan first, so that a double click releases it only once.
-        if !self.plans.pending.remove(id) {
+        if !self.documents.pending.remove(id) {
             return Err(not_found_error());
         }
         let result = self.execute_plan(reader, sign_in, &plan);
         if result.is_err() {
             // Put the plan back, so that the operator can try again.
-            self.plans.pending.add(plan)?;
+            self.documents.pending.add(plan)?;
         }
         result
     }
@@ -241,7 +218,7 @@ impl ConsoleReleasePlanner {
             DocumentSource::Review { id, role, signs } => self.load_review_input(reader, id, role, signs),
             DocumentSource::Contribution(id) => self.load_contribution_input(reader, id),
             DocumentSource::Plan(id) => {
-                let plan = self.plans.find_visible(reader, id)?.ok_or_else(not_found_error)?;
+                let plan = self.documents.find_visible_plan(reader, id)?.ok_or_else(not_found_error)?;
                 Ok(plan.input.clone())
             }
         }
@@ -283,33 +260,23 @@ impl ConsoleReleasePlanner {
         let reviews = &self.queues.reviews;
         let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(not_found_error()) };
 
-        let is_answered = role.is_some() || signs.is_some();
-        let (document, notes) = if is_answered {
-            self.apply_review_answer(reader, build_review_answer(id, role, signs))?
+        let mut notes = Vec::new();
+        let document = if role.is_none() && signs.is_none() {
+            reviews.load_document(number)?
         } else {
-            (reviews.load_document(number)?, Vec::new())
+            let response =
+                block_on(reviews.answer_case(identify_caller(reader), build_review_answer(id, role, signs)))?;
+            // The answer changes only this copy, so tell the operator what to correct in the source system.
+            let change = response.at_the_source;
+            if !change.is_empty() {
+                notes.push(format!("at the source, {change}, so that later versions need no review"));
+            }
+            response.document.unwrap_or_default().into_bytes()
         };
 
         let query = restore_publish_query(&case);
         let may_widen = case.has_distribution_question();
         Ok(PlanInput { origin: PlanOrigin::Review(id), document, query, may_widen, notes, layout: None, form: None })
-    }
-
-    /// Returns a review case's document with the answer applied, and notes for the operator.
-    fn apply_review_answer(
-        &self,
-        reader: &Reader<'_>,
-        answer: ReviewAnswerRequest,
-    ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
-        let response = block_on(self.queues.reviews.answer_case(identify_caller(reader), answer))?;
-
-        // The answer changes only this copy, so tell the operator what to correct in the source system.
-        let mut notes = Vec::new();
-        let change = response.at_the_source;
-        if !change.is_empty() {
-            notes.push(format!("at the source, {change}, so that later versions need no review"));
-        }
-        Ok((response.document.unwrap_or_default().into_bytes(), notes))
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
@@ -353,11 +320,11 @@ impl ConsoleReleasePlanner {
     }
 
     /// Enforces the two-person rule. The person who releases a plan counts as one of the two.
-    fn enforce_two_person_rule(&self, method: SignInMethod, plan: &PlanFile) -> Result<(), ServiceError> {
+    fn enforce_two_person_rule(&self, method: SignInMethod, plan: &PendingPlan) -> Result<(), ServiceError> {
         let publisher = &self.documents.publisher;
         let accounts = self.documents.accounts.snapshot();
         let rule = publisher.policy().second_person;
-        if rule == SecondPersonRule::Any || !plan.objects.iter().any(|object| object.table.needs_second_person()) {
+        if rule == SecondPersonRule::Any || !plan.needs_second_person() {
             return Ok(());
         }
         rule.require_accepted_method(method)?;
@@ -366,7 +333,7 @@ impl ConsoleReleasePlanner {
         // add another with the same certificate or subject.
         let is_current =
             |user| accounts.all().any(|account| account.is_enabled() && derive_user_number(&account.id) == user);
-        if publisher.load_approvals(&plan.digest())?.iter().all(|approval| is_current(approval.by.user)) {
+        if publisher.load_approvals(&plan.plan.digest())?.iter().all(|approval| is_current(approval.by.user)) {
             return Ok(());
         }
         Err(ServiceError::usage_error("the account that approved this plan was disabled or removed")
@@ -380,7 +347,7 @@ impl ConsoleReleasePlanner {
         id: u64,
         digest: &str,
     ) -> Result<Arc<PendingPlan>, ServiceError> {
-        let plan = self.plans.find_visible(reader, id)?.ok_or_else(not_found_error)?;
+        let plan = self.documents.find_visible_plan(reader, id)?.ok_or_else(not_found_error)?;
         if plan.plan.digest().to_string() != digest {
             return Err(ServiceError::usage_error("the confirmed digest does not match this plan")
                 .with_hint("read the plan again"));
@@ -401,9 +368,10 @@ impl ConsoleReleasePlanner {
         plan: &PendingPlan,
     ) -> Result<PublishResponse, ServiceError> {
         // An auditor compares the publisher of such a release with its approvers.
-        let needs_two_people = plan.plan.objects.iter().any(|object| object.table.needs_second_person());
+
         let account = &reader.principal().account;
-        let publisher = if needs_two_people { sign_in.identify_person(account) } else { derive_user_number(account) };
+        let publisher =
+            if plan.needs_second_person() { sign_in.identify_person(account) } else { derive_user_number(account) };
 
         if let PlanOrigin::Contribution(id) = plan.input.origin {
             return block_on(self.queues.submissions.publish_contribution_with_plan(
@@ -436,17 +404,6 @@ impl ConsoleReleasePlanner {
     }
 }
 
-/// Lists the distinct policy rules that require a second person to approve this plan.
-fn list_rules_requiring_second_approver(engine: &Engine, plan: &PlanFile) -> Vec<String> {
-    let mut rules = Vec::new();
-    for planned in &plan.objects {
-        rules.extend(planned.table.second_person_rules(engine).iter().map(|rule| rule.words.clone()));
-    }
-    rules.sort();
-    rules.dedup();
-    rules
-}
-
 /// Restores the options of the publish that was held for review.
 fn restore_publish_query(case: &LocalReviewCase) -> PublishQuery {
     PublishQuery {
@@ -462,9 +419,9 @@ fn restore_publish_query(case: &LocalReviewCase) -> PublishQuery {
 /// Turns the operator's answer to review case `id` into a request that returns the changed document.
 fn build_review_answer(id: u64, role: Option<String>, signs: Option<String>) -> ReviewAnswerRequest {
     // A request takes one answer: the one on restriction hints in text wins, and the role is asked for later.
-    let role = if signs.is_none() { role } else { None };
+    let role = role.filter(|_| signs.is_none());
     let false_alarm = signs.as_deref() == Some("false-alarm");
-    let label = if false_alarm { None } else { signs };
+    let label = signs.filter(|_| !false_alarm);
 
     ReviewAnswerRequest {
         id,

@@ -32,16 +32,8 @@ pub(crate) struct PolicyInForce {
 #[derive(Clone, Debug)]
 pub(crate) struct TlpReleasePreview {
     pub(crate) tlp: Tlp,
-    /// The decision if the publisher names no recipient.
-    pub(crate) unaddressed: UnitGroupDecision,
-    /// The decision if the publisher names the hub as a recipient.
-    pub(crate) addressed: UnitGroupDecision,
-}
-
-impl TlpReleasePreview {
-    pub(crate) fn outcomes(&self) -> [&UnitGroupDecision; 2] {
-        [&self.unaddressed, &self.addressed]
-    }
+    /// If the publisher names no recipient, and if it names the hub.
+    pub(crate) outcomes: [UnitGroupDecision; 2],
 }
 
 /// Reads the policy; changing it stays on the command line.
@@ -69,7 +61,7 @@ impl PolicyReader {
         named.addressing.to.insert(hub);
         let preview = |tlp| {
             let unaddressed = self.preview_sample_release(tlp, &PublishParameters::default(), &hub)?;
-            Ok(TlpReleasePreview { tlp, unaddressed, addressed: self.preview_sample_release(tlp, &named, &hub)? })
+            Ok(TlpReleasePreview { tlp, outcomes: [unaddressed, self.preview_sample_release(tlp, &named, &hub)?] })
         };
         Tlp::ALL.into_iter().map(preview).collect()
     }

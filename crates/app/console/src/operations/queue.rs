@@ -26,16 +26,18 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 use cresset_ui::text::capitalise_first_letter;
 
-use super::documents::{PendingDocumentReader, PendingPlanReader, UnpublishedObject, find_user_name, has_unclear_label, identify_caller, not_found_error};
+use super::documents::{PendingDocumentReader, UnpublishedObject, find_user_name, has_unclear_label, identify_caller, not_found_error, PendingObjectSummary};
 use super::pending::PendingPlan;
 use super::release::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision, ReleaseOptions};
+
+
 
 
 
 /// The hub's decision queues. A releasable document is visible only to people who may see all of it.
 pub(crate) struct DecisionQueues {
     pub(super) documents: PendingDocumentReader,
-    pub(super) plans: PendingPlanReader,
+
     pub(super) reviews: ReviewService,
     pub(super) submissions: ContributionService,
     pub(super) holds: HeldPublishService,
@@ -58,48 +60,6 @@ enum QueuePayload {
     Hold(HeldPublish),
 }
 
-/// The fields of [`PendingDetails`] that depend on the kind of item.
-#[derive(Default)]
-struct DecisionFacts {
-    questions: Vec<OpenQuestionKind>,
-    unclear_labels: Vec<String>,
-    options: ReleaseOptions,
-    obstacle: Option<String>,
-    replaces: Vec<String>,
-}
-
-impl QueueItem {
-    fn from_contribution(contribution: ContributionSummary) -> Self {
-        Self {
-            kind: PendingKind::Contribution,
-            id: contribution.id,
-            since: UnixSeconds(contribution.since),
-            due: None,
-            payload: QueuePayload::Contribution(contribution),
-        }
-    }
-
-    fn from_plan(plan: Arc<PendingPlan>) -> Self {
-        Self {
-            kind: PendingKind::Plan,
-            id: plan.id,
-            since: plan.plan.made,
-            due: Some(plan.expires_at()),
-            payload: QueuePayload::Plan(plan),
-        }
-    }
-
-    fn from_held_publish((number, held): (QueueNumber, HeldPublish)) -> Self {
-        Self {
-            kind: PendingKind::Hold,
-            id: number.0,
-            since: held.since,
-            due: Some(held.due),
-            payload: QueuePayload::Hold(held),
-        }
-    }
-}
-
 impl DecisionQueues {
     /// Returns the first `limit` visible items by deadline, then those without one, oldest first. Never reads TLP:RED.
     pub(crate) fn list_pending(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<PendingSummary>, ServiceError> {
@@ -107,12 +67,6 @@ impl DecisionQueues {
         items.sort_by_key(|item| (item.due.is_none(), item.due, item.since));
         let items = items.iter().take_while(|_| !reader.is_cancelled());
         items.filter_map(|item| self.summarise_item(reader, item).transpose()).take(limit).collect()
-    }
-
-    /// A number that changes when an item comes or goes.
-    fn derive_state_version(&self) -> Result<u64, ServiceError> {
-        let items = self.load_items(&PendingKind::ALL)?;
-        Ok(derive_version(Vec::from_iter(items.iter().map(|item| (item.kind.name(), item.id, item.since.0)))))
     }
 
     /// Summarises one item; `None` if it is absent or hidden. Never reads TLP:RED.
@@ -149,43 +103,36 @@ impl DecisionQueues {
     ) -> Result<Option<PendingDetails>, ServiceError> {
         let Some(item) = self.find_item(kind, id)? else { return Ok(None) };
         let Some(summary) = self.summarise_item(reader, &item)? else { return Ok(None) };
-        let view = self.open_content(reader, &item)?;
-        let DecisionFacts { questions, unclear_labels, options, obstacle, replaces } =
-            self.load_decision_facts(&item)?;
+        let Some(view) = self.open_content(reader, &item)? else { return Ok(None) };
 
-        Ok(view.map(|view| PendingDetails { summary, view, questions, unclear_labels, options, obstacle, replaces }))
-    }
-
-    /// Loads what an operator needs to know to decide on this kind of item.
-    fn load_decision_facts(&self, item: &QueueItem) -> Result<DecisionFacts, ServiceError> {
-        let mut facts = DecisionFacts::default();
-        match &item.payload {
-            QueuePayload::Received(case) => facts.obstacle = case.reason.remedy().map(str::to_owned),
+        let mut details = PendingDetails {
+            summary,
+            view,
+            questions: Vec::new(),
+            unclear_labels: Vec::new(),
+            options: ReleaseOptions::default(),
+            obstacle: None,
+            replaces: Vec::new(),
+        };
+        match item.payload {
+            QueuePayload::Received(case) => details.obstacle = case.reason.remedy().map(str::to_owned),
             QueuePayload::Review(case) => {
-                (facts.questions, facts.unclear_labels) = self.find_open_questions(item.id, case)?;
-                facts.options = self.recover_release_options(case);
+                (details.questions, details.unclear_labels) = self.find_open_questions(id, &case)?;
+                details.options = self.recover_release_options(&case);
             }
             QueuePayload::Contribution(contribution) => {
-                (facts.replaces, facts.obstacle) = self.find_replaced_ids_and_objection(contribution)?
+                let replaced = self.submissions.find_replaced_objects(&self.documents.accounts, id)?;
+                if contribution.taken || replaced.iter().any(|object| object.foreign) {
+                    details.obstacle =
+                        Some("somebody else publishes an object with its UUID, or with one of its STIX ids".to_owned());
+                }
+                details.replaces = replaced.into_iter().map(|object| object.id).collect();
             }
-            QueuePayload::Hold(held) => facts.obstacle = held.refused.clone(),
+            QueuePayload::Hold(held) => details.obstacle = held.refused,
             QueuePayload::Plan(_) => {}
         }
-        Ok(facts)
-    }
 
-    /// Returns the ids that a contribution would replace, and an objection if any belongs to somebody else.
-    fn find_replaced_ids_and_objection(
-        &self,
-        contribution: &ContributionSummary,
-    ) -> Result<(Vec<String>, Option<String>), ServiceError> {
-        let replaced = self.submissions.find_replaced_objects(&self.documents.accounts, contribution.id)?;
-        let mut obstacle = None;
-        if contribution.taken || replaced.iter().any(|object| object.foreign) {
-            let reason = "somebody else publishes an object with its UUID, or with one of its STIX ids";
-            obstacle = Some(reason.to_owned());
-        }
-        Ok((replaced.into_iter().map(|object| object.id).collect(), obstacle))
+        Ok(Some(details))
     }
 
     /// Opens the first object of an item under the reader's policy. Reads of TLP:RED are logged.
@@ -233,7 +180,7 @@ impl DecisionQueues {
                 self.submissions.refuse_contribution(&self.documents.accounts, caller, request).map(drop)
             }
             (PendingKind::Plan, QueueDecision::Reject) => {
-                let existed = self.plans.pending.remove(id);
+                let existed = self.documents.pending.remove(id);
                 if existed { Ok(()) } else { Err(not_found_error()) }
             }
 
@@ -248,35 +195,46 @@ impl DecisionQueues {
     fn load_items(&self, kinds: &[PendingKind]) -> Result<Vec<QueueItem>, ServiceError> {
         let publisher = &self.documents.publisher;
         let mut items = Vec::new();
+        let mut add = |kind, id, since, due, payload| items.push(QueueItem { kind, id, since, due, payload });
 
         // Received and own review cases share one queue, so asking for either kind returns both.
         if kinds.contains(&PendingKind::Received) || kinds.contains(&PendingKind::Review) {
             for (number, case) in review::load_cases(publisher.review())? {
-                items.push(self.build_review_item(number, case));
+                let since = case.opened_at();
+                let due = Some(review::case_deadline(publisher.review(), &case));
+                let (kind, payload) = match case {
+                    review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
+                    review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
+                };
+                add(kind, number.0, since, due, payload);
             }
         }
-        if kinds.contains(&PendingKind::Contribution) {
-            let list = self.submissions.list_contributions(&self.documents.accounts)?;
-            items.extend(list.contributions.into_iter().map(QueueItem::from_contribution));
-        }
-        if kinds.contains(&PendingKind::Plan) {
-            items.extend(self.plans.prune_and_list_pending_plans()?.into_iter().map(QueueItem::from_plan));
-        }
-        if kinds.contains(&PendingKind::Hold) {
-            items.extend(hold::list(publisher)?.into_iter().map(QueueItem::from_held_publish));
-        }
-        Ok(items)
-    }
 
-    /// Wraps a review case as a queue item, with its deadline.
-    fn build_review_item(&self, number: QueueNumber, case: review::ReviewQueueCase) -> QueueItem {
-        let since = case.opened_at();
-        let due = Some(review::case_deadline(self.documents.publisher.review(), &case));
-        let (kind, payload) = match case {
-            review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
-            review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
-        };
-        QueueItem { kind, id: number.0, since, due, payload }
+        if kinds.contains(&PendingKind::Contribution) {
+            for sent in self.submissions.list_contributions(&self.documents.accounts)?.contributions {
+                add(
+                    PendingKind::Contribution,
+                    sent.id,
+                    UnixSeconds(sent.since),
+                    None,
+                    QueuePayload::Contribution(sent),
+                );
+            }
+        }
+
+        if kinds.contains(&PendingKind::Plan) {
+            for plan in self.documents.prune_and_list_pending_plans()? {
+                add(PendingKind::Plan, plan.id, plan.plan.made, Some(plan.expires_at()), QueuePayload::Plan(plan));
+            }
+        }
+
+        if kinds.contains(&PendingKind::Hold) {
+            for (number, held) in hold::list(publisher)? {
+                add(PendingKind::Hold, number.0, held.since, Some(held.due), QueuePayload::Hold(held));
+            }
+        }
+
+        Ok(items)
     }
 
     fn find_item(&self, kind: PendingKind, id: u64) -> Result<Option<QueueItem>, ServiceError> {
@@ -287,7 +245,7 @@ impl DecisionQueues {
     fn summarise_item(&self, reader: &Reader<'_>, item: &QueueItem) -> Result<Option<PendingSummary>, ServiceError> {
         let (source, reason) = match &item.payload {
             QueuePayload::Received(case) => return self.summarise_received_case(reader, item, case),
-            QueuePayload::Plan(plan) => return self.plans.summarise_plan(reader, plan),
+            QueuePayload::Plan(plan) => return self.documents.summarise_plan(reader, plan),
             QueuePayload::Review(case) => {
                 let questions: Vec<&str> = case.questions.iter().map(|question| question.words.as_str()).collect();
                 (case.source.clone(), questions.join("; "))
@@ -302,32 +260,19 @@ impl DecisionQueues {
                 (publisher, reason.to_owned())
             }
         };
-        self.summarise_own_document(reader, item, source, reason)
-    }
-
-    /// Summarises an item that holds an unpublished document of this hub; `None` if it is hidden.
-    fn summarise_own_document(
-        &self,
-        reader: &Reader<'_>,
-        item: &QueueItem,
-        source: String,
-        reason: String,
-    ) -> Result<Option<PendingSummary>, ServiceError> {
         let Some(object) = self.build_unpublished_object(item) else { return Ok(None) };
-        let Some(content) = self.documents.summarise_object(reader, &object, || self.load_content(item))? else {
-            return Ok(None);
-        };
+        let content = self.documents.summarise_object(reader, &object, || self.load_content(item))?;
+        let Some(PendingObjectSummary { title, tlp, .. }) = content else { return Ok(None) };
 
         // A review case's source comes from its document, so hide it along with a TLP:RED title.
-        let source = if content.title == CLOSED_TITLE { String::new() } else { source };
+        let source = if title == CLOSED_TITLE { String::new() } else { source };
         let QueueItem { kind, id, since, due, .. } = *item;
-        let object = Some(object.uuid());
         Ok(Some(PendingSummary {
             kind,
             id,
-            object,
-            title: content.title,
-            tlp: content.tlp,
+            object: Some(object.handle().object.uuid),
+            title,
+            tlp,
             source,
             reason,
             since,
@@ -479,7 +424,8 @@ impl WorkSource for DecisionQueues {
     }
 
     fn version(&self) -> Result<u64, ServiceError> {
-        self.derive_state_version()
+        let items = self.load_items(&PendingKind::ALL)?;
+        Ok(derive_version(Vec::from_iter(items.iter().map(|item| (item.kind.name(), item.id, item.since.0)))))
     }
 
     fn version_lifetime(&self) -> Duration {

@@ -1,5 +1,6 @@
 //! What the release pages and their back end exchange: documents, options, plans, and the items that await a decision.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, AuthorisedView};
@@ -8,6 +9,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_policy::Rule;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
+use cresset_ui::FormFields;
 use cresset_ui::text::strip_cli_options;
 
 #[derive(Clone, Debug)]
@@ -55,6 +57,10 @@ pub(crate) struct SourceForm {
 }
 
 impl SourceForm {
+    pub(crate) fn new(path: &'static str, form: &FormFields, author: AccountId) -> Self {
+        Self { path, draft: form.text("draft").to_owned(), author, destination: None }
+    }
+
     /// The address of the filled form.
     pub(crate) fn address(&self) -> String {
         format!("{}?draft={}", self.path, self.draft)
@@ -92,7 +98,7 @@ pub(crate) struct ReleasePlanView {
     pub(crate) edit_address: Option<String>,
     pub(crate) expires: UnixSeconds,
     /// Descriptions of the rules that require a second person's approval.
-    pub(crate) second_person: Vec<String>,
+    pub(crate) second_person: BTreeSet<String>,
     /// Whether the reader may see the whole document only because they uploaded it.
     pub(crate) is_author_only: bool,
     pub(crate) approvals: Vec<PlanSignOff>,

@@ -14,13 +14,6 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 
 use super::documents::{derive_reader_user_number, find_user_name, identify_caller};
 
-/// Withdrawals, the newest first.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct WithdrawalList {
-    pub(crate) own: Vec<OwnWithdrawal>,
-    pub(crate) received: Vec<ReceivedWithdrawal>,
-}
-
 /// Withdraws objects, and reports the receipts received so far.
 pub(crate) struct WithdrawalRegister {
     pub(super) accounts: Arc<Accounts>,
@@ -85,15 +78,12 @@ impl WithdrawalRegister {
         Ok(self.withdrawals.list_derived_objects(object)?.into_iter().collect())
     }
 
-    /// Lists the newest withdrawals that the reader may see: up to `limit` of this hub, and as many of other hubs.
-    pub(crate) fn list_visible(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
-        Ok(WithdrawalList {
-            own: self.list_own_withdrawals(reader, limit)?,
-            received: self.list_received(reader, limit)?,
-        })
-    }
-
-    fn list_own_withdrawals(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<OwnWithdrawal>, ServiceError> {
+    /// Lists this hub's withdrawals that the reader may see, newest first.
+    pub(crate) fn list_own_withdrawals(
+        &self,
+        reader: &Reader<'_>,
+        limit: usize,
+    ) -> Result<Vec<OwnWithdrawal>, ServiceError> {
         let mut records = self.withdrawals.list_records()?;
         records.sort_by_key(|record| std::cmp::Reverse(record.at));
         records
@@ -104,7 +94,11 @@ impl WithdrawalRegister {
     }
 
     /// Lists other hubs' withdrawals, newest first and each object once.
-    fn list_received(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
+    pub(crate) fn list_received(
+        &self,
+        reader: &Reader<'_>,
+        limit: usize,
+    ) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
         let mut cases = self.withdrawals.list_cases()?;
         cases.retain(|case| case.origin != self.hub);
         cases.sort_by_key(|case| std::cmp::Reverse(case.since));

@@ -2,16 +2,15 @@
 
 use askama::Template;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect};
 use cresset_api::output::join_abridged;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::queued;
-use cresset_hub::publish::response::PublishedObject;
+use cresset_hub::publish::response::{PublishResponse, PublishedObject};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
 use cresset_ui::{
-    DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, Pager, SignIn, Viewer, render_with_status,
+    DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, Pager, Viewer, redirect_to, render_with_status,
 };
 
 use super::options_form::{self, ReleaseFormChoices};
@@ -33,27 +32,12 @@ struct TlpRedPromptPage {
     form: FormFields,
 }
 
+/// A digest ties an approval or a release to the exact plan that the person saw.
 enum PendingItemAction {
     Decide(QueueDecision, String),
     Plan(Box<DocumentSource>, ReleaseOptions),
-    /// Contains the plan digest that the person confirmed.
     Approve(String),
-    Release {
-        digest: String,
-        is_text_read: bool,
-    },
-}
-
-enum ActionResult {
-    /// The path of the page that shows the result.
-    Redirect(String),
-    Released {
-        path: String,
-        /// `None` if the release is delayed.
-        notice: Option<Notice>,
-        /// The form in which the document was written.
-        form: Option<SourceForm>,
-    },
+    Release { digest: String, is_text_read: bool },
 }
 
 pub(super) async fn show_item(
@@ -92,13 +76,8 @@ pub(super) async fn handle_item_action(
     let action = PendingItemAction::from_form(&mut form, kind, id)?;
     if form.is_valid() {
         let operations = operations.clone();
-        let sign_in = viewer.sign_in;
-
-        // Run the action with the viewer's access rights. The extra `Ok` keeps a refusal from becoming an error
-        // page, so that it can be shown in the form.
-        let result = viewer.read(move |reader| Ok(action.execute(&operations, reader, sign_in, kind, id))).await?;
-        match result {
-            Ok(result) => return render_action_result(&viewer, result),
+        match viewer.look_up(move |viewer, reader| Ok(action.execute(&operations, viewer, reader, kind, id))).await? {
+            Ok(response) => return response,
             Err(error) => form.add_service_error("", error)?,
         }
     }
@@ -107,22 +86,90 @@ pub(super) async fn handle_item_action(
     render_item(operations, viewer, (kind, id), form).await
 }
 
-/// Responds to an action that has succeeded.
-fn render_action_result(viewer: &Viewer, result: ActionResult) -> PageResult {
-    match result {
-        ActionResult::Redirect(path) => Ok(Redirect::to(&path).into_response()),
-        ActionResult::Released { path, notice, form } => {
-            // Back must not lead to a form that would release the same again, whoever has released it.
-            let delete = |form: SourceForm| DraftStore::new(viewer.context()).delete(&form.author, &form.draft);
-            if let Some(Err(error)) = cresset_tasks::block_in_place(|| form.map(delete)) {
-                tracing::debug!(%error, "cannot delete the form of a release; it expires within a day");
+impl PendingItemAction {
+    /// Reads the pressed button and the fields that go with it. Missing input is added to `form` as a field error.
+    fn from_form(form: &mut FormFields, kind: PendingKind, id: u64) -> Result<Self, PageError> {
+        let action = form.text("action").to_owned();
+        let source = match (action.as_str(), kind) {
+            // A decision needs a written reason, except to discard a plan or to cancel a hold.
+            ("admit", PendingKind::Received) => return Ok(Self::Decide(QueueDecision::Admit, form.require_reason())),
+            ("reject", PendingKind::Plan | PendingKind::Hold) => {
+                return Ok(Self::Decide(QueueDecision::Reject, String::new()));
             }
-            match notice {
-                Some(notice) => viewer.redirect_with_notice(&path, &notice),
-                None => Ok(Redirect::to(&path).into_response()),
+            ("reject", _) => return Ok(Self::Decide(QueueDecision::Reject, form.require_reason())),
+            ("approve", PendingKind::Plan) => return Ok(Self::Approve(read_confirmed_digest(form))),
+            ("release", PendingKind::Plan) => {
+                return Ok(Self::Release {
+                    digest: read_confirmed_digest(form),
+                    is_text_read: form.has("text_read", "yes"),
+                });
             }
-        }
+            ("plan", PendingKind::Review) => {
+                DocumentSource::Review { id, role: form.optional_text("role"), signs: form.optional_text("signs") }
+            }
+            ("plan", PendingKind::Contribution) => DocumentSource::Contribution(id),
+            ("plan", PendingKind::Plan) => DocumentSource::Plan(id),
+            _ => return Err(PageError::bad_request("That cannot be done with this item.")),
+        };
+
+        Ok(Self::Plan(Box::new(source), options_form::parse_release_options(form)))
     }
+
+    /// Carries out the action on item `id` of the queue `kind`. The outer error is a refusal, which belongs into the form.
+    fn execute(
+        self,
+        operations: &OperatorServices,
+        viewer: &Viewer,
+        reader: &Reader<'_>,
+        kind: PendingKind,
+        id: u64,
+    ) -> Result<PageResult, ServiceError> {
+        let OperatorServices { queue, releases, .. } = operations;
+        Ok(match self {
+            Self::Decide(decision, reason) => {
+                queue.apply_decision(reader, kind, id, decision, &reason)?;
+                // Return to the list, where `done` selects the confirmation message.
+                let done = if decision == QueueDecision::Admit { "admitted" } else { kind.name() };
+                redirect_to(&format!("/release?done={done}"))
+            }
+            Self::Plan(source, options) => {
+                // Nothing is sent yet: the operator first reads the new plan.
+                redirect_to(&PendingKind::Plan.path(releases.create_and_store_plan(reader, *source, options)?))
+            }
+            Self::Approve(digest) => {
+                releases.approve_plan(reader, viewer.sign_in, id, &digest)?;
+                redirect_to(&kind.path(id))
+            }
+            Self::Release { digest, is_text_read } => {
+                let form = releases.find_source_form(id);
+                let response = releases.publish_confirmed_plan(reader, viewer.sign_in, id, &digest, is_text_read)?;
+                leave_released_plan(viewer, reader, &response, form)
+            }
+        })
+    }
+}
+
+/// Leads to what was released. `form` is the one in which the document was written.
+fn leave_released_plan(
+    viewer: &Viewer,
+    reader: &Reader<'_>,
+    response: &PublishResponse,
+    form: Option<SourceForm>,
+) -> PageResult {
+    // Back must not lead to a form that would release the same again, whoever has released it.
+    if let Some(form) = &form
+        && let Err(error) = DraftStore::new(viewer.context()).delete(&form.author, &form.draft)
+    {
+        tracing::debug!(%error, "cannot delete the form of a release; it expires within a day");
+    }
+
+    // A delayed release can still be cancelled on its own page.
+    if let Some(hold) = &response.hold {
+        return redirect_to(&PendingKind::Hold.path(hold.id));
+    }
+
+    let path = form.and_then(|form| form.destination).or_else(|| find_object_page(reader, &response.objects));
+    viewer.redirect_with_notice(path.as_deref().unwrap_or("/release"), &describe_release(reader, &response.objects))
 }
 
 fn parse_item_path(Path((queue, id)): &PendingItemPath) -> Result<(PendingKind, u64), PageError> {
@@ -137,43 +184,33 @@ async fn render_item(
     (kind, id): (PendingKind, u64),
     form: FormFields,
 ) -> PageResult {
-    let person = viewer.clone();
-    let render_page = move |reader: &Reader<'_>| {
-        let summary = operations.queue.find_summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
+    let rendering = viewer.look_up(move |viewer, reader| {
+        let OperatorServices { queue, releases, .. } = &operations;
+        let summary = queue.find_summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
         let is_red = summary.tlp == Tlp::Red;
 
         // Skip the TLP:RED prompt for the uploader, who already knows the content.
-        let is_author = kind == PendingKind::Plan && operations.releases.is_author(reader, id);
+        let is_author = kind == PendingKind::Plan && releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
-            return render_tlp_red_prompt(&person, &summary.title, form);
+            return render_tlp_red_prompt(viewer, &summary.title, form);
         }
 
-        render_opened_item(&operations, &person, reader, (kind, id), form, is_red)
-    };
-    viewer.read(render_page).await
+        if kind == PendingKind::Plan {
+            let plan = releases.load_plan_view_if_visible(reader, id)?.ok_or_else(PageError::not_found)?;
+            return plan::render_plan(viewer, plan, form, is_red);
+        }
+        render_case(
+            viewer,
+            queue.load_item_details_if_visible(reader, kind, id)?.ok_or_else(PageError::not_found)?,
+            form,
+        )
+    });
+    rendering.await
 }
 
 /// Renders a page without content, whose button posts `open` to the same address.
 pub(crate) fn render_tlp_red_prompt(viewer: &Viewer, title: &str, form: FormFields) -> PageResult {
     render_with_status(form.status(), &TlpRedPromptPage { page: viewer.new_page(navigation::RELEASE, title), form })
-}
-
-/// Opens a pending item, and renders the page for its kind.
-fn render_opened_item(
-    operations: &OperatorServices,
-    viewer: &Viewer,
-    reader: &Reader<'_>,
-    (kind, id): (PendingKind, u64),
-    form: FormFields,
-    is_red: bool,
-) -> PageResult {
-    if kind == PendingKind::Plan {
-        let plan = operations.releases.load_plan_view_if_visible(reader, id)?.ok_or_else(PageError::not_found)?;
-        return plan::render_plan(viewer, plan, form, is_red);
-    }
-
-    let details = operations.queue.load_item_details_if_visible(reader, kind, id)?.ok_or_else(PageError::not_found)?;
-    render_case(viewer, details, form)
 }
 
 /// Reads the digest with which a person confirms the plan that they have read. Its absence is an error in the form.
@@ -182,90 +219,6 @@ fn read_confirmed_digest(form: &mut FormFields) -> String {
         form.add_error("digest", "Confirm that you have read this plan.");
         String::new()
     })
-}
-
-impl PendingItemAction {
-    /// Works out which button an operator pressed for item `id` of the queue `kind`, and reads the fields that go
-    /// with it. Missing input is added to `form` as a field error. An action that does not fit this kind of item
-    /// fails as a bad request.
-    fn from_form(form: &mut FormFields, kind: PendingKind, id: u64) -> Result<Self, PageError> {
-        let action = form.text("action").to_owned();
-        Ok(match (action.as_str(), kind) {
-            // A decision needs a written reason, except to discard a plan (a prepared publication) or to cancel a
-            // hold (a delayed one).
-            ("admit", PendingKind::Received) => Self::Decide(QueueDecision::Admit, form.require_reason()),
-            ("reject", PendingKind::Plan | PendingKind::Hold) => Self::Decide(QueueDecision::Reject, String::new()),
-            ("reject", _) => Self::Decide(QueueDecision::Reject, form.require_reason()),
-
-            // Planning makes a dry run of the item's release, with the options in the form.
-            ("plan", PendingKind::Review) => {
-                let source =
-                    DocumentSource::Review { id, role: form.optional_text("role"), signs: form.optional_text("signs") };
-                Self::Plan(Box::new(source), options_form::parse_release_options(form))
-            }
-            ("plan", PendingKind::Contribution) => {
-                Self::Plan(Box::new(DocumentSource::Contribution(id)), options_form::parse_release_options(form))
-            }
-            ("plan", PendingKind::Plan) => {
-                Self::Plan(Box::new(DocumentSource::Plan(id)), options_form::parse_release_options(form))
-            }
-
-            // The digest ties an approval or a release to the exact plan that the operator saw.
-            ("approve", PendingKind::Plan) => Self::Approve(read_confirmed_digest(form)),
-            ("release", PendingKind::Plan) => {
-                Self::Release { digest: read_confirmed_digest(form), is_text_read: form.has("text_read", "yes") }
-            }
-            _ => return Err(PageError::bad_request("That cannot be done with this item.")),
-        })
-    }
-
-    /// Carries out an operator's action on item `id` of the queue `kind`, and says what the browser shows next.
-    /// Publishing takes up to three actions: make a plan of which hub gets what, have it approved, and release it.
-    /// `sign_in` is how the operator signed in, which is checked where two people must agree.
-    fn execute(
-        self,
-        operations: &OperatorServices,
-        reader: &Reader<'_>,
-        sign_in: SignIn,
-        kind: PendingKind,
-        id: u64,
-    ) -> Result<ActionResult, ServiceError> {
-        let OperatorServices { queue, releases, .. } = operations;
-
-        Ok(match self {
-            Self::Decide(decision, reason) => {
-                queue.apply_decision(reader, kind, id, decision, &reason)?;
-
-                // Return to the list, where `done` selects the confirmation message.
-                let done = if decision == QueueDecision::Admit { "admitted" } else { kind.name() };
-                ActionResult::Redirect(format!("/release?done={done}"))
-            }
-            Self::Plan(source, options) => {
-                // Nothing is sent yet: the operator first reads the new plan.
-                let plan_id = releases.create_and_store_plan(reader, *source, options)?;
-                ActionResult::Redirect(PendingKind::Plan.path(plan_id))
-            }
-
-            // In both remaining actions, `digest` identifies the exact plan that the operator saw.
-            Self::Approve(digest) => {
-                releases.approve_plan(reader, sign_in, id, &digest)?;
-                ActionResult::Redirect(kind.path(id))
-            }
-            Self::Release { digest, is_text_read } => {
-                let form = releases.find_source_form(id);
-                let response = releases.publish_confirmed_plan(reader, sign_in, id, &digest, is_text_read)?;
-
-                // A delayed release can still be cancelled on its own page.
-                if let Some(hold) = response.hold {
-                    return Ok(ActionResult::Released { path: PendingKind::Hold.path(hold.id), notice: None, form });
-                }
-                let destination = form.as_ref().and_then(|form| form.destination.clone());
-                let path = destination.or_else(|| find_object_page(reader, &response.objects));
-                let notice = Some(describe_release(reader, &response.objects));
-                ActionResult::Released { path: path.unwrap_or_else(|| "/release".to_owned()), notice, form }
-            }
-        })
-    }
 }
 
 const NAMED_MAX: usize = 10;
@@ -314,8 +267,16 @@ struct CasePage {
 pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormFields) -> PageResult {
     let PendingDetails { summary: item, view, questions, unclear_labels, options, obstacle, replaces } = case;
     let context = viewer.context();
-    let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
-    let choices = select_form_choices(viewer, item.kind, &questions);
+    let pager = Pager::new(&form, view.view().units().len(), units::UNITS_PER_PAGE, item.tlp == Tlp::Red);
+    // The form asks only what is still open.
+    let choices = match item.kind {
+        PendingKind::Contribution => ReleaseFormChoices::for_contribution(&context.hub),
+        _ => ReleaseFormChoices {
+            has_label: questions.contains(&OpenQuestionKind::Label),
+            has_distribution: questions.contains(&OpenQuestionKind::Distribution),
+            ..ReleaseFormChoices::new(&context.hub)
+        },
+    };
     let takes_only_red = questions.contains(&OpenQuestionKind::SeveralUnclearLabels);
     let meant_labels: &[_] = if takes_only_red {
         &ONLY_RED
@@ -341,19 +302,6 @@ pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormField
         takes_only_red,
     };
     render_with_status(page.form.status(), &page)
-}
-
-/// Selects what the form still has to ask. For a contribution, its author has decided all but the recipients.
-fn select_form_choices(viewer: &Viewer, kind: PendingKind, questions: &[OpenQuestionKind]) -> ReleaseFormChoices {
-    let hub = &viewer.context().hub;
-    match kind {
-        PendingKind::Contribution => ReleaseFormChoices::for_contribution(hub),
-        _ => ReleaseFormChoices {
-            has_label: questions.contains(&OpenQuestionKind::Label),
-            has_distribution: questions.contains(&OpenQuestionKind::Distribution),
-            ..ReleaseFormChoices::new(hub)
-        },
-    }
 }
 
 impl CasePage {

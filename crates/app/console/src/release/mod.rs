@@ -8,10 +8,9 @@ mod plan;
 use askama::Template;
 use axum::Router;
 use axum::extract::State;
-use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, render_with_status};
+use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, redirect_to, render_with_status};
 
 use self::options_form::ReleaseFormChoices;
 use crate::navigation;
@@ -66,13 +65,13 @@ async fn plan_release_of_upload(state: Operations, viewer: Viewer, submitted: Fo
     let options = options_form::parse_release_options(&mut form);
     let document = read_document(&mut form, files.pop());
 
-    if let Some(SubmittedDocument { field, content }) = document
+    if let Some((field, content)) = document
         && form.is_valid()
     {
         let source = DocumentSource::File(content, Box::new(read_import_options(&form)));
         let releases = state.releases.clone();
         match viewer.read(move |reader| Ok(releases.create_and_store_plan(reader, source, options))).await? {
-            Ok(id) => return Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response()),
+            Ok(id) => return redirect_to(&PendingKind::Plan.path(id)),
             Err(error) => form.add_service_error(field, error)?,
         }
     }
@@ -80,17 +79,11 @@ async fn plan_release_of_upload(state: Operations, viewer: Viewer, submitted: Fo
     show_start_page(state, viewer, form).await
 }
 
-struct SubmittedDocument {
-    /// The form field that it came in, where its errors are shown.
-    field: &'static str,
-    content: Vec<u8>,
-}
-
-/// Takes the uploaded file or the pasted text. Adds an error to the form unless there is exactly one, of allowed size.
-fn read_document(form: &mut FormFields, file: Option<Upload>) -> Option<SubmittedDocument> {
-    let document = match (file, form.optional_text("text")) {
-        (Some(file), None) => SubmittedDocument { field: "file", content: file.bytes },
-        (None, Some(text)) => SubmittedDocument { field: "text", content: text.into_bytes() },
+/// Takes the uploaded file or the pasted text, with the name of its field. Adds an error to the form unless there is exactly one, of allowed size.
+fn read_document(form: &mut FormFields, file: Option<Upload>) -> Option<(&'static str, Vec<u8>)> {
+    let (field, content) = match (file, form.optional_text("text")) {
+        (Some(file), None) => ("file", file.bytes),
+        (None, Some(text)) => ("text", text.into_bytes()),
         (Some(_), Some(_)) => {
             form.add_error("file", "Choose a file or paste one, not both.");
             return None;
@@ -101,12 +94,12 @@ fn read_document(form: &mut FormFields, file: Option<Upload>) -> Option<Submitte
         }
     };
 
-    if document.content.len() > FILE_BYTES_MAX {
+    if content.len() > FILE_BYTES_MAX {
         let reason = format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20);
-        form.add_error(document.field, reason);
+        form.add_error(field, reason);
         return None;
     }
-    Some(document)
+    Some((field, content))
 }
 
 /// Reads the fields that say how to interpret the document.

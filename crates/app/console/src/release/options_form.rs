@@ -30,7 +30,7 @@ impl ReleaseFormChoices {
     /// Offers all form fields.
     pub(super) fn new(hub: &HubInfo) -> Self {
         let snapshot = hub.membership();
-        let hubs = crate::hubs::list_recipient_options(hub, snapshot.roster.active_hubs());
+        let hubs = crate::alerts::forms::list_recipient_options(hub, snapshot.roster.active_hubs());
         let groups = snapshot.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect();
         Self { hubs, groups, labels: &LABELS, holds: &HOLDS, has_label: true, has_distribution: true, has_hold: true }
     }

@@ -38,9 +38,16 @@ pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFiel
 
     // The table of parts (units) and recipients is paged across all objects of the plan.
     let unit_count = plan.objects.iter().map(|object| object.view.view().units().len()).sum();
-    let pager = Pager::new(&form, unit_count, is_red);
+    let pager = Pager::new(&form, unit_count, units::UNITS_PER_PAGE, is_red);
     let matrix = PlanMatrix::new(context, &plan.objects, pager.range());
-    let PlanPermissions { needs_sign_in, may_approve, may_release } = PlanPermissions::new(viewer, &plan);
+    // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
+    let person = viewer.sign_in.identify_person(&viewer.account.id);
+    let needs_two_people = !plan.second_person.is_empty();
+    let needs_sign_in =
+        needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.sign_in.method);
+    let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == person);
+    let may_decide = viewer.may_make_changes() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
+    let is_maker = plan.made.user == derive_user_number(&viewer.account.id);
 
     // The form lets the operator plan again with other options. A contribution, sent by an account that may not
     // publish directly, has its own choices.
@@ -58,39 +65,11 @@ pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFiel
         pager,
         choices,
         needs_sign_in,
-        may_approve,
-        may_release,
+        may_approve: may_decide && needs_other_approver && plan.approvals.is_empty() && !is_maker,
+        may_release: may_decide && !needs_other_approver,
         plan,
     };
     render_with_status(page.form.status(), &page)
-}
-
-/// What a viewer can do with a release plan.
-struct PlanPermissions {
-    needs_sign_in: bool,
-    may_approve: bool,
-    may_release: bool,
-}
-
-impl PlanPermissions {
-    fn new(viewer: &Viewer, plan: &ReleasePlanView) -> Self {
-        let context = viewer.context();
-
-        // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
-        let user = derive_user_number(&viewer.account.id);
-        let person = viewer.sign_in.identify_person(&viewer.account.id);
-        let needs_two_people = !plan.second_person.is_empty();
-        let needs_sign_in =
-            needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.sign_in.method);
-        let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == person);
-        let may_decide = viewer.may_make_changes() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
-
-        Self {
-            needs_sign_in,
-            may_approve: may_decide && needs_other_approver && plan.approvals.is_empty() && plan.made.user != user,
-            may_release: may_decide && !needs_other_approver,
-        }
-    }
 }
 
 /// An exception names this many of the objects that it concerns.

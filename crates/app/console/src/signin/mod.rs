@@ -249,20 +249,19 @@ fn find_sign_in_account(accounts: &AccountIndex, wanted: Option<&str>) -> Result
 
     match people.filter(is_wanted).collect::<Vec<_>>().as_slice() {
         [account] => Ok(Arc::clone(account)),
-        [] => Err(build_no_account_error(wanted)),
-        several => Err(build_ambiguous_account_error(several)),
+        [] => {
+            let named = wanted.map(|wanted| format!(" with the id or name `{wanted}`")).unwrap_or_default();
+            Err(ServiceError::not_found_with_message(format!(
+                "there is no enabled account of a person or auditor{named}"
+            ))
+            .with_hint("cresset account add NAME --kind person --organisation ORGANISATION --publishes"))
+        }
+        several => {
+            let names = Vec::from_iter(
+                several.iter().take(LISTED_MAX).map(|account| format!("{} ({})", account.name, account.id)),
+            );
+            Err(ServiceError::usage_error(format!("{} accounts can sign in: {}", several.len(), names.join(", ")))
+                .with_hint("name one: cresset account link ACCOUNT"))
+        }
     }
-}
-
-fn build_no_account_error(wanted: Option<&str>) -> ServiceError {
-    let named = wanted.map(|wanted| format!(" with the id or name `{wanted}`")).unwrap_or_default();
-    ServiceError::not_found_with_message(format!("there is no enabled account of a person or auditor{named}"))
-        .with_hint("cresset account add NAME --kind person --organisation ORGANISATION --publishes")
-}
-
-fn build_ambiguous_account_error(accounts: &[&Arc<Account>]) -> ServiceError {
-    let names: Vec<_> =
-        accounts.iter().take(LISTED_MAX).map(|account| format!("{} ({})", account.name, account.id)).collect();
-    ServiceError::usage_error(format!("{} accounts can sign in: {}", accounts.len(), names.join(", ")))
-        .with_hint("name one: cresset account link ACCOUNT")
 }

@@ -13,7 +13,6 @@ use cresset_ui::text::{self, format_source_country, humanise_format_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
 use super::visits;
-use crate::alerts::present::ShowAlert;
 use crate::navigation;
 
 pub(super) const WARNINGS_PATH: &str = "/situation/warnings";
@@ -120,7 +119,7 @@ fn apply_and_describe_filter(entries: &mut Vec<AlertEntry>, query: &FormFields) 
         }
         Some(_) => return Err(PageError::bad_request("A country is two capital letters, such as EE.")),
         None if query.has("state", "unacknowledged") => {
-            entries.retain(ShowAlert::awaits_acknowledgement);
+            entries.retain(AlertEntry::awaits_acknowledgement);
             ("Warnings to acknowledge".to_owned(), "state=unacknowledged&".to_owned())
         }
         None => ("Open warnings".to_owned(), String::new()),
@@ -145,58 +144,31 @@ pub(super) async fn show_recent_changes(
         Some(time) if !is_day => time,
         _ => page.now.saturating_sub(SECONDS_PER_DAY),
     };
-    let since = requested_start.max(compute_history_start(page.now));
+    let since = requested_start.max((page.now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
 
-    // Alerts and objects are paged separately. The paging links of both must keep the chosen period.
+    // Each list has its own query parameter for paging, and its links must keep the chosen period.
     let base_url = format!("{NEW_PATH}?{}", if is_day { "hours=24&" } else { "" });
-    let entries = load_recent_alerts(alerts, &viewer, since).await?;
-    let warnings =
-        PagedAlertList::select_page(entries, format!("{base_url}warnings="), parse_page_number(&query, "warnings"));
-    let objects = load_recent_objects(&activity, &viewer, &query, &base_url, since).await?;
 
-    // Let the page explain why the period may differ from the one asked for.
-    let is_first_visit = last_visit.is_none();
-    let is_cut = since > requested_start;
-    render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
-}
-
-/// Computes the start of the oldest day whose activity is still kept.
-fn compute_history_start(now: u64) -> u64 {
-    (now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY
-}
-
-/// Loads the alerts since a time. Real and open ones come first, and among them TLP:RED and then the most severe.
-async fn load_recent_alerts(
-    alerts: Arc<AlertService>,
-    viewer: &Viewer,
-    since: u64,
-) -> Result<Vec<AlertEntry>, PageError> {
+    // Real and open alerts come first, and among them TLP:RED and then the most severe.
     let filter = AlertFilter { open: false, since: Some(since), limit: LIMIT_MAX };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(&reader.with_red(), &filter)?)).await?;
     entries.sort_by_key(|entry| {
         (entry.exercise, entry.cleared, entry.tlp != Tlp::Red, std::cmp::Reverse(entry.severity()))
     });
-    Ok(entries)
-}
+    let warnings =
+        PagedAlertList::select_page(entries, format!("{base_url}warnings="), parse_page_number(&query, "warnings"));
 
-/// Loads one page of the objects that have arrived since a time, and one of those withdrawn.
-async fn load_recent_objects(
-    activity: &ActivityTracker,
-    viewer: &Viewer,
-    query: &FormFields,
-    base_url: &str,
-    since: u64,
-) -> Result<Option<(PagedObjectList, PagedObjectList)>, PageError> {
-    // Each list has its own query parameter for paging.
     let arrived = ActivitySelection::default().with_arrival_span(since..u64::MAX);
     let selections = [(arrived.select_withdrawn(), "withdrawn"), (arrived, "page")];
     let selections =
-        selections.map(|(selection, name)| (selection, format!("{base_url}{name}="), parse_page_number(query, name)));
+        selections.map(|(selection, name)| (selection, format!("{base_url}{name}="), parse_page_number(&query, name)));
+    let mut lists = load_object_pages(&activity, &viewer, selections).await?;
+    let objects = lists.pop().zip(lists.pop());
 
-    let mut lists = load_object_pages(activity, viewer, selections).await?;
-    let arrivals = lists.pop();
-    let withdrawals = lists.pop();
-    Ok(arrivals.zip(withdrawals))
+    // Let the page explain why the period may differ from the one asked for.
+    let is_first_visit = last_visit.is_none();
+    let is_cut = since > requested_start;
+    render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
 }
 
 /// Records this visit, and returns when the viewer's previous visit ended.

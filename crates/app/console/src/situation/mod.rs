@@ -30,7 +30,7 @@ use self::lists::{
     NEW_PATH, SituationState, WARNINGS_PATH, affected_countries_or_sender_country, build_selection_url,
     record_visit_and_get_previous,
 };
-use crate::alerts::present::{self, ShowAlert};
+use crate::alerts::present;
 use crate::{attachments, navigation};
 
 const PERIODS: [u64; 3] = [7, 30, 90];
@@ -141,7 +141,7 @@ fn draw_situation_map(warnings: &[AlertEntry], attached: &BTreeSet<String>, tren
     for entry in warnings.iter().take(DRAWN_MAX).rev() {
         if present::draw_sensor_geometry(&mut map, entry) && attached.contains(&entry.id) {
             map.link_last_point(
-                format!("Attachments about {}", entry.title()),
+                format!("Attachments about {}", entry.title_or_placeholder()),
                 format!("/attachments?about={}", entry.id),
             );
         }
@@ -289,8 +289,18 @@ impl Trends {
             indicators: period.compute_total(|count| count.indicators, &all.with_indicators()),
             by_day: period.build_daily_chart_by_format(),
             by_country: period.count_by_country(&hubs),
-            hubs: period.rank_hubs(&hubs),
-            sectors: period.rank_sectors(),
+            hubs: period.build_ranked_bar_chart(
+                "Hub",
+                |count| [hubs.get(count.hub)],
+                format_source_country,
+                |codes| all.with_countries(codes),
+            ),
+            sectors: period.build_ranked_bar_chart(
+                "Sector",
+                |count| count.sectors.iter(),
+                humanise_sector_name,
+                |names| all.with_sectors(names),
+            ),
             bursts,
         }
     }
@@ -334,26 +344,6 @@ impl TrendPeriod<'_> {
         let late_arrivals = history.iter().filter(|count| self.is_late_arrival(count));
         let displayed = self.counts.iter().copied().chain(baseline).chain(late_arrivals);
         displayed.map(|count| count.tlp).max().unwrap_or(Tlp::Clear)
-    }
-
-    /// Ranks the hubs by their number of objects.
-    fn rank_hubs(&self, hubs: &HubCountries) -> BarChartTable {
-        self.build_ranked_bar_chart(
-            "Hub",
-            |count| [hubs.get(count.hub)],
-            format_source_country,
-            |codes| self.all.with_countries(codes),
-        )
-    }
-
-    /// Ranks the sectors by their number of objects.
-    fn rank_sectors(&self) -> BarChartTable {
-        self.build_ranked_bar_chart(
-            "Sector",
-            |count| count.sectors.iter(),
-            humanise_sector_name,
-            |names| self.all.with_sectors(names),
-        )
     }
 
     fn sum_by_day(&self, value: impl Fn(&DailyCount) -> u64) -> Vec<u64> {
@@ -442,31 +432,18 @@ impl TrendPeriod<'_> {
         let mut bars = BarChartTable::new(heading, "Objects");
         let mut rows = self.count_by_key(&keys);
 
-        let rest = drain_rows_beyond_chart_limit(&mut rows);
+        let shown = if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() };
+        let rest = Vec::from_iter(rows.drain(shown..).map(|(key, _)| key));
         for (key, sums) in rows {
-            bars.add_linked_row(name(key), sums.current, Some(sums.previous), build_selection_url(&select(vec![key])));
+            bars.add_row(name(key), sums.current, Some(sums.previous), Some(build_selection_url(&select(vec![key]))));
         }
 
         // In the "others" row, count an object once even if it matches several keys, as the linked list does.
-        let has_other_key = |count: &DailyCount| keys(count).into_iter().any(|key| rest.contains(&key));
-        if let Some(sums) = self.count_matching(has_other_key) {
+        let others = self.count_by_key(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
+        if let Some(((), sums)) = others.first() {
             let label = format!("{} others", rest.len());
-            bars.add_linked_row(label, sums.current, Some(sums.previous), build_selection_url(&select(rest)));
+            bars.add_row(label, sums.current, Some(sums.previous), Some(build_selection_url(&select(rest))));
         }
         bars
     }
-
-    /// Counts the matching objects as one group.
-    fn count_matching(&self, matches: impl Fn(&DailyCount) -> bool) -> Option<PeriodCountPair> {
-        let groups = self.count_by_key(|count| matches(count).then_some(()));
-        groups.first().map(|((), sums)| *sums)
-    }
-}
-
-/// Removes the rows that do not fit in a chart, leaving room for one that sums them up. Returns their keys.
-fn drain_rows_beyond_chart_limit<K>(rows: &mut Vec<(K, PeriodCountPair)>) -> Vec<K> {
-    if rows.len() <= ROWS_MAX {
-        return Vec::new();
-    }
-    rows.drain(ROWS_MAX - 1..).map(|(key, _)| key).collect()
 }

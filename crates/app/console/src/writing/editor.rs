@@ -89,12 +89,7 @@ pub(super) async fn handle_editor_form(
         && let Some(draft) = draft_event(&viewer, &mut form, stored, &rows, pasted.as_ref(), now)
     {
         viewer.save_draft(&mut form).await?;
-        let source = SourceForm {
-            path: PATH,
-            draft: form.text("draft").to_owned(),
-            author: viewer.account.id,
-            destination: None,
-        };
+        let source = SourceForm::new(PATH, &form, viewer.account.id);
         let layout = pasted.and_then(|pasted| pasted.layout);
         match viewer.read(move |reader| Ok(plan_draft_and_redirect(&operations, reader, draft, layout, source))).await?
         {

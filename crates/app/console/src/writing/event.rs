@@ -9,8 +9,6 @@ use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_ui::FormFields;
 use serde_json::{Map, Value, json};
 
-use crate::alerts::forms::read_text_area;
-
 /// Maximum number of values that the editor lists, of an event and of a pasted text each.
 pub(super) const ROWS_MAX: usize = 500;
 const TAGS_MAX: usize = 500;
@@ -25,7 +23,8 @@ pub(super) struct EventHeader {
     title: String,
     date: Option<String>,
     pub(super) tlp: Tlp,
-    progress: String,
+    /// MISP's analysis level.
+    progress: &'static str,
     description: String,
     pub(super) tags: Vec<String>,
 }
@@ -46,7 +45,7 @@ impl EventHeader {
     /// Reads an event's title, date, label, description and tags from the form, and adds any field errors to it.
     pub(super) fn from_form(form: &mut FormFields) -> Self {
         let title = form.require_text("title");
-        let description = read_text_area(form, "description");
+        let description = form.text_area("description");
         validate_new_event_field_length(form, "title", &title, TITLE_CHARS_MAX);
         validate_new_event_field_length(form, "description", &description, TEXT_CHARS_MAX);
 
@@ -66,7 +65,7 @@ impl EventHeader {
             title,
             date,
             tlp: tlp.unwrap_or(Tlp::Red),
-            progress: read_analysis_level(form).to_owned(),
+            progress: PROGRESS.iter().find(|(level, _)| form.has("progress", level)).map_or("0", |(level, _)| level),
             description,
             tags,
         }
@@ -90,7 +89,7 @@ impl EventHeader {
     /// Writes the fields to an event.
     pub(super) fn apply_to_event(&self, event: &mut Map<String, Value>, now: u64) {
         event.insert("info".into(), self.title.clone().into());
-        event.insert("analysis".into(), self.progress.clone().into());
+        event.insert("analysis".into(), self.progress.into());
         if let Some(date) = &self.date {
             event.insert("date".into(), date.clone().into());
         }
@@ -151,14 +150,6 @@ fn validate_new_event_field_length(form: &mut FormFields, name: &'static str, te
     // What was imported may be longer, and must stay correctable.
     if text.chars().count() > max && form.optional_text("correct").is_none() {
         form.add_error(name, format!("Shorten it to {max} characters."));
-    }
-}
-
-/// Reads MISP's analysis level from the form. The default is "Initial".
-fn read_analysis_level(form: &FormFields) -> &'static str {
-    match PROGRESS.iter().find(|(level, _)| form.has("progress", level)) {
-        Some((level, _)) => level,
-        None => "0",
     }
 }
 

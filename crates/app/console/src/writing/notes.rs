@@ -16,7 +16,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Tab, Viewer, render_with_status};
 
 use super::drafts::{open_form, plan_draft_and_redirect, reopen_form, return_to_form};
-use crate::alerts::forms::{self, SelectOptions, add_form_error, extract_object_id, read_text_area};
+use crate::alerts::forms::{self, SelectOptions, add_form_error, extract_object_id};
 use crate::alerts::present::find_object_path_and_title;
 use crate::cases::find_strictest_tlp;
 use crate::navigation;
@@ -48,30 +48,6 @@ struct NotePage {
     is_addition: bool,
 }
 
-/// The fields of [`NotePage`] that say what a note refers to.
-struct NoteTargets {
-    subject: Option<(String, String)>,
-    added: Option<(String, String)>,
-    cases: SelectOptions,
-}
-
-impl NoteTargets {
-    /// Looks up the note's subject `about`, and the `object` to add. Either may be empty.
-    fn resolve(alerts: &AlertService, reader: &Reader<'_>, about: &str, object: &str) -> Result<Self, PageError> {
-        let subject = find_object_path_and_title(reader, about)?;
-        let added = find_object_path_and_title(reader, object)?;
-        let cases = match (&subject, &added) {
-            (Some(_), _) => Vec::new(),
-            // Only an object or values are known, so the person chooses one of the open cases.
-            (None, added) if about.is_empty() && (added.is_some() || object.is_empty()) => {
-                list_open_case_options(alerts, reader)?
-            }
-            (None, _) => return Err(PageError::not_found()),
-        };
-        Ok(Self { subject, added, cases })
-    }
-}
-
 pub(super) async fn show_case_form(viewer: Viewer, headers: HeaderMap, query: FormFields) -> PageResult {
     match open_form(&viewer, CASE_PATH, &query, &headers).await? {
         ControlFlow::Break(response) => Ok(response),
@@ -84,18 +60,13 @@ pub(super) async fn handle_case_form(State((alerts, operations)): Services, view
     let mut fields = form.fields;
     let case = CaseForm {
         title: fields.text("title").to_owned(),
-        description: read_text_area(&fields, "description"),
+        description: fields.text_area("description"),
         label: fields.text("label").to_owned(),
         to: fields.get_all("to"),
         exercise: fields.has("exercise", "yes"),
     };
     viewer.save_draft(&mut fields).await?;
-    let source = SourceForm {
-        path: CASE_PATH,
-        draft: fields.text("draft").to_owned(),
-        author: viewer.account.id,
-        destination: None,
-    };
+    let source = SourceForm::new(CASE_PATH, &fields, viewer.account.id);
     let planned = viewer.read(move |reader| {
         let plan = |draft| plan_draft_and_redirect(&operations, reader, draft, None, source).map_err(AlertError::from);
         Ok(alerts.draft_case(&case).and_then(plan))
@@ -165,12 +136,7 @@ fn plan_note_and_redirect(
             Tab::Notes.path(&format!("/objects/{}", id.hyphenated()))
         }
     });
-    let source = SourceForm {
-        path: NOTE_PATH,
-        draft: form.text("draft").to_owned(),
-        author: reader.principal().account,
-        destination,
-    };
+    let source = SourceForm { destination, ..SourceForm::new(NOTE_PATH, form, reader.principal().account) };
 
     // Values that were taken from other objects keep their label, even in a case that has a weaker one.
     let quoted = Tlp::ALL.into_iter().find(|tlp| form.has("quoted_label", tlp.label()));
@@ -179,7 +145,7 @@ fn plan_note_and_redirect(
     let raised = if quoted > chosen { quoted.max(chosen.or(inherited)) } else { None };
     let label = raised.map_or(label, forms::format_tlp_option);
 
-    let note = NoteForm { about, text: read_text_area(form, "text"), object, label, replaces };
+    let note = NoteForm { about, text: form.text_area("text"), object, label, replaces };
     let plan = |draft| plan_draft_and_redirect(operations, reader, draft, None, source).map_err(AlertError::from);
     Ok(alerts.draft_note(&reader.with_red(), &note).and_then(plan))
 }
@@ -191,15 +157,30 @@ fn render_case_form(viewer: &Viewer, form: FormFields) -> PageResult {
 
 /// Renders the form for a note on the object or case `about`, or for adding `object` to a case.
 async fn render_note_form(alerts: Arc<AlertService>, viewer: &Viewer, form: FormFields) -> PageResult {
-    let about = form.text("about").to_owned();
-    let object = form.text("object").to_owned();
-    let is_addition = about.is_empty() || ObjectUuid::parse_hyphenated(&about).is_ok_and(|id| is_case(&id));
+    let rendering = viewer.look_up(move |viewer, reader| {
+        let (about, object) = (form.text("about"), form.text("object"));
+        let subject = find_object_path_and_title(reader, about)?;
+        let added = find_object_path_and_title(reader, object)?;
+        let cases = match subject {
+            Some(_) => Vec::new(),
+            // Only an object or values are known, so the person chooses one of the open cases.
+            None if about.is_empty() && (added.is_some() || object.is_empty()) => {
+                list_open_case_options(&alerts, reader)?
+            }
+            None => return Err(PageError::not_found()),
+        };
 
-    let NoteTargets { subject, added, cases } =
-        viewer.read(move |reader| NoteTargets::resolve(&alerts, reader, &about, &object)).await?;
+        let is_addition = about.is_empty() || ObjectUuid::parse_hyphenated(about).is_ok_and(|id| is_case(&id));
+        let title = match form.optional_text("replaces") {
+            Some(_) => "Change a note",
+            None if is_addition => "Add to a case",
+            None => "Add a note",
+        };
 
-    let page = viewer.new_page(navigation::CASES, choose_note_title(&form, is_addition));
-    render_with_status(form.status(), &NotePage { page, form, subject, added, cases, is_addition })
+        let page = viewer.new_page(navigation::CASES, title);
+        render_with_status(form.status(), &NotePage { page, form, subject, added, cases, is_addition })
+    });
+    rendering.await
 }
 
 /// Lists the open cases for a drop-down list, each with its TLP.
@@ -212,12 +193,4 @@ fn list_open_case_options(alerts: &AlertService, reader: &Reader<'_>) -> Result<
         (case.id, format!("{title} ({})", case.tlp))
     });
     Ok(options.collect())
-}
-
-fn choose_note_title(form: &FormFields, is_addition: bool) -> &'static str {
-    match (form.optional_text("replaces"), is_addition) {
-        (Some(_), _) => "Change a note",
-        (None, true) => "Add to a case",
-        (None, false) => "Add a note",
-    }
 }

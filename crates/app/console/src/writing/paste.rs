@@ -197,50 +197,33 @@ fn copy_inline_indicators_to_lines(text: &str, listed: Option<&ImportedText>) ->
         return (None, BTreeSet::new());
     }
 
-    let known = listed.map(ImportedText::collect_lowercase_values).unwrap_or_default();
-    let mut extended = ExtendedText { known, ..ExtendedText::default() };
+    let mut known = listed.map(ImportedText::collect_lowercase_values).unwrap_or_default();
+    let known_before = known.len();
+    let mut extended = String::new();
+    let mut doubtful = BTreeSet::new();
+
     for line in text.lines() {
-        extended.append_line_and_extracted_indicators(line);
-    }
-    (extended.has_added_values.then_some(extended.text), extended.doubtful)
-}
-
-/// A text in which each value within a sentence is repeated on a line of its own.
-#[derive(Default)]
-struct ExtendedText {
-    text: String,
-    has_added_values: bool,
-    /// The values that need no further line, in lower case.
-    known: BTreeSet<String>,
-    /// The added values that may not be indicators.
-    doubtful: BTreeSet<String>,
-}
-
-impl ExtendedText {
-    fn append_line_and_extracted_indicators(&mut self, line: &str) {
-        self.text.extend([line, "\n"]);
-
+        extended.extend([line, "\n"]);
         // A line of one word is the importer's.
-        if line.trim().contains(' ') {
-            for found in indicators(line).filter(|found| found.type_name != "filename") {
-                self.append_value_if_new(&found.original, found.value);
+        if !line.trim().contains(' ') {
+            continue;
+        }
+
+        for found in indicators(line).filter(|found| found.type_name != "filename") {
+            if !known.insert(found.value.to_lowercase()) {
+                continue;
+            }
+
+            // The original spelling may be defanged.
+            extended.extend([&found.original, "\n"]);
+            let is_hash = found.value.bytes().all(|byte| byte.is_ascii_hexdigit());
+            if !is_hash && found.original.eq_ignore_ascii_case(&found.value) {
+                doubtful.insert(found.value);
             }
         }
     }
 
-    /// Adds a line with a value in its `original` spelling, which may be defanged.
-    fn append_value_if_new(&mut self, original: &str, value: String) {
-        if !self.known.insert(value.to_lowercase()) {
-            return;
-        }
-        self.text.extend([original, "\n"]);
-        self.has_added_values = true;
-
-        let is_hash = value.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if !is_hash && original.eq_ignore_ascii_case(&value) {
-            self.doubtful.insert(value);
-        }
-    }
+    ((known.len() > known_before).then_some(extended), doubtful)
 }
 
 fn too_large_error(limit: &str) -> ServiceError {

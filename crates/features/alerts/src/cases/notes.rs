@@ -323,7 +323,7 @@ pub struct CaseDetail {
 }
 
 /// The notes on an object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteList {
     /// The notes, oldest first.
     pub notes: Vec<TimelineEntry>,

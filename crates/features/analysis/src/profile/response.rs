@@ -239,36 +239,28 @@ impl EntityProfile {
         }
 
         if topic.kind != TopicKind::Technique {
-            profile.add_reported_techniques(catalogue, seen_with);
+            for mention in seen_with.iter().filter(|mention| mention.kind == TopicKind::Technique.name()) {
+                let Some(technique) = Topic::new(TopicKind::Technique, &mention.name) else { continue };
+                profile.reported_techniques.push(TechniqueUse::new(catalogue, &technique, mention.objects));
+            }
         }
-        profile.add_facts_and_tactics(catalogue, topic);
+
+        // The tactics are those of the techniques that it uses, and its own if it is a technique.
+        let mut own_technique = None;
+        if let Some(entity) = catalogue.find_entity(topic) {
+            profile.add_catalogue_facts(catalogue, entity);
+            if entity.topic.kind == TopicKind::Technique {
+                own_technique = Some(TechniqueUse::new(catalogue, &entity.topic, 0));
+            }
+        }
+        profile.tactics =
+            collect_tactics(catalogue, &Vec::from_iter(profile.iter_distinct_techniques().chain(&own_technique)));
 
         // Reported techniques need a catalogue too, so say if that one is missing.
         if profile.notice.is_none() && !profile.reported_techniques.is_empty() {
             profile.notice = catalogue.describe_missing_catalogue(TopicKind::Technique);
         }
         profile
-    }
-
-    /// Adds the techniques among the topics of the entity's reports.
-    fn add_reported_techniques(&mut self, catalogue: &ReferenceCatalogue, seen_with: &[Mention]) {
-        for mention in seen_with.iter().filter(|mention| mention.kind == TopicKind::Technique.name()) {
-            let Some(technique) = Topic::new(TopicKind::Technique, &mention.name) else { continue };
-            self.reported_techniques.push(TechniqueUse::new(catalogue, &technique, mention.objects));
-        }
-    }
-
-    /// Adds what catalogues say. The tactics are those of the techniques that it uses, and its own if it is a technique.
-    fn add_facts_and_tactics(&mut self, catalogue: &ReferenceCatalogue, topic: &Topic) {
-        let mut own_technique = None;
-        if let Some(entity) = catalogue.find_entity(topic) {
-            self.add_catalogue_facts(catalogue, entity);
-            if entity.topic.kind == TopicKind::Technique {
-                own_technique = Some(TechniqueUse::new(catalogue, &entity.topic, 0));
-            }
-        }
-        let techniques = Vec::from_iter(self.iter_distinct_techniques().chain(&own_technique));
-        self.tactics = collect_tactics(catalogue, &techniques);
     }
 
     /// Fills in what catalogues say about `entity`. The counts of techniques come from `reported_techniques`.

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use axum::http::HeaderMap;
 use cresset_gateway::connector::{
@@ -18,12 +17,13 @@ use url::Url;
 
 use super::parse::FILE_BYTES_MAX;
 use super::store::ReferenceStore;
-use crate::source_section::{SourceLocation, check_sections, deserialize_optional_duration, polling_interval};
+use crate::source_section::{
+    FileStamp, SourceLocation, check_sections, deserialize_optional_duration, polling_interval, read_file_stamp,
+    unreadable_file_error,
+};
 
 /// Longest pause after a failure. Every attempt downloads the whole catalogue from a public server.
 const RETRY_MAX_S: u64 = 3_600;
-
-type FileSizeAndMtime = (u64, SystemTime);
 
 #[derive(Clone)]
 pub(super) struct ReferenceConnector {
@@ -31,7 +31,7 @@ pub(super) struct ReferenceConnector {
     catalogues: ReferenceStore,
     pub(super) handle: ConnectorHandle,
     /// The file when it was last loaded.
-    loaded: Option<FileSizeAndMtime>,
+    loaded: Option<FileStamp>,
 }
 
 impl Connector for ReferenceConnector {
@@ -52,16 +52,9 @@ impl ReferenceConnector {
         Self { config, catalogues, handle, loaded: None }
     }
 
-    /// Loads the file if it has changed. The metadata is read first, so that a concurrent change is detected on the next run.
-    fn import_file_if_changed(&self, path: &Path) -> Result<FileSizeAndMtime, ConnectorFailure> {
-        let hint = "the hub's system user must be able to read the file";
-        let unreadable = |error: io::Error| Problem::hinted(format!("cannot read `{}`: {error}", path.display()), hint);
-        let metadata = path.metadata().map_err(unreadable)?;
-        // Opening a FIFO would block.
-        if !metadata.is_file() {
-            return Err(unreadable(io::Error::other("it is not a regular file")).into());
-        }
-        let stamp = (metadata.len(), metadata.modified().map_err(unreadable)?);
+    fn import_file_if_changed(&self, path: &Path) -> Result<FileStamp, ConnectorFailure> {
+        let unreadable = |error| unreadable_file_error(path, error);
+        let stamp = read_file_stamp(path).map_err(unreadable)?;
         if self.loaded != Some(stamp) {
             self.catalogues.import(File::open(path).map_err(unreadable)?, false)?;
         }

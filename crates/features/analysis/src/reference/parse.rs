@@ -12,7 +12,6 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-
 use crate::error::quote_input;
 use crate::reference::source::{
     ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, is_attack_id, is_slug,

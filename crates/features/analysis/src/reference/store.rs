@@ -154,7 +154,18 @@ impl ReferenceStore {
             check_action_has_target(request.action, &topic, &alias, is_alias)?;
         }
 
-        append_decision_unless_reset(&mut decisions, request.action, &topic, alias)?;
+        if request.action != AliasAction::Reset {
+            if decisions.len() >= DECISIONS_MAX {
+                let full =
+                    ServiceError::usage_error(format!("operators have decided on {DECISIONS_MAX} aliases already"));
+                return Err(full.with_hint("put your own names into a galaxy, and import that"));
+            }
+            decisions.push(AliasDecision {
+                topic: format_topic(&topic),
+                alias,
+                added: request.action == AliasAction::Add,
+            });
+        }
 
         // Save the decisions, and rebuild the merged catalogue with them.
         self.write_row_and_renew_revision(ALIASES.to_owned(), Some(&decisions))?;
@@ -238,29 +249,6 @@ fn check_action_has_target(
         }
         AliasAction::Add | AliasAction::Reject => Ok(()),
     }
-}
-
-/// Appends the decision to add or reject `alias`. Fails if the list is full.
-fn append_decision_unless_reset(
-    decisions: &mut Vec<AliasDecision>,
-    action: AliasAction,
-    topic: &Topic,
-    alias: String,
-) -> Result<(), ServiceError> {
-    if action != AliasAction::Reset {
-        check_alias_decision_limit(decisions)?;
-        decisions.push(AliasDecision { topic: format_topic(topic), alias, added: action == AliasAction::Add });
-    }
-    Ok(())
-}
-
-/// Fails if no further decision can be stored.
-fn check_alias_decision_limit(decisions: &[AliasDecision]) -> Result<(), ServiceError> {
-    if decisions.len() >= DECISIONS_MAX {
-        let full = ServiceError::usage_error(format!("operators have decided on {DECISIONS_MAX} aliases already"));
-        return Err(full.with_hint("put your own names into a galaxy, and import that"));
-    }
-    Ok(())
 }
 
 /// Fails if `topic` can mean several entities.

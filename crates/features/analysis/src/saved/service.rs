@@ -57,7 +57,7 @@ impl SavedSearches {
         // ("ransom" finding "ransomware"), so that later runs all match alike.
         let include_red = request.include_red;
         let trial = SearchRequest { limit: Some(1), ..conditions.clone() };
-        let as_prefixes = search(&self.context, &reader_with_optional_red(reader, include_red), &trial)?.as_prefixes;
+        let as_prefixes = search(&self.context, &reader.with_red_if(include_red), &trial)?.as_prefixes;
 
         let given_name = request.name.trim();
         let mut stored = StoredSearch {
@@ -149,8 +149,7 @@ impl SavedSearches {
         after: Option<TimePosition>,
         limit: usize,
     ) -> Result<Vec<(TimePosition, ObjectSearchHit)>, AnalysisError> {
-        let scan =
-            ObjectScan::new(&self.context, &reader_with_optional_red(reader, stored.include_red), &stored.search)?;
+        let scan = ObjectScan::new(&self.context, &reader.with_red_if(stored.include_red), &stored.search)?;
         let mode = if stored.as_prefixes { MatchMode::Prefixes } else { MatchMode::Words };
         let floor = stored.unread_lower_bound();
         let skip = stored.read.iter().map(String::as_str).filter_map(decode_position).collect();
@@ -175,10 +174,6 @@ impl GatewayData for SavedSearches {
     ) -> Result<(), ServiceError> {
         self.searches.visit_matches_and_erase_chosen(needle, visit)
     }
-}
-
-fn reader_with_optional_red<'a>(reader: &Reader<'a>, include_red: bool) -> Reader<'a> {
-    if include_red { reader.with_red() } else { reader.clone() }
 }
 
 /// The part of a request that selects objects, whenever they arrive.

@@ -19,11 +19,10 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-
 use super::download::AttachmentDownload;
 use super::summary::{AttachmentSummary, ContentState};
 use crate::service::AttachmentService;
-use crate::status::{Attachment, AttachmentSelection, ContentAvailability};
+use crate::status::{AttachmentSelection, ContentAvailability};
 
 const LISTED: usize = 100;
 const LISTED_MAX: usize = 1_000;
@@ -67,9 +66,9 @@ async fn list_attachments(
     let selection = AttachmentSelection { about, skip: page.offset.unwrap_or(0), limit };
     let listed = read_as_caller(&routes, caller, move |attachments, reader| {
         Ok(attachments
-            .list(reader, selection)?
+            .list_summaries(reader, selection)?
             .into_iter()
-            .map(|one| summarise_for_reader(attachments, reader, one))
+            .map(|summary| hide_problem(reader, summary))
             .collect())
     });
     search_with_padded_latency(listed).await.map(Json)
@@ -86,7 +85,7 @@ async fn show_attachment(
 ) -> Result<Json<AttachmentSummary>, HttpError> {
     let id = parse_uuid(&id)?;
     let shown = read_as_caller(&routes, caller, move |attachments, reader| {
-        Ok(summarise_for_reader(attachments, reader, attachments.load_status(reader, &id)?))
+        Ok(hide_problem(reader, attachments.summarise(attachments.load_status(reader, &id)?)))
     });
     shown.await.map(Json)
 }
@@ -131,43 +130,32 @@ fn require_content_or_start_fetch(
     reader: &Reader<'_>,
     id: &ObjectUuid,
 ) -> Result<(), HttpError> {
-    match attachments.load_status(reader, id)?.availability {
-        ContentAvailability::Here => Ok(()),
-
+    let summary = match attachments.load_status(reader, id)?.availability {
+        ContentAvailability::Here => return Ok(()),
         // The caller may see only part of the description, and the file might reveal the rest.
-        ContentAvailability::Withheld => Err(HttpError::forbidden(
-            "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.",
-        )),
-
-        _ => {
-            let attachment = attachments.start_or_resume_fetch(reader, id)?;
-            require_local_content(&summarise_for_reader(attachments, reader, attachment))
+        ContentAvailability::Withheld => {
+            return Err(HttpError::forbidden(
+                "Policy removes fields of this attachment for this account or hub, and content cannot be redacted.",
+            ));
         }
-    }
-}
-
-fn require_local_content(summary: &AttachmentSummary) -> Result<(), HttpError> {
+        _ => hide_problem(reader, attachments.summarise(attachments.start_or_resume_fetch(reader, id)?)),
+    };
     if summary.state == ContentState::Here {
         return Ok(());
     }
+
     let here = summary.bytes_here;
     let size = summary.manifest.size;
-    let waiting_note =
-        summary.problem.as_ref().map(|problem| format!(" The fetch is waiting: {problem}.")).unwrap_or_default();
+    let waiting_note = summary.problem.map(|problem| format!(" The fetch is waiting: {problem}.")).unwrap_or_default();
     let message =
         format!("The hub is fetching the content from its origin, and has {here} of {size} bytes.{waiting_note}");
     let seconds = (size.saturating_sub(here) / EXPECTED_BYTES_PER_S).clamp(1, RETRY_S_MAX);
     Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message).with_header(RETRY_AFTER, HeaderValue::from(seconds)))
 }
 
-/// Builds the summary without the operator hint. Fetch problems reveal peer status, so outside organisations do not see them.
-fn summarise_for_reader(
-    attachments: &AttachmentService,
-    reader: &Reader<'_>,
-    attachment: Attachment,
-) -> AttachmentSummary {
-    let summary = attachments.summarise(attachment);
-    let problem = if reader.principal().client.kind.is_own() { summary.problem } else { None };
+/// Removes the hint for operators. Fetch problems reveal peer status, so outside organisations do not see them either.
+fn hide_problem(reader: &Reader<'_>, summary: AttachmentSummary) -> AttachmentSummary {
+    let problem = summary.problem.filter(|_| reader.principal().client.kind.is_own());
     AttachmentSummary { problem, hint: None, ..summary }
 }
 

@@ -1,10 +1,12 @@
 //! The representation of an attachment in JSON responses and pages.
 
+use cresset_hub::access::Reader;
+use cresset_hub::error::ServiceError;
 use cresset_interop::attachment::Manifest;
 use serde::{Deserialize, Serialize};
 
 use crate::service::AttachmentService;
-use crate::status::{Attachment, ContentAvailability};
+use crate::status::{Attachment, AttachmentSelection, ContentAvailability};
 
 cresset_hub::states! {
     /// The availability of an attachment's content at this hub.
@@ -47,6 +49,15 @@ pub struct AttachmentSummary {
 }
 
 impl AttachmentService {
+    /// Like [`Self::list`], as summaries.
+    pub fn list_summaries(
+        &self,
+        reader: &Reader<'_>,
+        selection: AttachmentSelection,
+    ) -> Result<Vec<AttachmentSummary>, ServiceError> {
+        Ok(self.list(reader, selection)?.into_iter().map(|one| self.summarise(one)).collect())
+    }
+
     /// Builds the summary, resolving the origin's name and flattening the state.
     pub fn summarise(&self, attachment: Attachment) -> AttachmentSummary {
         let Attachment { manifest, origin, stored_at, availability } = attachment;

@@ -287,17 +287,12 @@ impl AttachmentRoutes {
         let uploads = self.attachments.uploads();
         let response = uploads.publish_or_queue_manifest(owner, &upload.id, FinishUploadOptions::default()).await?;
         if !upload.is_finished {
-            block_in_place(|| self.log_publication(account, &upload.id));
+            let reader = self.access.reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new());
+            if let Err(error) = block_in_place(|| reader.write_access_log_entry(AccessAction::Published, &upload.id)) {
+                tracing::error!(%error, "cannot record a published attachment in the access log");
+            }
         }
         Ok(response)
-    }
-
-    /// Records in the access log that `account` has published an attachment.
-    fn log_publication(&self, account: &Account, id: &ObjectUuid) {
-        let reader = self.access.reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new());
-        if let Err(error) = reader.write_access_log_entry(AccessAction::Published, id) {
-            tracing::error!(%error, "cannot record a published attachment in the access log");
-        }
     }
 }
 
@@ -388,7 +383,11 @@ const QUOTED_CHARS_MAX: usize = 40;
 fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload, String> {
     // Each step removes the keys that it knows from `pairs`.
     let mut pairs = parse_metadata(header)?;
-    let only = take_named_recipients_only_flag(&mut pairs)?;
+    let only = match pairs.remove("only").as_deref() {
+        None | Some("false") => false,
+        Some("" | "true") => true,
+        Some(_) => return Err("`only` must be true or false.".to_owned()),
+    };
     let description = take_description(&mut pairs)?;
 
     let label = take_value(&mut pairs, "label")
@@ -411,15 +410,6 @@ fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload, String> {
     }
 
     Ok(NewUpload { description, size, query, fingerprint: None, tus_metadata: Some(header.to_owned()) })
-}
-
-/// Removes and parses the flag `only`, which is set even if it has no value.
-fn take_named_recipients_only_flag(pairs: &mut BTreeMap<&str, String>) -> Result<bool, &'static str> {
-    match pairs.remove("only").as_deref() {
-        None | Some("false") => Ok(false),
-        Some("" | "true") => Ok(true),
-        Some(_) => Err("`only` must be true or false."),
-    }
 }
 
 /// Removes the keys that describe the file from `pairs`, and parses their values.

@@ -85,7 +85,7 @@ async fn show_concerned_accounts(
     let audience = load_concerned_accounts(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
     let total = audience.count();
     let excluded = audience.count_without_read_access();
-    let pager = Pager::with_page_size(&query, total, ACCOUNTS_PER_PAGE, false);
+    let pager = Pager::new(&query, total, ACCOUNTS_PER_PAGE, false);
     let row = |mut account: ConcernedAccount| {
         let cell = ReasonsCell::new(std::mem::take(&mut account.reasons), account.readable);
         (account, cell)

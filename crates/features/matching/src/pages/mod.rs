@@ -8,14 +8,16 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect};
+use axum::response::Redirect;
 use axum::routing::{get, post};
 use cresset_alerts::AlertAuthor;
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status, text};
+use cresset_ui::{
+    Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, redirect_to, render_with_status, text,
+};
 
 use crate::service::MatchingService;
 use crate::views::{
@@ -74,7 +76,7 @@ async fn handle_submit_query(State(matching): Service, viewer: Viewer, Form { mu
     match matching.submit_query(viewer.account.name.clone(), form).await {
         Ok(id) => {
             matching.wait_for_results(id, WAIT_S).await?;
-            Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response())
+            redirect_to(&format!("/matching/{}", id.hyphenated()))
         }
         Err(error) => {
             show_error_in_form(&mut fields, error)?;
@@ -108,12 +110,10 @@ async fn handle_reveal(
         return render_query_page(&matching, &viewer, id, fields).await;
     };
 
-    // Browsers send the line breaks of the question as CRLF.
-    let form =
-        RevealForm { value: value.to_owned(), to: to.to_owned(), text: fields.text("text").replace("\r\n", "\n") };
+    let form = RevealForm { value: value.to_owned(), to: to.to_owned(), text: fields.text_area("text") };
     match matching.reveal_value(&AlertAuthor::from_console_account(&viewer.account), id, form).await {
         // Redirect to the query's page, so that a reload does not send the form again.
-        Ok(_) => Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response()),
+        Ok(_) => redirect_to(&format!("/matching/{}", id.hyphenated())),
         Err(error) => {
             show_error_in_form(&mut fields, error)?;
             render_query_page(&matching, &viewer, id, fields).await
@@ -134,7 +134,7 @@ async fn approve_or_refuse_query(
         return Err(PageError::bad_request("Choose whether to approve or to refuse."));
     }
     matching.approve_or_refuse_pending_query(viewer.account.name.clone(), id, approves).await?;
-    Ok(Redirect::to("/matching").into_response())
+    redirect_to("/matching")
 }
 
 async fn render_overview_page(matching: Arc<MatchingService>, viewer: &Viewer, form: FormFields) -> PageResult {

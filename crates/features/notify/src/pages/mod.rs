@@ -295,7 +295,7 @@ async fn show_recipients(
     });
     let (recipients, title) = reading.await?;
 
-    let pager = Pager::with_page_size(&query, recipients.len(), ACCOUNTS_PER_PAGE, false);
+    let pager = Pager::new(&query, recipients.len(), ACCOUNTS_PER_PAGE, false);
     let shown = pager.range();
     render(&PassOnPage {
         page: viewer.new_page(ALERTS, "Pass on to constituents"),

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::State;
-use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
 use axum::{Extension, Router};
 use cresset_gateway::{NavEntry, NavGroup};
@@ -14,7 +13,8 @@ use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{
-    Form, FormFields, Page, PageError, PageResult, Viewer, build_download_response, render_with_status, text,
+    Form, FormFields, Page, PageError, PageResult, Viewer, build_download_response, redirect_to, render_with_status,
+    text,
 };
 use url::form_urlencoded;
 
@@ -128,30 +128,18 @@ async fn handle_submit(
 
     // After a plain edit, return to the page.
     if !is_shared && !form.has("action", "download") {
-        return Ok(Redirect::to(&build_page_url(&form, change.entry.as_ref())).into_response());
+        return redirect_to(&build_page_url(&form, change.entry.as_ref()));
     }
 
     // Sharing always uses the edition for other hubs, whichever one the page shows.
     let request = ReportRequest { shared: is_shared || change.report.shared, ..change.report };
-    download_or_plan_release(&reports, planner, &viewer, form, &request).await
-}
-
-/// Builds the situation report, and does with it what the form's button says. A download returns it as an HTML
-/// file. Sharing sends nothing yet: it redirects to a release plan, where the operator sees which hub would get
-/// what, and confirms.
-async fn download_or_plan_release(
-    reports: &Arc<ReportService>,
-    planner: Option<Planner>,
-    viewer: &Viewer,
-    mut form: FormFields,
-    request: &ReportRequest,
-) -> PageResult {
-    let can_release = planner.is_some();
-    let is_shared = form.has("action", "share");
-
-    // A download returns from here. Otherwise the result is the plan's address, or an error from either step.
-    let plan_path = match reports.build_report(viewer.account.principal(), request, COUNT_WAIT).await {
-        Ok(report) if is_shared => plan_release(planner.ok_or_else(PageError::not_found)?, viewer, report).await?,
+    let plan_path = match reports.build_report(viewer.account.principal(), &request, COUNT_WAIT).await {
+        // Nothing is sent yet: a person reviews and confirms the plan, as for any release.
+        Ok(report) if is_shared => {
+            let planner = planner.ok_or_else(PageError::not_found)?;
+            let document = report.to_misp_event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
+            viewer.read(move |reader| Ok(planner.plan_report_release(reader, document, report))).await?
+        }
         Ok(report) => {
             let name = format!("situation-report-{}.html", report.last_day);
             return Ok(build_download_response(&name, "text/html; charset=utf-8", report.render_html()?));
@@ -159,12 +147,11 @@ async fn download_or_plan_release(
         Err(error) => Err(error),
     };
 
-    // Sharing continues on the page of its release plan. An error is shown on the form.
     match plan_path {
-        Ok(path) => return Ok(Redirect::to(&path).into_response()),
+        Ok(path) => return redirect_to(&path),
         Err(error) => form.add_service_error("", error)?,
     }
-    render_page(reports, can_release, viewer, form).await
+    render_page(&reports, can_release, &viewer, form).await
 }
 
 /// The page with the form's period and audience, scrolled to the entry that was changed.
@@ -181,16 +168,6 @@ fn build_page_url(form: &FormFields, entry: Option<&EntryChange>) -> String {
         .filter(|entry| entry.position.is_none())
         .map(|entry| format!("#entry-{}", String::from_iter(form_urlencoded::byte_serialize(entry.id.as_bytes()))));
     format!("/report?{query}{}", anchor.unwrap_or_default())
-}
-
-/// Plans the report's release to other hubs. A person then reviews and confirms the plan, as for any release.
-async fn plan_release(
-    planner: Planner,
-    viewer: &Viewer,
-    report: Report,
-) -> Result<Result<String, ServiceError>, PageError> {
-    let document = report.to_misp_event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
-    viewer.read(move |reader| Ok(planner.plan_report_release(reader, document, report))).await
 }
 
 /// Renders the situation report's page: the editing form, and the report for the period and audience that the form
@@ -210,7 +187,14 @@ async fn render_page(
     match reports.compose_with_draft(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
         Ok(ComposedReport { report, draft, .. }) => {
             form = fill_from_draft(form, &draft);
-            shown = Some(ShownReport::new(report, draft));
+            shown = Some(ShownReport {
+                tlp: report.tlp,
+                period: format!("{} to {}", report.first_day, report.last_day),
+                label_origin: report.label_origin.clone(),
+                warnings: draft.warnings,
+                dropped: draft.entries.into_iter().filter(|entry| entry.state == EntryState::Dropped).collect(),
+                sections: report.into_sections(),
+            });
         }
 
         // Show the page without a report while the hub is still counting, or if the form already has an error.
@@ -231,20 +215,6 @@ async fn render_page(
         shown,
     };
     render_with_status(page.form.status(), &page)
-}
-
-impl ShownReport {
-    /// Combines a report with its draft's warnings and dropped entries.
-    fn new(report: Report, draft: DraftView) -> Self {
-        Self {
-            tlp: report.tlp,
-            period: format!("{} to {}", report.first_day, report.last_day),
-            label_origin: report.label_origin.clone(),
-            warnings: draft.warnings,
-            dropped: draft.entries.into_iter().filter(|entry| entry.state == EntryState::Dropped).collect(),
-            sections: report.into_sections(),
-        }
-    }
 }
 
 impl ReportPage {

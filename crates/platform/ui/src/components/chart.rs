@@ -161,12 +161,8 @@ impl BarChartTable {
     }
 
     /// Adds a row; with the value of the previous period, it also shows the change.
-    pub fn add_row(&mut self, label: impl Into<String>, value: u64, before: Option<u64>) {
-        self.rows.push(Bar { label: label.into(), value, before, link: None });
-    }
-
-    pub fn add_linked_row(&mut self, label: impl Into<String>, value: u64, before: Option<u64>, link: String) {
-        self.rows.push(Bar { label: label.into(), value, before, link: Some(link) });
+    pub fn add_row(&mut self, label: String, value: u64, before: Option<u64>, link: Option<String>) {
+        self.rows.push(Bar { label, value, before, link });
     }
 
     /// Whether it has no rows.

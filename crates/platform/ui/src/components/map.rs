@@ -42,6 +42,13 @@ impl CountryShade {
     pub fn from_value(value: u64, highest: u64) -> Self {
         Self::Level(value.saturating_mul(4).div_ceil(highest.max(1)).clamp(1, 4) as u8)
     }
+
+    fn css_class(self) -> String {
+        match self {
+            Self::Level(level) => format!("level{level}"),
+            Self::Tone(tone) => tone.to_string(),
+        }
+    }
 }
 
 /// An SVG map of Europe.
@@ -99,7 +106,7 @@ impl EuropeMap {
     }
 
     pub fn add_legend_entry(&mut self, shade: CountryShade, meaning: impl Into<String>) {
-        self.legend.push((to_css_class(shade), meaning.into()));
+        self.legend.push((shade.css_class(), meaning.into()));
     }
 
     /// Adds a linked count in the middle of a country. Beside its label, it would lie on a small country's neighbour.
@@ -171,20 +178,13 @@ impl EuropeMap {
             let outline = columns.next()?;
             let shade = self.shades.get(code);
             let plain = if cresset_cli::country::is_member_state(code) { "member" } else { "" };
-            let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| to_css_class(*shade));
+            let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| shade.css_class());
             let title = shade.map(|(_, title)| title.as_str());
             let link = self.links.get(code).map(String::as_str);
             let has_badge = self.badged.contains(code);
             Some(CountryShape { code, centre, is_small: size == "small", has_badge, outline, class, title, link })
         };
         COUNTRIES.lines().filter(|line| !line.starts_with('#')).filter_map(country).collect()
-    }
-}
-
-fn to_css_class(shade: CountryShade) -> String {
-    match shade {
-        CountryShade::Level(level) => format!("level{level}"),
-        CountryShade::Tone(tone) => tone.to_string(),
     }
 }
 

@@ -7,8 +7,6 @@ use askama::filters::HtmlSafe;
 
 use crate::frame::{FormFields, Page, PageError};
 
-const UNITS_PER_PAGE: usize = 100;
-
 /// Pagination state. Templates that include `ui/pager.html` keep it in a field named `pager`.
 #[derive(Clone)]
 pub struct Pager {
@@ -27,12 +25,7 @@ pub struct Pager {
 
 impl Pager {
     /// Selects the requested page, clamped to the valid range.
-    pub fn new(request: &FormFields, total: usize, is_opened: bool) -> Self {
-        Self::with_page_size(request, total, UNITS_PER_PAGE, is_opened)
-    }
-
-    /// Like `new`, with a custom page size.
-    pub fn with_page_size(request: &FormFields, total: usize, per_page: usize, is_opened: bool) -> Self {
+    pub fn new(request: &FormFields, total: usize, per_page: usize, is_opened: bool) -> Self {
         let pages = total.div_ceil(per_page).max(1);
         let page = request.text("page").parse().unwrap_or(1usize).clamp(1, pages);
         Self { page, pages, total, is_opened, filter: String::new(), per_page }
@@ -128,7 +121,7 @@ mod tests {
     #[test]
     fn any_page_number_gives_a_page() {
         let range =
-            |page: &str, total| Pager::new(&FormFields::default().with_value("page", page), total, false).range();
+            |page: &str, total| Pager::new(&FormFields::default().with_value("page", page), total, 100, false).range();
         assert_eq!([range("", 250), range("0", 250), range("2", 250)], [0..100, 0..100, 100..200]);
         assert_eq!([range("9", 250), range("-1", 0)], [200..250, 0..0]);
     }

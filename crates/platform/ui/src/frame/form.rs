@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Multipart, Request};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{Method, StatusCode, Uri, header};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::limits::REASON_BYTES_MAX;
@@ -37,6 +37,14 @@ pub struct Form {
     pub files: Vec<Upload>,
 }
 
+/// Extracts the request for a page that may have TLP:RED: the query of a `GET`, or the checked form of a `POST`.
+#[derive(Debug)]
+pub struct ViewRequest {
+    pub fields: FormFields,
+    /// True for a `POST` only, so that no link or prefetch can cause a logged read.
+    pub opens_red: bool,
+}
+
 /// A file in a form.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Upload {
@@ -52,6 +60,10 @@ impl FormFields {
     /// Reads URL-encoded pairs.
     pub fn decode(encoded: &[u8]) -> Self {
         Self { values: form_urlencoded::parse(encoded).into_owned().take(FIELDS_MAX).collect(), errors: Vec::new() }
+    }
+
+    pub(super) fn from_query(uri: &Uri) -> Self {
+        Self::decode(uri.query().unwrap_or_default().as_bytes())
     }
 
     /// Adds a value, to prefill a form.
@@ -84,6 +96,11 @@ impl FormFields {
     /// The first value of a field, trimmed; `None` if empty.
     pub fn optional_text(&self, name: &str) -> Option<String> {
         Some(self.text(name)).filter(|text| !text.is_empty()).map(str::to_owned)
+    }
+
+    /// The content of a text area, trimmed, with the browser's CR LF as LF.
+    pub fn text_area(&self, name: &str) -> String {
+        self.text(name).replace("\r\n", "\n")
     }
 
     /// All values of a field, such as a group of check boxes.
@@ -157,7 +174,7 @@ impl<S: Sync> FromRequestParts<S> for FormFields {
     type Rejection = PageError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageError> {
-        Ok(Self::decode(parts.uri.query().unwrap_or_default().as_bytes()))
+        Ok(Self::from_query(&parts.uri))
     }
 }
 
@@ -183,6 +200,20 @@ impl<S: Sync> FromRequest<S> for Form {
 
         viewer.verify_form_token(form.fields.raw("token"))?;
         Ok(form)
+    }
+}
+
+impl<S: Sync> FromRequest<S> for ViewRequest {
+    type Rejection = PageError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, PageError> {
+        let opens_red = request.method() == Method::POST;
+        let fields = if opens_red {
+            <Form as FromRequest<S>>::from_request(request, state).await?.fields
+        } else {
+            FormFields::from_query(request.uri())
+        };
+        Ok(Self { fields, opens_red })
     }
 }
 

@@ -104,7 +104,7 @@ async fn run_if_authorised(viewer: &Viewer, mut request: Request, next: Next) ->
         return error.into_response();
     }
 
-    let notice_id = FormFields::decode(request.uri().query().unwrap_or_default().as_bytes()).optional_text("notice");
+    let notice_id = FormFields::from_query(request.uri()).optional_text("notice");
     let notice_id = notice_id.filter(|_| request.method() == Method::GET);
     let notice = match &notice_id {
         Some(id) => viewer.load_notice(id).await,

@@ -1,13 +1,13 @@
-//! Path parameters and file downloads.
+//! Path parameters, redirects and file downloads.
 
 use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use cresset_protocol::ids::ObjectUuid;
 use url::Url;
 use url::form_urlencoded::Serializer;
 
-use super::error::PageError;
+use super::error::{PageError, PageResult};
 
 /// The media type of CSV downloads.
 pub const CSV: &str = "text/csv; charset=utf-8";
@@ -15,6 +15,11 @@ pub const CSV: &str = "text/csv; charset=utf-8";
 /// Parses the UUID in a path. An invalid UUID gets the same page as a missing object.
 pub fn parse_object_id(text: &str) -> Result<ObjectUuid, PageError> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
+}
+
+/// Sends the browser on to `path`, with a `GET`.
+pub fn redirect_to(path: &str) -> PageResult {
+    Ok(Redirect::to(path).into_response())
 }
 
 /// A response that the browser saves as a file. `name` is not escaped, so it must contain no quotation marks.

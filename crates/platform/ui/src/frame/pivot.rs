@@ -74,7 +74,13 @@ impl PivotLinkCodec {
 
     /// Returns the stable URL path of a pivot's page, or `/search` if its text is too long.
     pub fn encode_url(&self, pivot: &Pivot) -> String {
-        self.encrypt_pivot(pivot).map_or_else(|| "/search".to_owned(), |token| format!("/about/{token}"))
+        let (kind, text) = match pivot {
+            Pivot::Value(text) => (b'v', text),
+            Pivot::Tag(text) => (b't', text),
+            Pivot::Topic(text) => (b'o', text),
+            Pivot::Name(text) => (b'n', text),
+        };
+        self.encrypt(kind, text).map_or_else(|| "/search".to_owned(), |token| format!("/about/{token}"))
     }
 
     /// Decrypts the last segment of a pivot link's path; `None` if this hub did not create it.
@@ -96,15 +102,6 @@ impl PivotLinkCodec {
     /// Returns the URL-encoded fields of a search; `None` if this hub did not encrypt them.
     pub fn decrypt_query(&self, token: &str) -> Option<String> {
         self.decrypt(token).filter(|(kind, _)| *kind == QUERY).map(|(_, query)| query)
-    }
-
-    fn encrypt_pivot(&self, pivot: &Pivot) -> Option<String> {
-        match pivot {
-            Pivot::Value(text) => self.encrypt(b'v', text),
-            Pivot::Tag(text) => self.encrypt(b't', text),
-            Pivot::Topic(text) => self.encrypt(b'o', text),
-            Pivot::Name(text) => self.encrypt(b'n', text),
-        }
     }
 
     fn encrypt(&self, kind: u8, text: &str) -> Option<String> {

@@ -1,11 +1,11 @@
 //! Carries a form or a notice across the redirect that ends a POST. The address has only an id, which works for one account.
 
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect};
 
 use super::drafts::DraftStore;
 use super::error::{PageError, PageResult};
 use super::form::FormFields;
+use super::http::redirect_to;
 use super::page::Notice;
 use super::viewer::Viewer;
 
@@ -44,7 +44,7 @@ impl Viewer {
         let fields = notice.lines.iter().fold(fields, |fields, line| fields.with_value("line", line));
 
         match cresset_tasks::block_in_place(|| DraftStore::new(self.context()).save(&self.account.id, &fields)) {
-            Ok(id) => Ok(Redirect::to(&append_notice_id(path, &id)).into_response()),
+            Ok(id) => redirect_to(&append_notice_id(path, &id)),
             // The action has happened, so the person must still learn its outcome.
             Err(error) => {
                 let message = format!("{}. The console then failed to store this message.", notice.heading);

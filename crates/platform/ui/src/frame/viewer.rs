@@ -5,8 +5,10 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use cresset_gateway::accounts::Account;
+use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, GatewayContext, NavEntry, read_as_caller};
 use cresset_hub::access::{OutputTarget, Reader};
+use tokio::time::Instant;
 
 use super::error::PageError;
 use super::page::{FORM_TOKEN, Notice, Page};
@@ -65,8 +67,8 @@ impl Viewer {
     }
 
     /// For a page that may show TLP:RED: its links then work only in this session, and lead to pages with TLP:RED.
-    pub fn with_private_links(mut self) -> Self {
-        self.pivots.is_private = true;
+    pub fn with_private_links_if(mut self, shows_red: bool) -> Self {
+        self.pivots.is_private |= shows_red;
         self
     }
 
@@ -106,6 +108,21 @@ impl Viewer {
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
         self.read_for_output(OutputTarget::INTERACTIVE, work).await
+    }
+
+    /// Like `read`, for something that may be hidden. An error is delayed, so that the response time does not distinguish a hidden
+    /// object from an absent one.
+    pub async fn look_up<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self, &Reader<'_>) -> Result<T, PageError> + Send + 'static,
+    ) -> Result<T, PageError> {
+        let started = Instant::now();
+        let viewer = self.clone();
+        let found = self.read(move |reader| work(&viewer, reader)).await;
+        if found.is_err() {
+            pad_latency(started).await;
+        }
+        found
     }
 
     /// Like `read`, for another kind of output, to which different policy rules may apply.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader, SearchTerm};
 use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
-use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::feature::citations;
 use cresset_interop::indicator::{Indicator, located_indicators};
 use cresset_interop::observable::{Observable, SearchValue};
@@ -20,7 +20,7 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_ui::{CSV, FormFields, PageError, PageResult, Pager, Viewer, build_download_response};
 
-use crate::export::format_csv_row;
+use crate::export::{format_csv_row, yes_or_no};
 use crate::pasted::strip_port;
 use crate::row::ObjectRow;
 
@@ -91,7 +91,7 @@ impl ListedIndicator {
     fn to_row(&self, decision: &DetectionDecision) -> IndicatorTableRow {
         let Indicator { type_name, value, marking, comment, .. } = &self.indicator;
         let object = &self.source.1;
-        let title = if object.title.is_empty() { "Untitled" } else { object.title.as_str() };
+
         let shorten =
             |comment: &String| escape_untrusted(&String::from_iter(comment.chars().take(COMMENT_CHARS_SHOWN)));
 
@@ -101,7 +101,7 @@ impl ListedIndicator {
             remarks: comment.iter().map(shorten).collect(),
             marking: Some((marking.tlp, String::new())),
             is_confined: marking.tlp == Tlp::Red,
-            source: Some((format!("/objects/{}", object.uuid), title_with_exercise_marker(title, object.exercise))),
+            source: Some((format!("/objects/{}", object.uuid), object.format_title())),
             ..IndicatorTableRow::default()
         };
         row.add_decision(decision);
@@ -111,21 +111,21 @@ impl ListedIndicator {
     fn to_csv_row(&self, decision: &DetectionDecision) -> String {
         let Indicator { type_name, value, marking, comment, .. } = &self.indicator;
         let object = &self.source.1;
-        let yes_or_no = |flag: bool| if flag { "yes" } else { "no" };
+
         let why_not = if decision.is_fit_for_detection() { String::new() } else { decision.to_string() };
         format_csv_row([
-            value.as_str(),
-            type_name.as_str(),
+            value,
+            type_name,
             yes_or_no(decision.is_fit_for_detection()),
-            why_not.as_str(),
+            &why_not,
             marking.tlp.label(),
             marking.pap.label(),
             yes_or_no(marking.exercise),
             comment.as_deref().unwrap_or_default(),
-            object.uuid.as_str(),
-            object.title.as_str(),
-            format_utc_time(object.reported_at).as_str(),
-            decision.score.to_string().as_str(),
+            &object.uuid,
+            &object.title,
+            &format_utc_time(object.reported_at),
+            &decision.score.to_string(),
             yes_or_no(decision.is_fit_for_detection() && decision.assessment.is_stale()),
         ])
     }
@@ -194,7 +194,7 @@ impl IndicatorList {
         let text_tlp =
             further.iter().filter(|row| !row.is_confined).filter_map(|row| Some(row.marking.as_ref()?.0)).max();
 
-        let pager = Pager::with_page_size(request, further.len() + self.entries.len(), ROWS_PER_PAGE, is_opened);
+        let pager = Pager::new(request, further.len() + self.entries.len(), ROWS_PER_PAGE, is_opened);
         let range = pager.range();
         let listed = range.start.saturating_sub(further.len())..range.end.saturating_sub(further.len());
         let entries = self.entries.get(listed).unwrap_or_default();
@@ -341,7 +341,7 @@ impl<'v> ValueIndex<'v> {
 
     /// The best indicator of an object for each value that it has.
     fn find_in_object(&self, context: &GatewayContext, object: &AuthorisedView) -> BTreeMap<usize, Candidate> {
-        let mut found = BTreeMap::new();
+        let mut found = BTreeMap::<usize, Candidate>::new();
         for entry in ListedIndicator::iter_in_object(context, object) {
             let exact = self.by_text.get(entry.indicator.value.as_str());
             let observables = entry.indicator.observables.iter().cloned().map(strip_port);
@@ -349,16 +349,12 @@ impl<'v> ValueIndex<'v> {
 
             for position in exact.into_iter().chain(denoted) {
                 let rank = (exact == Some(position), entry.indicator.to_detect, entry.reported_at());
-                keep_better(&mut found, *position, (rank, entry.clone()));
+                if found.get(position).is_none_or(|(best, _)| *best < rank) {
+                    found.insert(*position, (rank, entry.clone()));
+                }
             }
         }
         found
-    }
-}
-
-fn keep_better(found: &mut BTreeMap<usize, Candidate>, position: usize, candidate: Candidate) {
-    if found.get(&position).is_none_or(|(rank, _)| *rank < candidate.0) {
-        found.insert(position, candidate);
     }
 }
 

@@ -1,11 +1,10 @@
-//! Links and labels for values, topics and objects.
+//! The link to a value or a topic.
 
-use cresset_hub::text::title_with_exercise_marker;
 use cresset_interop::topic::TopicKind;
 use cresset_ui::Page;
-use cresset_ui::text::{self, defang, format_origin_via_hub};
+use cresset_ui::text::{self, defang};
 
-use crate::row::{Mention, ObjectRow, TAG_KIND};
+use crate::row::{Mention, TAG_KIND};
 
 pub(super) struct PivotLink {
     pub(super) url: String,
@@ -26,12 +25,4 @@ impl PivotLink {
         };
         Self { url, text, kind: kind.clone(), is_value, objects: *objects }
     }
-}
-
-pub(super) fn format_display_title(object: &ObjectRow) -> String {
-    title_with_exercise_marker(if object.title.is_empty() { "Untitled" } else { &object.title }, object.exercise)
-}
-
-pub(super) fn format_display_source(object: &ObjectRow) -> String {
-    format_origin_via_hub(object.imported_from.as_deref(), text::format_source_country(object.country.as_deref()))
 }

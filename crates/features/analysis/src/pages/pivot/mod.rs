@@ -6,7 +6,6 @@ mod related;
 use askama::Template;
 use axum::Router;
 use axum::extract::Path;
-use axum::response::{IntoResponse, Redirect};
 use axum::routing::{get, post};
 use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::error::ServiceError;
@@ -15,7 +14,7 @@ use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_ui::text::{defang, format_count_with_noun, format_number, format_timestamp};
 use cresset_ui::{
     ColumnChart, Form, FormFields, Page, PageError, PageResult, PageTabs, Pivot, Tab, Viewer, build_download_response,
-    render,
+    redirect_to, render,
 };
 use tokio::time::Instant;
 
@@ -84,9 +83,7 @@ async fn show_profile(viewer: Viewer, Path(path): Path<Vec<String>>, query: Form
     let (viewer, pivot) = decode_pivot(viewer, token)?;
 
     // An entity has one page, under its preferred name, to which its aliases lead.
-    let redirect = |topic: String| {
-        Ok(Redirect::to(&tab.path(&viewer.pivot_link_codec().encode_url(&Pivot::Topic(topic)))).into_response())
-    };
+    let redirect = |topic| redirect_to(&tab.path(&viewer.pivot_link_codec().encode_url(&Pivot::Topic(topic))));
     if let Some(topic) = find_redirect_topic(&viewer, pivot.clone()).await? {
         return redirect(topic);
     }
@@ -144,7 +141,11 @@ async fn render_profile(
     };
 
     let is_watched = match entity {
-        Some(entity) => is_topic_watched(viewer, entity.topic.clone()).await?,
+        Some(entity) => {
+            let (saved, account, topic) =
+                (SavedSearches::new(viewer.context()), viewer.account.id, entity.topic.clone());
+            viewer.run_blocking_for_page(move || Ok(saved.watches_topic(&account, topic)?)).await?
+        }
         None => false,
     };
 
@@ -166,12 +167,6 @@ async fn render_profile(
     })
 }
 
-async fn is_topic_watched(viewer: &Viewer, topic: String) -> Result<bool, PageError> {
-    let saved = SavedSearches::new(viewer.context());
-    let account = viewer.account.id;
-    viewer.run_blocking_for_page(move || Ok(saved.watches_topic(&account, topic)?)).await
-}
-
 /// Builds the table of the indicators in a profile's reports.
 async fn load_indicators(
     viewer: &Viewer,
@@ -181,11 +176,10 @@ async fn load_indicators(
 ) -> Result<IndicatorTable, PageError> {
     let objects = profile.objects.iter().filter_map(|object| ObjectUuid::parse_hyphenated(&object.uuid).ok()).collect();
     let filter = IndicatorFilter::from_request(viewer, &query)?;
-    let person = viewer.clone();
-    let load = viewer.read(move |reader| {
+    let load = viewer.look_up(move |viewer, reader| {
         let reader = reader.for_unmarked_output();
-        let list = IndicatorList::load(person.context(), &reader, objects, filter)?;
-        Ok(list.into_table(&person, &reader, path, &query, false, Vec::new())?)
+        let list = IndicatorList::load(viewer.context(), &reader, objects, filter)?;
+        Ok(list.into_table(viewer, &reader, path, &query, false, Vec::new())?)
     });
 
     let mut table = load.await?;
@@ -220,7 +214,7 @@ async fn report_sighting(viewer: Viewer, Path(token): Path<String>, _: Form) -> 
     }
 
     store_console_sightings(&viewer, targets).await?;
-    Ok(Redirect::to(&format!("/about/{token}?sighted=yes")).into_response())
+    redirect_to(&format!("/about/{token}?sighted=yes"))
 }
 
 /// Decrypts a link. A private one leads to a page with TLP:RED, whose links are private too.
@@ -228,7 +222,8 @@ fn decode_pivot(viewer: Viewer, token: &str) -> Result<(Viewer, Pivot), PageErro
     let hint = "The link is incomplete, or from another hub or session. Search for the value.";
     let codec = viewer.pivot_link_codec();
     let pivot = codec.decrypt_token(token).ok_or_else(|| PageError::not_found().with_hint(hint))?;
-    Ok((if codec.is_private_token(token) { viewer.with_private_links() } else { viewer }, pivot))
+    let is_private = codec.is_private_token(token);
+    Ok((viewer.with_private_links_if(is_private), pivot))
 }
 
 /// The entity that a catalogue knows the pivot as, unless the pivot is that entity's own address already.
@@ -270,11 +265,9 @@ async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Re
         Pivot::Topic(topic) => request.topic = Some(topic),
         Pivot::Name(name) => request.name = Some(name),
     }
-    let context = viewer.context().clone();
-    let includes_red = viewer.has_private_links();
-    let profile = viewer.read(move |reader| {
-        let reader = if includes_red { reader.with_red() } else { reader.clone() };
-        Ok(build_profile(&context, &reader, &request).map_err(ServiceError::from)?)
+    let profile = viewer.look_up(move |viewer, reader| {
+        let reader = reader.with_red_if(viewer.has_private_links());
+        Ok(build_profile(viewer.context(), &reader, &request).map_err(ServiceError::from)?)
     });
     profile.await
 }

@@ -9,7 +9,7 @@ use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_ui::text::format_timestamp;
 use cresset_ui::{Page, PageError, Viewer};
 
-use super::link::{PivotLink, format_display_source, format_display_title};
+use super::link::PivotLink;
 use crate::pages::navigation::SEARCH;
 use crate::related::{RelatedObject, RelatedObjects, find_objects_related_to_view};
 use crate::row::{Mention, ObjectRow};
@@ -112,12 +112,21 @@ impl RelatedGraph {
 
         let mut features = Vec::new();
         for (row, reason) in chosen.iter().enumerate() {
-            features.push(RelatedGraphNode::from_feature(page, reason, node_y(row, chosen.len())));
+            let PivotLink { url, text, is_value, .. } = PivotLink::new(page, reason);
+            let class = if is_value { "s2" } else { "s3" };
+            let label = truncate_label(&text, FEATURE_CHARS);
+            features.push(RelatedGraphNode { y: node_y(row, chosen.len()), class, label, full_label: text, url });
         }
 
         let mut objects = Vec::new();
-        for (row, hit) in hits.iter().enumerate() {
-            objects.push(RelatedGraphNode::from_object(&hit.object, node_y(row, hits.len())));
+        for (row, RelatedObject { object, .. }) in hits.iter().enumerate() {
+            let full_label = object.format_title();
+            let label = match object.imported_from.as_deref().or(object.country.as_deref()) {
+                Some(country) => truncate_label(&format!("{country} · {full_label}"), TITLE_CHARS),
+                None => truncate_label(&full_label, TITLE_CHARS),
+            };
+            let url = format!("/objects/{}", object.uuid);
+            objects.push(RelatedGraphNode { y: node_y(row, hits.len()), class: "s6", label, full_label, url });
         }
 
         // Join each shared feature to every object that has it.
@@ -128,26 +137,6 @@ impl RelatedGraph {
         }
 
         Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects, edges }
-    }
-}
-
-impl RelatedGraphNode {
-    /// The node of a shared value or name.
-    fn from_feature(page: &Page, feature: &Mention, y: usize) -> Self {
-        let PivotLink { url, text, is_value, .. } = PivotLink::new(page, feature);
-        let class = if is_value { "s2" } else { "s3" };
-        Self { y, class, label: truncate_label(&text, FEATURE_CHARS), full_label: text, url }
-    }
-
-    /// The node of a related object, labelled with its source and title.
-    fn from_object(object: &ObjectRow, y: usize) -> Self {
-        let full_label = format_display_title(object);
-        let label = match object.imported_from.as_deref().or(object.country.as_deref()) {
-            Some(country) => format!("{country} · {full_label}"),
-            None => full_label.clone(),
-        };
-        let url = format!("/objects/{}", object.uuid);
-        Self { y, class: "s6", label: truncate_label(&label, TITLE_CHARS), full_label, url }
     }
 }
 
@@ -190,12 +179,12 @@ impl ReportChart {
         // One mark for each object: its time gives the horizontal position, and its country the row.
         let mut marks = Vec::new();
         for object in objects {
-            let row = countries.iter().position(|country| *country == format_display_source(object)).unwrap_or(0);
+            let row = countries.iter().position(|country| *country == object.format_source()).unwrap_or(0);
             marks.push(ReportChartPoint {
                 x: format_time_axis_percentage(object.reported_at, first, last),
                 y: row_y(row),
                 is_subject: object.uuid == result.object.uuid,
-                label: format_display_title(object),
+                label: object.format_title(),
             });
         }
 
@@ -213,7 +202,7 @@ impl ReportChart {
 fn list_sources_by_first_report(mut objects: Vec<&ObjectRow>) -> Vec<String> {
     objects.sort_by_key(|object| object.reported_at);
     let mut sources = Vec::new();
-    for source in objects.into_iter().map(format_display_source) {
+    for source in objects.into_iter().map(ObjectRow::format_source) {
         if !sources.contains(&source) {
             sources.push(source);
         }

@@ -8,7 +8,7 @@ use cresset_ui::{FormFields, PageError, Viewer, build_download_response};
 use serde::Serialize;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::export::{ResultExportFormat, allow_red_unless_exported, select_output_target};
+use crate::export::{ResultExportFormat, select_output_target};
 use crate::search::{SearchRequest, SearchSortOrder};
 
 /// The conditions and the order that a form gives. A person reads the result, so the best match comes first by default.
@@ -35,11 +35,6 @@ pub(super) fn parse_export_format(form: &FormFields) -> Option<ResultExportForma
     formats.into_iter().find_map(|(name, format)| form.has("export", name).then_some(format))
 }
 
-/// Makes the address and the links of a result private if it may show TLP:RED.
-pub(super) fn restrict_links(viewer: Viewer, form: &FormFields) -> Viewer {
-    if form.has("red", "yes") { viewer.with_private_links() } else { viewer }
-}
-
 /// Runs a query as the viewer, including TLP:RED only if the form requests it. An invalid query is the inner error.
 pub(super) async fn run_query<T: Send + 'static>(
     viewer: &Viewer,
@@ -50,7 +45,7 @@ pub(super) async fn run_query<T: Send + 'static>(
     let with_red = form.has("red", "yes");
     let export = parse_export_format(form);
     let result = viewer.read_for_output(select_output_target(export), move |reader| {
-        let reader = if with_red { allow_red_unless_exported(reader, export) } else { reader.clone() };
+        let reader = reader.with_red_if(with_red && export.is_none());
         match query(&context, &reader) {
             Ok(result) => Ok(Ok(result)),
             Err(AnalysisError::Query(fault)) => Ok(Err(fault)),

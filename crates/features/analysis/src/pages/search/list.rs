@@ -7,24 +7,22 @@ use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read};
 use std::sync::Arc;
 
-
 use askama::Template;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::multipart::{Field, MultipartError};
 use axum::extract::{Multipart, Path};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Redirect};
 use cresset_interop::words::beginning;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{format_count_with_noun, format_number};
-use cresset_ui::{DraftStore, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
+use cresset_ui::{DraftStore, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Duration, Instant, timeout};
 
-use super::form::{add_field_error, build_export_response, parse_export_format, restrict_links, run_query};
+use super::form::{add_field_error, build_export_response, parse_export_format, run_query};
 use crate::logs::{LogOccurrence, LogReport, check_log};
 use crate::lookup::{
     LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable, ReportGroup, group_by_report, look_up_values,
@@ -73,7 +71,7 @@ pub(super) async fn handle_pasted_list(viewer: Viewer, form: FormFields) -> Page
     let show = form.text("show");
     let is_filter = !show.is_empty() && show.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
     let query = if is_filter { format!("?show={show}#all") } else { String::new() };
-    Ok(Redirect::to(&format!("/search/lists/{id}{query}")).into_response())
+    redirect_to(&format!("/search/lists/{id}{query}"))
 }
 
 /// Shows the result for a log. Its known values are stored like a pasted list.
@@ -96,7 +94,7 @@ async fn show_log_report(
     let excerpts: Arc<[String]> = report.occurrences.into_iter().map(|found| found.excerpt).collect();
     let Some(id) = store_list(&viewer, &form).await? else { return render_list(viewer, form, None, excerpts).await };
     cache.insert(id.clone(), excerpts);
-    Ok(Redirect::to(&format!("/search/lists/{id}")).into_response())
+    redirect_to(&format!("/search/lists/{id}"))
 }
 
 pub(super) async fn show_stored_list(
@@ -145,7 +143,7 @@ async fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>
 }
 
 async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, excerpts: Arc<[String]>) -> PageResult {
-    let viewer = restrict_links(viewer, &form);
+    let viewer = viewer.with_private_links_if(form.has("red", "yes"));
     let is_log = !form.text("extent").is_empty();
     let table = if is_log && form.text("values").is_empty() {
         Some(LookupTable::default())
@@ -402,7 +400,7 @@ async fn look_up_batch(viewer: &Viewer, request: LookupRequest, with_red: bool) 
 
     let context = viewer.context().clone();
     let table = viewer.read(move |reader| {
-        let reader = if with_red { reader.with_red() } else { reader.clone() };
+        let reader = reader.with_red_if(with_red);
         Ok(look_up_values(&context, &reader, &request).map_err(cresset_hub::error::ServiceError::from)?)
     });
     table.await.map_err(failed)

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{DefaultBodyLimit, Path};
-use axum::response::{IntoResponse, Redirect};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cresset_gateway::GatewayContext;
@@ -26,13 +25,10 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_ui::text::{format_number, humanise_format_name, humanise_sector_name, look_up_country_name};
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status};
 
-use self::form::{
-    add_field_error, build_export_response, parse_export_format, parse_search_request, restrict_links, run_query,
-};
+use self::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
 use crate::error::AnalysisError;
-use crate::export::ResultExportFormat;
 use crate::lookup::{LookupRequest, LookupTable, look_up_values};
 use crate::pages::navigation::SEARCH;
 use crate::pasted::find_typed_values;
@@ -58,13 +54,11 @@ async fn handle_search_form(viewer: Viewer, Form { fields, .. }: Form) -> PageRe
         return list::handle_pasted_list(viewer, fields).await;
     }
 
-    let viewer = restrict_links(viewer, &fields);
+    let viewer = viewer.with_private_links_if(fields.has("red", "yes"));
     let filled = fields.pairs().filter(|(name, value)| *name != "token" && !value.is_empty());
     let token = viewer.pivot_link_codec().encrypt_query(filled);
     match token {
-        Some(token) if parse_export_format(&fields).is_none() => {
-            Ok(Redirect::to(&format!("/search/for/{token}")).into_response())
-        }
+        Some(token) if parse_export_format(&fields).is_none() => redirect_to(&format!("/search/for/{token}")),
         _ => handle_search(viewer, fields).await,
     }
 }
@@ -132,7 +126,7 @@ async fn show_search_start_page(viewer: Viewer) -> PageResult {
 /// This handles the search box of the web console. `viewer` is the signed-in user, and only what that user may see
 /// is searched.
 async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageResult {
-    let viewer = restrict_links(viewer, &form);
+    let viewer = viewer.with_private_links_if(form.has("red", "yes"));
     let export_format = parse_export_format(&form);
     let request = SearchRequest {
         // An export is not limited to the rows of one page.
@@ -146,39 +140,25 @@ async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageResult {
     let outcome =
         run_query(&viewer, &form, move |context, reader| TextSearchResults::run_search(context, reader, &request))
             .await?;
-    let results = match outcome {
-        Ok(results) => Some(results),
-        Err(fault) => {
-            add_field_error(&mut form, fault.field, &fault);
-            None
-        }
-    };
+    let results = outcome.map_err(|fault| add_field_error(&mut form, fault.field, &fault)).ok();
 
     // Only a successful search is exported. After a mistake, the user gets the form back.
     if let (Some(results), Some(format)) = (&results, export_format) {
-        return export_hits(&results.found, format);
+        // A file has no next page, so refuse rather than export only a part.
+        if results.found.next.is_some() {
+            return Err(PageError::bad_request(format!("The search has more than {} hits.", format_number(HITS_MAX)))
+                .with_hint("Go back, and export one period or country at a time."));
+        }
+        return build_export_response(&results.found, format, SearchPage::to_csv);
     }
 
-    render_search_page(&viewer, form, results).await
-}
-
-/// Renders the search form with its `results`, or with its errors.
-async fn render_search_page(viewer: &Viewer, form: FormFields, results: Option<TextSearchResults>) -> PageResult {
     // The start page's results omit TLP:RED, so a cleared viewer gets links to the newest such objects.
-    let mut page = TextSearchPage::new(viewer, form, results);
+    let mut page = TextSearchPage::new(&viewer, form, results);
     if page.is_cleared && page.is_start_page() {
         page.closed = viewer.read(|reader| Ok(list_newest_red_objects(&reader.with_red())?)).await?;
     }
-    render_with_status(page.form.status(), &page)
-}
 
-/// Responds with the hits as a file. A file has no next page, so this refuses rather than export only a part.
-fn export_hits(found: &SearchPage, format: ResultExportFormat) -> PageResult {
-    if found.next.is_some() {
-        return Err(PageError::bad_request(format!("The search has more than {} hits.", format_number(HITS_MAX)))
-            .with_hint("Go back, and export one period or country at a time."));
-    }
-    build_export_response(found, format, SearchPage::to_csv)
+    render_with_status(page.form.status(), &page)
 }
 
 /// Whether `name` consists of plain words, and some object has them as a phrase.

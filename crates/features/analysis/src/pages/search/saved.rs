@@ -2,12 +2,11 @@
 
 use askama::Template;
 use axum::extract::Path;
-use axum::response::{IntoResponse, Redirect};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, Page, PageError, PageResult, Viewer};
+use cresset_ui::{Form, Page, PageError, PageResult, Viewer, redirect_to};
 
 use super::form::parse_search_request;
 use crate::saved::{SaveRequest, SavedSearch, SavedSearches};
@@ -67,7 +66,7 @@ pub(super) async fn save_search(viewer: Viewer, Form { fields, .. }: Form) -> Pa
     };
     let saved = SavedSearches::new(viewer.context());
     viewer.read(move |reader| Ok(saved.save(reader, &request).map_err(ServiceError::from)?)).await?;
-    Ok(Redirect::to(INBOX).into_response())
+    redirect_to(INBOX)
 }
 
 pub(super) async fn mark_hits_read(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
@@ -75,12 +74,12 @@ pub(super) async fn mark_hits_read(viewer: Viewer, Path(id): Path<String>, Form 
     let marking = viewer
         .read(move |reader| Ok(saved.mark_read(reader, &id, fields.text("up_to")).map_err(ServiceError::from)?));
     marking.await?.ok_or_else(PageError::not_found)?;
-    Ok(Redirect::to("/inbox").into_response())
+    redirect_to("/inbox")
 }
 
 pub(super) async fn delete_search(viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
     let saved = SavedSearches::new(viewer.context());
     let account = viewer.account.id;
     viewer.run_blocking_for_page(move || Ok(saved.delete(&account, &id)?)).await?;
-    Ok(Redirect::to(INBOX).into_response())
+    redirect_to(INBOX)
 }

@@ -130,7 +130,7 @@ fn build_bar_chart<K: Ord + Copy>(
     let mut sums = Vec::from_iter(sums);
     sums.sort_by_key(|(_, objects)| std::cmp::Reverse(*objects));
     let mut bars = BarChartTable::new(name, "Objects");
-    sums.into_iter().for_each(|(key, objects)| bars.add_row(label(key), objects, None));
+    sums.into_iter().for_each(|(key, objects)| bars.add_row(label(key), objects, None, None));
     bars
 }
 
