@@ -320,8 +320,15 @@ impl AlertService {
         check_answer_has_request(kind, &opened)?;
         let marking = find_inherited_marking(&opened, unit)?;
 
+        // Each holder has the strictest label that it got. Of another hub's object, only the owner counts.
+        let mut holders = if self.is_published_here(handle) {
+            self.publisher.find_unit_recipients(id, unit)?
+        } else {
+            [(handle.origin, opened.view().units().markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max))]
+                .into()
+        };
+
         // Only the holders that are still members can get the message.
-        let mut holders = self.find_addressable_holders(&opened, id, unit)?;
         let snapshot = self.hub.membership();
         holders.retain(|hub, _| snapshot.roster.hub(hub).is_some());
 
@@ -362,20 +369,6 @@ impl AlertService {
             }
         }
         warnings
-    }
-
-    /// Maps each holder to the strictest label that it has. Of another hub's object, only the owner counts.
-    fn find_addressable_holders(
-        &self,
-        object: &AuthorisedView,
-        id: &ObjectUuid,
-        unit: Option<&ObjectUuid>,
-    ) -> Result<BTreeMap<HubId, Tlp>, AlertError> {
-        if self.is_published_here(object.handle()) {
-            return Ok(self.publisher.find_unit_recipients(id, unit)?);
-        }
-        let tlp = object.view().units().markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max);
-        Ok([(object.handle().origin, tlp)].into())
     }
 
     /// Acts at this hub on an analyst's report that an indicator, such as an address, is harmless. It stores a

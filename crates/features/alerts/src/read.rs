@@ -253,30 +253,20 @@ impl AlertService {
             if entries.len() >= limit {
                 break;
             }
-            entries.extend(self.read_message_entry(reader, row, content_ceiling)?);
+            let Some(grant) = find_current_grant(reader, &row.handle)? else { continue };
+            let opened = if row.tlp <= content_ceiling { reader.open(&row.handle)? } else { None };
+            entries.push(MessageEntry {
+                id: row.handle.object.uuid.hyphenated(),
+                kind: row.kind,
+                from: self.find_visible_sender_name(&row.handle, &grant),
+                own: row.own,
+                tlp: row.tlp,
+                stored: row.handle.stored.0,
+                about: row.about.map(|about| about.hyphenated()),
+                message: opened.and_then(|opened| Message::from_view(opened.view())),
+            });
         }
         Ok(entries)
-    }
-
-    /// Builds the list entry of a message; `None` if it is hidden or superseded.
-    fn read_message_entry(
-        &self,
-        reader: &Reader<'_>,
-        row: &MessageRow,
-        content_ceiling: Tlp,
-    ) -> Result<Option<MessageEntry>, ServiceError> {
-        let Some(grant) = find_current_grant(reader, &row.handle)? else { return Ok(None) };
-        let opened = if row.tlp <= content_ceiling { reader.open(&row.handle)? } else { None };
-        Ok(Some(MessageEntry {
-            id: row.handle.object.uuid.hyphenated(),
-            kind: row.kind,
-            from: self.find_visible_sender_name(&row.handle, &grant),
-            own: row.own,
-            tlp: row.tlp,
-            stored: row.handle.stored.0,
-            about: row.about.map(|about| about.hyphenated()),
-            message: opened.and_then(|opened| Message::from_view(opened.view())),
-        }))
     }
 }
 

@@ -136,7 +136,15 @@ impl AlertService {
             index.reset_for_quarantines(quarantines);
         }
 
-        let cursor = self.rebuild_index_if_outdated(&reader, &mut index, &rules)?;
+        // The whole catalog is indexed on first use, and after a change of the rules, which may reveal hidden alerts. Take the
+        // cursor first, so that the feed covers whatever is stored during the scan.
+        let (cursor, is_outdated) = match &index.position {
+            Some((cursor, indexed_rules)) => (cursor.clone(), *indexed_rules != rules),
+            None => (self.access.encode_cursor(self.access.feed_head()?)?, true),
+        };
+        if is_outdated {
+            self.index_missing_versions(&reader, &mut index)?;
+        }
 
         // Apply the change feed, saving the position after each page so that a failure resumes there.
         for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
@@ -148,27 +156,6 @@ impl AlertService {
             index.position = Some((self.access.encode_cursor(page.next)?, rules.clone()));
         }
         Ok(index)
-    }
-
-    /// Indexes the whole catalog on first use, or after a change of the policy `rules`, which may reveal hidden alerts.
-    /// Returns the cursor from which to follow the change feed.
-    fn rebuild_index_if_outdated(
-        &self,
-        reader: &Reader<'_>,
-        index: &mut AlertIndex,
-        rules: &[Vec<u8>],
-    ) -> Result<String, ServiceError> {
-        let Some((cursor, indexed_rules)) = index.position.clone() else {
-            // Take the cursor first, so that the feed covers whatever is stored during the scan.
-            let cursor = self.access.encode_cursor(self.access.feed_head()?)?;
-            self.index_missing_versions(reader, index)?;
-            return Ok(cursor);
-        };
-
-        if indexed_rules != rules {
-            self.index_missing_versions(reader, index)?;
-        }
-        Ok(cursor)
     }
 
     fn index_missing_versions(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::ControlFlow;
-use std::rc::Rc;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery};
@@ -18,9 +17,7 @@ use crate::error::{AnalysisError, QueryError, quote_input};
 use crate::export::{ResultExportFormat, format_csv_row, yes_or_no};
 use crate::pasted::{find_line_values, read_value};
 use crate::reference::NAMED_KINDS;
-use crate::resolve::{
-    Blocking, Finding, Holder, IndirectMatch, ProfileVerdict, Resolution, explain_benign, resolve_values,
-};
+use crate::resolve::{Blocking, Holder, IndirectMatch, ProfileVerdict, Resolution, explain_benign, resolve_values};
 use crate::row::ObjectRow;
 
 pub use crate::resolve::{detect_type_and_search_terms, is_plain_text_value};
@@ -155,34 +152,6 @@ pub fn look_up_values(
     Ok(table)
 }
 
-/// Counts the objects of a value, and says who reported them and when.
-fn count_reports(reader: &Reader<'_>, findings: &[Rc<Finding>]) -> Result<LookupRow, StoreError> {
-    let holders = findings.iter().flat_map(|finding| &finding.counted.results);
-    let mut objects = Vec::from_iter(holders.map(|holder| &holder.object.row));
-    objects.sort_unstable_by_key(|object| &object.uuid);
-    objects.dedup_by_key(|object| &object.uuid);
-    let countries = BTreeSet::from_iter(objects.iter().filter_map(|object| object.country.clone()));
-    let origins = BTreeSet::from_iter(objects.iter().filter_map(|object| object.imported_from.clone()));
-
-    // If the limit cut the list short, the earliest or latest report may be missing. Fetch the first object from
-    // each end of the order of arrival.
-    let mut times = Vec::from_iter(objects.iter().map(|object| object.reported_at));
-    for finding in findings.iter().filter(|finding| finding.counted.more) {
-        times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::OldestFirst)?);
-        times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::NewestFirst)?);
-    }
-
-    Ok(LookupRow {
-        objects: objects.len(),
-        more: findings.iter().any(|finding| finding.counted.more),
-        countries: countries.into_iter().collect(),
-        imported_from: origins.into_iter().collect(),
-        first_report: times.iter().copied().min(),
-        last_report: times.iter().copied().max(),
-        ..LookupRow::default()
-    })
-}
-
 impl LookupRequest {
     fn collect_and_validate_values(&self) -> Result<ListedValues, QueryError> {
         let field = if self.text.is_empty() { "values" } else { "text" };
@@ -244,7 +213,21 @@ impl LookupRow {
 impl LookupTable {
     /// Builds a row without its value, and adds the objects that it names.
     fn build_row(&mut self, reader: &Reader<'_>, resolution: Resolution) -> Result<LookupRow, StoreError> {
-        let counts = count_reports(reader, &resolution.known)?;
+        let holders = resolution.known.iter().flat_map(|finding| &finding.counted.results);
+        let mut objects = Vec::from_iter(holders.map(|holder| &holder.object.row));
+        objects.sort_unstable_by_key(|object| &object.uuid);
+        objects.dedup_by_key(|object| &object.uuid);
+        let countries = BTreeSet::from_iter(objects.iter().filter_map(|object| object.country.clone()));
+        let origins = BTreeSet::from_iter(objects.iter().filter_map(|object| object.imported_from.clone()));
+
+        // If the limit cut the list short, the earliest or latest report may be missing. Fetch the first object from
+        // each end of the order of arrival.
+        let mut times = Vec::from_iter(objects.iter().map(|object| object.reported_at));
+        for finding in resolution.known.iter().filter(|finding| finding.counted.more) {
+            times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::OldestFirst)?);
+            times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::NewestFirst)?);
+        }
+
         let mut holders: Vec<&Holder> = resolution.list_holders().collect();
         holders.sort_by_key(|holder| Reverse((holder.is_for_detection(), holder.object.row.reported_at)));
 
@@ -266,7 +249,13 @@ impl LookupTable {
             matched: resolution.matched,
             blocking: resolution.blocking,
             reports,
-            ..counts
+            objects: objects.len(),
+            more: resolution.known.iter().any(|finding| finding.counted.more),
+            countries: countries.into_iter().collect(),
+            imported_from: origins.into_iter().collect(),
+            first_report: times.iter().copied().min(),
+            last_report: times.iter().copied().max(),
+            ..LookupRow::default()
         })
     }
 

@@ -108,7 +108,13 @@ impl ObjectRow {
 
         let heading = if grant.shows_all_unchanged() {
             // Nothing is withheld, so the stored summary can be shown.
-            Some(ObjectRowHeading::from_summary(reader, handle, grant)?)
+            let summary = reader.describe_and_log_red_read(handle, grant)?;
+            Some(ObjectRowHeading {
+                title: summary.title.unwrap_or_default().to_owned(),
+                organisation: summary.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
+                tags: select_row_tags(summary.tags.into_iter().map(str::to_owned).collect()),
+                times: reader.load_times(handle, grant)?,
+            })
         } else if grant.strictest_tlp() == Tlp::Red {
             // Bypass the cache, which would not log the read if only a tag is TLP:RED.
             reader.open(handle)?.map(|opened| ObjectRowHeading::from_view(context, &opened))
@@ -180,17 +186,6 @@ impl ObjectRow {
 }
 
 impl ObjectRowHeading {
-    /// Reads the heading from the stored summary, without opening the object.
-    fn from_summary(reader: &Reader<'_>, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Self, StoreError> {
-        let summary = reader.describe_and_log_red_read(handle, grant)?;
-        Ok(Self {
-            title: summary.title.unwrap_or_default().to_owned(),
-            organisation: summary.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
-            tags: select_row_tags(summary.tags.into_iter().map(str::to_owned).collect()),
-            times: reader.load_times(handle, grant)?,
-        })
-    }
-
     fn from_view(context: &GatewayContext, opened: &AuthorisedView) -> Self {
         let schema = context.access.formats().schema(&opened.view().share().media_type);
         let units = opened.view().units();

@@ -283,7 +283,14 @@ impl HostsExtract {
                 }
             }
 
-            let Some(values) = select_host_candidates(schema, &unit, identifiers, is_batch) else { continue };
+            // Of a unit about a victim, only the victim's identifiers may be hosts.
+            let values = match identifiers {
+                Some(identifiers) => identifiers.to_vec(),
+                None => list_unit_values(schema, &unit, is_batch),
+            };
+            if values.is_empty() || schema.is_deleted(&unit) {
+                continue;
+            }
 
             // An IntelMQ event can span several units. `last_attack` remembers the one that describes the attack,
             // from which a later unit of that event completes its report.
@@ -357,21 +364,6 @@ impl HostReport {
 fn find_non_attacker_container(view: &VerifiedView) -> Option<usize> {
     let (index, unit) = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container)?;
     is_about_non_attacker(&unit).then_some(index)
-}
-
-/// Selects the values of a unit that may be hosts: the identifiers of its `victim`, or else its own values. `None` if
-/// there are none, or if the unit is deleted.
-fn select_host_candidates(
-    schema: &dyn Schema,
-    unit: &Unit,
-    victim: Option<&[Observable]>,
-    is_batch: bool,
-) -> Option<Vec<Observable>> {
-    let values = match victim {
-        Some(identifiers) => identifiers.to_vec(),
-        None => list_unit_values(schema, unit, is_batch),
-    };
-    if values.is_empty() || schema.is_deleted(unit) { None } else { Some(values) }
 }
 
 /// Lists the values of a unit that is not about a victim. A link is only a reference, and has none.

@@ -186,7 +186,8 @@ impl ConcernService {
         }
 
         let exploited = self.load_exploited_products()?;
-        let mut found = find_candidate_objects_for_assets(reader, assets, &exploited, start..=until)?;
+        let queries = build_asset_queries(assets, &exploited, start..=until);
+        let mut found = collect_candidates(queries.iter().flat_map(|query| reader.scan_candidates(query)))?;
         found.retain(|_, handle| handle.stored.0 >= since || reader.find_served_since(handle).0 >= since);
         Ok(found)
     }
@@ -306,17 +307,6 @@ fn invalid_cursor_error() -> ServiceError {
 
 /// Objects keyed by storage time and UUID.
 pub(crate) type Candidates = BTreeMap<(u64, ObjectUuid), ObjectHandle>;
-
-/// Finds the objects stored within a period that may name one of an organisation's assets.
-fn find_candidate_objects_for_assets(
-    reader: &Reader<'_>,
-    assets: &Assets,
-    exploited: &ExploitedProducts,
-    stored: RangeInclusive<u64>,
-) -> Result<Candidates, StoreError> {
-    let queries = build_asset_queries(assets, exploited, stored);
-    collect_candidates(queries.iter().flat_map(|query| reader.scan_candidates(query)))
-}
 
 /// Builds the index queries for objects that may name one of an organisation's hosts, products or AS numbers.
 ///

@@ -137,7 +137,16 @@ impl ConcernService {
                 Asset::read(AssetKind::Product, text).map_err(|error| ServiceError::usage_error(error.to_string()))?;
             let mut preview = ProductPreview { product: asset.to_string(), ..ProductPreview::default() };
             if let Some(product) = RegisteredProduct::parse(&preview.product) {
-                self.add_matches_to_preview(reader, &exploited, &product, &mut preview)?;
+                let terms = build_product_terms(std::slice::from_ref(&product));
+                self.visit_advisories(reader, &exploited, terms, |advisory| {
+                    preview.tally_advisory_up_to_limit(advisory, &product)
+                })?;
+
+                for listed in exploited.find_matching(&product) {
+                    preview.exploited += listed.entries.len();
+                    preview.add_example_name(&listed.label);
+                }
+
                 if preview.is_unknown() {
                     preview.suggestions = self.suggest_similar_names(reader, &exploited, &product)?;
                 }
@@ -145,26 +154,6 @@ impl ConcernService {
             previews.push(preview);
         }
         Ok(previews)
-    }
-
-    /// Counts the advisories and the exploited vulnerabilities that match `product` into its `preview`.
-    fn add_matches_to_preview(
-        &self,
-        reader: &Reader<'_>,
-        exploited: &ExploitedProducts,
-        product: &RegisteredProduct,
-        preview: &mut ProductPreview,
-    ) -> Result<(), StoreError> {
-        let terms = build_product_terms(std::slice::from_ref(product));
-        self.visit_advisories(reader, exploited, terms, |advisory| {
-            preview.tally_advisory_up_to_limit(advisory, product)
-        })?;
-
-        for listed in exploited.find_matching(product) {
-            preview.exploited += listed.entries.len();
-            preview.add_example_name(&listed.label);
-        }
-        Ok(())
     }
 
     /// Suggests names like the product's, from the lists of exploited vulnerabilities and from the visible
@@ -180,34 +169,23 @@ impl ConcernService {
         // A misspelt word often begins correctly, so gather the advisories that have a word with the same
         // beginning.
         for word in product.words().filter(|word| word.len() > 1).take(NEAR_WORDS_MAX) {
-            self.collect_names_by_word_prefix(reader, exploited, word, &mut names)?;
+            let Some(mut phrase) = Phrase::of(word) else { continue };
+            if word.chars().count() >= NEAR_PREFIX_CHARS {
+                phrase = phrase.to_prefix(NEAR_PREFIX_CHARS);
+            }
+
+            let start = beginning(word, NEAR_PREFIX_CHARS);
+            let mut seen = 0;
+            self.visit_advisories(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
+                // Only visible names count towards the limit: a hidden note may have made the advisory a candidate.
+                if advisory.product_lookup_keys().any(|key| key.starts_with(start)) {
+                    names.extend(advisory.product_labels().map(str::to_owned));
+                    seen += 1;
+                }
+                if seen < NEAR_ADVISORIES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
         }
         Ok(select_most_similar(product, names))
-    }
-
-    /// Adds to `names` the products of the advisories that have a word that begins like `word`.
-    fn collect_names_by_word_prefix(
-        &self,
-        reader: &Reader<'_>,
-        exploited: &ExploitedProducts,
-        word: &str,
-        names: &mut BTreeSet<String>,
-    ) -> Result<(), StoreError> {
-        let Some(mut phrase) = Phrase::of(word) else { return Ok(()) };
-        if word.chars().count() >= NEAR_PREFIX_CHARS {
-            phrase = phrase.to_prefix(NEAR_PREFIX_CHARS);
-        }
-
-        let start = beginning(word, NEAR_PREFIX_CHARS);
-        let mut seen = 0;
-        self.visit_advisories(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
-            // Only visible names count towards the limit: a hidden note may have made the advisory a candidate.
-            if advisory.product_lookup_keys().any(|key| key.starts_with(start)) {
-                names.extend(advisory.product_labels().map(str::to_owned));
-                seen += 1;
-            }
-            if seen < NEAR_ADVISORIES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })
     }
 
     /// Visits the visible advisories that may have one of the terms, newest first, until `visit` breaks.

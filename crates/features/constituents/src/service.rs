@@ -279,22 +279,16 @@ impl<'a> ObjectViewCache<'a> {
         }
 
         // Each read decides anew, and an embargo may end in between. The result belongs to the grant of its own read.
-        let Some((mut index, digest)) = self.read_index_and_grant_digest(reader)? else { return Ok(None) };
+        let (mut index, digest) = if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
+            let Some(opened) = reader.open_uncached(self.handle)? else { return Ok(None) };
+            (ObjectAssetIndex::from_advisory(self.access.formats(), opened.view()), opened.grant().digest())
+        } else {
+            let Some(extract) = reader.read_extract::<HostsExtract>(self.handle)? else { return Ok(None) };
+            (ObjectAssetIndex::from_host_rows(extract.rows), extract.grant.digest())
+        };
         index.is_personal |= grant.kind() == ObjectKind::Telemetry;
         let is_cached = self.is_current && digest == grant.digest();
         Ok(Some(if is_cached { reader.memoise(grant, || index) } else { Arc::new(index) }))
-    }
-
-    /// Indexes the visible part of the object, and returns the digest of the grant under which it was read.
-    fn read_index_and_grant_digest(&self, reader: &Reader<'_>) -> Result<Option<(ObjectAssetIndex, u64)>, StoreError> {
-        if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
-            let Some(opened) = reader.open_uncached(self.handle)? else { return Ok(None) };
-            let index = ObjectAssetIndex::from_advisory(self.access.formats(), opened.view());
-            return Ok(Some((index, opened.grant().digest())));
-        }
-
-        let Some(extract) = reader.read_extract::<HostsExtract>(self.handle)? else { return Ok(None) };
-        Ok(Some((ObjectAssetIndex::from_host_rows(extract.rows), extract.grant.digest())))
     }
 }
 

@@ -182,10 +182,17 @@ impl MatchingService {
         }
 
         // A value matches if its tag is in the offer. The holder states the offer's time, so cap it at its arrival.
-        Ok(Some(match unblind_and_find_matching_positions(&question, &seed, elements, &tags) {
-            Some(matches) => HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches },
-            None => HolderOutcome::Invalid,
-        }))
+        let mut matches = Vec::new();
+        for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
+            let Some(tag) = unblind_tag(&Blind::from_seed(&seed, position), &value.key, element) else {
+                return Ok(Some(HolderOutcome::Invalid));
+            };
+            if tags.binary_search(&tag).is_ok() {
+                matches.push(position);
+            }
+        }
+
+        Ok(Some(HolderOutcome::Answered { offer_at: at.min(handle.stored).0, matches }))
     }
 }
 
@@ -200,23 +207,6 @@ fn list_initial_outcomes(outgoing: &OutgoingMatchObject, holders: &BTreeSet<HubI
         outcomes.push((hub.to_string(), outcome));
     }
     outcomes
-}
-
-/// Unblinds `elements`, and returns the positions of the values that are among `tags`. `None` if an element is invalid.
-fn unblind_and_find_matching_positions(
-    question: &QueryPlaintext,
-    seed: &[u8; 32],
-    elements: &[EncodedGroupElement],
-    tags: &[u64],
-) -> Option<Vec<usize>> {
-    let mut matches = Vec::new();
-    for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
-        let tag = unblind_tag(&Blind::from_seed(seed, position), &value.key, element)?;
-        if tags.binary_search(&tag).is_ok() {
-            matches.push(position);
-        }
-    }
-    Some(matches)
 }
 
 /// Validates and normalises the values and the reason of a query.

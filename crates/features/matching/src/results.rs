@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_alerts::HubName;
-use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader};
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query};
 use cresset_hub::error::ServiceError;
 use cresset_interop::matching::{LIFETIME_S, MatchBody, MatchMessage, MatchRejectionReason};
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::records::{HolderOutcome, QueryPlaintext, SentQuery};
 use crate::service::{MatchingService, is_of_kind};
-use crate::values::QueriedValue;
 use crate::views::{HolderState, HolderView, OfferMetadata, QueryView, RevealedValue, ValueView, Verdict};
 
 const WAIT_S_MAX: u64 = 300;
@@ -62,7 +61,18 @@ impl MatchingService {
             return Ok(offers);
         }
 
-        for (hub, handle) in find_newest_offer_handles(&reader, hubs)? {
+        let recency = |handle: &ObjectHandle| (handle.stored, handle.object.index);
+
+        let mut newest = BTreeMap::<HubId, ObjectHandle>::new();
+        for handle in reader.scan_candidates(&Query { origins: hubs, ..Query::default() }) {
+            let handle = handle?;
+            let is_newest = newest.get(&handle.origin).is_none_or(|known| recency(known) < recency(&handle));
+            if is_of_kind(&handle, "offer") && is_newest {
+                newest.insert(handle.origin, handle);
+            }
+        }
+
+        for (hub, handle) in newest {
             offers.extend(reader.derive_cached(&handle, read_offer_metadata)?.map(|terms| (hub.to_string(), *terms)));
         }
         Ok(offers)
@@ -89,8 +99,14 @@ impl MatchingService {
             Vec::from_iter(query.holders.iter().map(|(id, outcome)| (self.find_hub_name(id), id, outcome)));
         holders.sort_by(|(name, ..), (other_name, ..)| name.cmp(other_name));
 
-        // By value: which hubs know it?
-        let values = build_value_views(query, question.values, &holders);
+        // By value: which hubs know it? Outcomes refer to a value by its position.
+        let mut values = Vec::new();
+        for (position, value) in question.values.into_iter().enumerate() {
+            let hubs = list_matching_hubs(&holders, position);
+            let verdict = compute_verdict(query, !hubs.is_empty());
+            values.push(ValueView { value: value.text, kind: value.kind, verdict, hubs });
+        }
+
         let revealed = self.list_revealed_values(query, &values);
 
         // By hub: has it answered, and if not, why?
@@ -126,24 +142,6 @@ impl MatchingService {
     }
 }
 
-/// Finds the most recently stored offer of each of `hubs`.
-fn find_newest_offer_handles(
-    reader: &Reader<'_>,
-    hubs: Vec<HubId>,
-) -> Result<BTreeMap<HubId, ObjectHandle>, ServiceError> {
-    let recency = |handle: &ObjectHandle| (handle.stored, handle.object.index);
-
-    let mut newest = BTreeMap::<HubId, ObjectHandle>::new();
-    for handle in reader.scan_candidates(&Query { origins: hubs, ..Query::default() }) {
-        let handle = handle?;
-        let is_newest = newest.get(&handle.origin).is_none_or(|known| recency(known) < recency(&handle));
-        if is_of_kind(&handle, "offer") && is_newest {
-            newest.insert(handle.origin, handle);
-        }
-    }
-    Ok(newest)
-}
-
 /// Lists the hubs that were sent `query` and have not replied.
 fn list_hubs_yet_to_reply(query: &SentQuery) -> Vec<HubId> {
     let waiting = query.holders.iter().filter(|(_, outcome)| *outcome == HolderOutcome::Waiting);
@@ -154,21 +152,6 @@ fn list_hubs_yet_to_reply(query: &SentQuery) -> Vec<HubId> {
 fn list_matching_hubs(holders: &[(HubName, &String, &HolderOutcome)], position: usize) -> Vec<HubName> {
     let matching = holders.iter().filter(|(_, _, outcome)| matched_positions(outcome).binary_search(&position).is_ok());
     matching.map(|(name, ..)| name.clone()).collect()
-}
-
-/// Gives each queried value its verdict and the hubs that know it. Outcomes refer to a value by its position.
-fn build_value_views(
-    query: &SentQuery,
-    values: Vec<QueriedValue>,
-    holders: &[(HubName, &String, &HolderOutcome)],
-) -> Vec<ValueView> {
-    let mut views = Vec::new();
-    for (position, value) in values.into_iter().enumerate() {
-        let hubs = list_matching_hubs(holders, position);
-        let verdict = compute_verdict(query, !hubs.is_empty());
-        views.push(ValueView { value: value.text, kind: value.kind, verdict, hubs });
-    }
-    views
 }
 
 fn build_queried_hub_result(

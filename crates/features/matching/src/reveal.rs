@@ -56,20 +56,15 @@ impl MatchingService {
 
         // Store the question's id with the query, so that its results can refer to it.
         self.run_blocking_with_service(move |matching| {
-            matching.link_request_to_revealed_value(&id, &revealed.object, &request.id)?;
+            let _asking = matching.asking.lock();
+            let mut query = matching.load_sent_query(&id)?;
+            for reveal in query.reveals.iter_mut().filter(|reveal| reveal.object == revealed.object) {
+                reveal.request = Some(request.id.clone());
+            }
+            matching.records.put(&query)?;
             Ok(RevealedValue { request: Some(request.id), ..revealed })
         })
         .await
-    }
-
-    /// Stores with the query `id` that `request` is the latest question about the revealed `object`.
-    fn link_request_to_revealed_value(&self, id: &ObjectUuid, object: &str, request: &str) -> Result<(), ServiceError> {
-        let _asking = self.asking.lock();
-        let mut query = self.load_sent_query(id)?;
-        for reveal in query.reveals.iter_mut().filter(|reveal| reveal.object == object) {
-            reveal.request = Some(request.to_owned());
-        }
-        self.records.put(&query)
     }
 
     /// Publishes one value of the query `id` to a hub at which it matched, unless that hub has already been sent

@@ -97,10 +97,16 @@ impl Bursts {
         scope: &ActivitySelection,
     ) -> Self {
         // Sum the daily counts by week, for each subject (a sector, hub or format) and in total.
-        let series_by_name = build_weekly_count_series(counts, countries, last_day);
+        let mut series_by_name = BTreeMap::<_, WeeklySeries>::new();
         let mut total = WeeklySeries::default();
         for count in counts {
             total.add(count, last_day);
+
+            let source = countries.get(count.hub).map(|country| (BurstDimension::Source, country));
+            let sectors = count.sectors.iter().map(|sector| (BurstDimension::Sector, sector));
+            for subject in source.into_iter().chain([(BurstDimension::Format, count.format)]).chain(sectors) {
+                series_by_name.entry(subject).or_default().add(count, last_day);
+            }
         }
 
         // A week can be judged only if enough weeks before it are known.
@@ -199,25 +205,6 @@ fn find_bursts_in_week(
         });
     }
     found
-}
-
-/// Sums the counts by week for each source, format and sector.
-fn build_weekly_count_series<'c>(
-    counts: &[DailyCount],
-    countries: &'c HubCountries,
-    last_day: u64,
-) -> BTreeMap<(BurstDimension, &'c str), WeeklySeries> {
-    let mut series = BTreeMap::<_, WeeklySeries>::new();
-    for count in counts {
-        if let Some(country) = countries.get(count.hub) {
-            series.entry((BurstDimension::Source, country)).or_default().add(count, last_day);
-        }
-        series.entry((BurstDimension::Format, count.format)).or_default().add(count, last_day);
-        for sector in count.sectors.iter() {
-            series.entry((BurstDimension::Sector, sector)).or_default().add(count, last_day);
-        }
-    }
-    series
 }
 
 /// Returns the display name of a series, and the selection of its objects in `week`.

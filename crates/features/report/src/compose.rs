@@ -311,30 +311,19 @@ fn inherit_labels_from_counted_objects(
         return Ok(());
     }
 
-    // Let the analyst see why the report has its label.
-    for part in parts {
-        record_label_origin(opener, tracker, part, strictest)?;
-    }
-    Ok(())
-}
+    // Let the analyst see why the report has its label, with examples unless it is for other hubs.
+    for CountedPart { part, counts, selection } in parts {
+        let objects: u64 = counts.iter().filter(|count| count.tlp == strictest).map(|count| count.objects).sum();
+        if objects == 0 {
+            continue;
+        }
 
-/// Records how many of a part's objects have the strictest TLP, with examples unless the report is for other hubs.
-fn record_label_origin(
-    opener: &ReportObjectReader<'_>,
-    tracker: &mut ReportInputTracker,
-    CountedPart { part, counts, selection }: &CountedPart<'_>,
-    strictest: Tlp,
-) -> Result<(), ServiceError> {
-    let objects: u64 = counts.iter().filter(|count| count.tlp == strictest).map(|count| count.objects).sum();
-    if objects == 0 {
-        return Ok(());
-    }
-
-    let selection = selection.with_min_tlp(strictest);
-    tracker.raise_labels(*part, strictest, Pap::Clear).objects = Some(selection.to_linked_count(objects));
-    if !opener.audience.is_shared {
-        for opened in opener.open_examples(&selection, LABEL_EXAMPLES_MAX)? {
-            tracker.record_citation(*part, &opened);
+        let selection = selection.with_min_tlp(strictest);
+        tracker.raise_labels(*part, strictest, Pap::Clear).objects = Some(selection.to_linked_count(objects));
+        if !opener.audience.is_shared {
+            for opened in opener.open_examples(&selection, LABEL_EXAMPLES_MAX)? {
+                tracker.record_citation(*part, &opened);
+            }
         }
     }
     Ok(())

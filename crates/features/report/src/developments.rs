@@ -44,45 +44,33 @@ pub(crate) fn collect_warning_entries(
     for entry in list_open_warnings(alerts, &opener.reader)? {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
         let Some(opened) = opener.open(&uuid)? else { continue };
-        add_or_count_alert(entries, &mut section, &opened, entry.stored)?;
+        let Some(alert) = Alert::from_view(&opened.view) else { continue };
+
+        // Find which of the organisations that this hub serves the alert concerns.
+        let concerned = find_concerned_by_warning(entries, &opened.citation.uuid, &alert)?;
+
+        // Beyond the limit a warning is only counted, unless the analyst has pinned, dropped or commented on it. It still raises the
+        // report's label.
+        if section.entries.len() >= WARNINGS_MAX && opener.draft.find_choice(&opened.citation.uuid).is_none() {
+            section.total += 1;
+            entries.tracker.raise_labels_for_object(ReportPart::Warnings, &opened);
+            entries.concerned.extend(concerned);
+            continue;
+        }
+
+        // List it, unless the analyst has dropped it from the report.
+        let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
+        let locale = opener.locale;
+        let warning = describe_alert(&alert, opened.citation.clone(), locale.to_local_day(entry.stored));
+        let new_entry = build_warning_entry(&warning, sectors, concerned, locale);
+        if entries.add_entry_and_check_listed(new_entry, std::slice::from_ref(&opened))? {
+            entries.tracker.record_citation(ReportPart::Warnings, &opened);
+            section.total += 1;
+            section.entries.push(warning);
+        }
     }
 
     Ok(section)
-}
-
-/// Adds the alert in `opened` to the warnings section of the situation report, or only counts it if the section is
-/// full. An alert that is only counted still raises the report's sharing label. Does nothing if the object is not
-/// an alert.
-fn add_or_count_alert(
-    entries: &mut EntryCollector<'_>,
-    section: &mut TruncatedList<ReportedAlert>,
-    opened: &AudienceFilteredObject<'_>,
-    stored_at: u64,
-) -> Result<(), ServiceError> {
-    let Some(alert) = Alert::from_view(&opened.view) else { return Ok(()) };
-
-    // Find which of the organisations that this hub serves the alert concerns.
-    let concerned = find_concerned_by_warning(entries, &opened.citation.uuid, &alert)?;
-
-    // Beyond the limit a warning is only counted, unless the analyst has pinned, dropped or commented on it.
-    if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.find_choice(&opened.citation.uuid).is_none() {
-        section.total += 1;
-        entries.tracker.raise_labels_for_object(ReportPart::Warnings, opened);
-        entries.concerned.extend(concerned);
-        return Ok(());
-    }
-
-    // List it, unless the analyst has dropped it from the report.
-    let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
-    let locale = entries.opener.locale;
-    let warning = describe_alert(&alert, opened.citation.clone(), locale.to_local_day(stored_at));
-    let new_entry = build_warning_entry(&warning, sectors, concerned, locale);
-    if entries.add_entry_and_check_listed(new_entry, std::slice::from_ref(opened))? {
-        entries.tracker.record_citation(ReportPart::Warnings, opened);
-        section.total += 1;
-        section.entries.push(warning);
-    }
-    Ok(())
 }
 
 /// Describes an alert for the report, with its untrusted texts cleaned.
@@ -179,7 +167,16 @@ fn add_top_object_entries(
     let opener = entries.opener;
     leading.truncate(COMPARED_MAX);
     if opener.concerns.is_some() {
-        leading = rank_and_record_concerned_constituents(entries, leading)?;
+        // The objects that concern the most constituents come first.
+        let mut compared = Vec::new();
+        for uuid in leading {
+            let concerned = find_concerned_by_object(entries, &uuid)?;
+            compared.push((concerned.len(), uuid));
+            entries.concerned.extend(concerned);
+        }
+
+        compared.sort_by_key(|(concerned, _)| Reverse(*concerned));
+        leading = compared.into_iter().map(|(_, uuid)| uuid).collect();
     }
 
     // An object with a comment is listed even beyond the limit.
@@ -190,22 +187,6 @@ fn add_top_object_entries(
         }
     }
     Ok(listed)
-}
-
-/// Puts first the objects that concern the most constituents, and adds all of those constituents to `entries`.
-fn rank_and_record_concerned_constituents(
-    entries: &mut EntryCollector<'_>,
-    objects: Vec<ObjectUuid>,
-) -> Result<Vec<ObjectUuid>, ServiceError> {
-    let mut compared = Vec::new();
-    for uuid in objects {
-        let concerned = find_concerned_by_object(entries, &uuid)?;
-        compared.push((concerned.len(), uuid));
-        entries.concerned.extend(concerned);
-    }
-
-    compared.sort_by_key(|(concerned, _)| Reverse(*concerned));
-    Ok(compared.into_iter().map(|(_, uuid)| uuid).collect())
 }
 
 /// First those that name an exploited vulnerability, then an actor or malware, then a sector; otherwise the newest.

@@ -204,27 +204,7 @@ pub(crate) fn build_draft_view(
     lacks_texts: bool,
     period_start: u64,
 ) -> Result<DraftView, ServiceError> {
-    let Draft { texts, revision, changed, .. } = entries.opener.draft;
-    Ok(DraftView {
-        revision: *revision,
-        changed: *changed,
-        key_points: texts.key_points.clone(),
-        actions: texts.actions.clone(),
-        assessment: texts.assessment.clone(),
-        label: texts.label,
-        entries: entries.collected.iter().map(|entry| entry.view.clone()).collect(),
-        warnings: list_draft_warnings(entries, lacks_texts, period_start)?,
-    })
-}
-
-/// Tells the analyst which of their edits are missing from this edition of the situation report, and whether the
-/// draft that holds them is outdated. For example, a TLP:AMBER comment is left out of a TLP:GREEN edition.
-/// `lacks_texts` says that their own texts were left out for that reason.
-fn list_draft_warnings(
-    entries: &EntryCollector<'_>,
-    lacks_texts: bool,
-    period_start: u64,
-) -> Result<Vec<String>, ServiceError> {
+    // The warnings say which of the analyst's edits are missing from this edition, and whether the draft is outdated.
     let draft = entries.opener.draft;
     let mut warnings = Vec::from_iter(describe_outdated_draft(draft, period_start));
 
@@ -249,7 +229,17 @@ fn list_draft_warnings(
         ));
     }
 
-    Ok(warnings)
+    let Draft { texts, revision, changed, .. } = draft;
+    Ok(DraftView {
+        revision: *revision,
+        changed: *changed,
+        key_points: texts.key_points.clone(),
+        actions: texts.actions.clone(),
+        assessment: texts.assessment.clone(),
+        label: texts.label,
+        entries: entries.collected.iter().map(|entry| entry.view.clone()).collect(),
+        warnings,
+    })
 }
 
 /// Warns if a draft has content, and was last changed before the period.

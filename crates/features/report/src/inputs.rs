@@ -7,7 +7,7 @@ use cresset_analysis::exploited::{Vulnerability, VulnerabilityCatalogue};
 use cresset_analysis::reference::{ReferenceCatalogue, ReferenceStore};
 use cresset_constituents::ConcernService;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
+use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::catalog::extract_short_title;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::{DerivationInput, DerivationInputs};
@@ -16,7 +16,7 @@ use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::Topic;
 use cresset_messages::Locale;
-use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_protocol::object::schema::Schema;
@@ -180,16 +180,6 @@ impl<'a> ReportObjectReader<'a> {
         // Drop the units whose own marking is too strict for the audience.
         let is_whole = view.units().markings().all(may_use);
         let view = if is_whole { view } else { view.only(|_, unit, _| may_use(&unit.marking)) };
-        Ok(Some(self.pair_view_with_citation(view, &handle, origin)))
-    }
-
-    /// Pairs a narrowed view with the title and country under which the report cites it.
-    fn pair_view_with_citation(
-        &self,
-        view: VerifiedView,
-        handle: &ObjectHandle,
-        origin: Option<HubId>,
-    ) -> AudienceFilteredObject<'a> {
         // Take the title from the narrowed view, so that it cannot come from a withheld unit.
         let schema = self.context.access.formats().schema(&view.share().media_type);
         let title = escape_untrusted(&extract_short_title(schema, view.units()));
@@ -199,7 +189,7 @@ impl<'a> ReportObjectReader<'a> {
             country: self.countries.get(origin).map(str::to_owned),
         };
         let input = if handle.is_withdrawn { None } else { Some(handle.as_input()) };
-        AudienceFilteredObject { view, schema, citation, input, received: handle.stored.0 }
+        Ok(Some(AudienceFilteredObject { view, schema, citation, input, received: handle.stored.0 }))
     }
 }
 

@@ -295,7 +295,13 @@ impl ActivitySelection {
             false => (&snapshot.live, snapshot.find_arrival_index_range(&self.span)),
         };
 
-        if let Some(holders) = self.look_up_terms_in_index(snapshot, &places, now) {
+        // The index has only live objects, and not every term.
+        if !self.is_withdrawn
+            && !self.terms.is_empty()
+            && let Some(indexed) = self.terms.iter().map(|key| snapshot.postings.get(*key)).collect::<Option<Vec<_>>>()
+        {
+            let find_holders = |postings| snapshot.find_mentioning_objects(postings, &places, self.audience, now);
+            let holders: BTreeSet<u32> = indexed.into_iter().flat_map(find_holders).collect();
             return Box::new(holders.into_iter().rev().filter_map(|object| entries.get(object as usize)));
         }
 
@@ -303,24 +309,6 @@ impl ActivitySelection {
             self.terms.is_empty() || entry.stats.visible_keys(self.audience, now).any(|key| self.terms.contains(&key))
         };
         Box::new(entries.get(places).unwrap_or_default().iter().rev().filter(has_term))
-    }
-
-    /// Returns the live objects within `places` that have one of the terms, or `None` if the index cannot tell.
-    fn look_up_terms_in_index(
-        &self,
-        snapshot: &ActivitySnapshot,
-        places: &Range<usize>,
-        now: u64,
-    ) -> Option<BTreeSet<u32>> {
-        if self.is_withdrawn || self.terms.is_empty() {
-            return None;
-        }
-
-        let indexed: Vec<_> = self.terms.iter().map(|key| snapshot.postings.get(*key)).collect::<Option<_>>()?;
-        let holders = indexed
-            .into_iter()
-            .flat_map(|postings| snapshot.find_mentioning_objects(postings, places, self.audience, now));
-        Some(holders.collect())
     }
 }
 

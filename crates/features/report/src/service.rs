@@ -148,17 +148,22 @@ impl ReportService {
         let request = ReportRequest { draft: true, ..change.report.clone() };
         let now = self.context.hub.now().0;
         request.validate(now, &self.context.accounts, &principal.account)?;
-        let entry = match &change.entry {
-            Some(entry) => Some(entry.validate_and_normalise()?),
-            None => None,
-        };
+        let entry = change.entry.as_ref().map(EntryChange::validate_and_normalise).transpose()?;
 
         // An edit must concern an entry that `principal` gets in the report. `basis` is what they see of it, and
         // `pins` are the pinned entries that they see. An edit that neither pins, drops nor adds a comment skips
         // this check.
         let (basis, pins) = match &entry {
             Some(entry) if !entry.is_removal_only() => {
-                self.find_entry_basis_and_pins(principal, &request, entry).await?
+                let mut preview = self
+                    .compose_with_draft(Author::Staff, principal, &request, Some(entry.clone()), COUNT_WAIT)
+                    .await?;
+                let basis = preview.bases.remove(&entry.id).ok_or_else(|| {
+                    ServiceError::usage_error("the report for this period and audience has no such entry")
+                        .with_hint("`cresset report draft` lists the entries; pin an object to add it")
+                })?;
+                let pinned = preview.draft.entries.into_iter().filter(|entry| entry.state == EntryState::Pinned);
+                (Some(basis), pinned.map(|entry| entry.id).collect())
             }
             _ => (None, Vec::new()),
         };
@@ -173,24 +178,6 @@ impl ReportService {
         let change = DraftChange { entry, ..change.clone() };
         let apply = move |draft: &mut Draft| apply_change(draft, &change, basis.as_ref(), &pins, now);
         cresset_tasks::spawn_blocking(move || reports.draft.update(apply)).await.map_err(ServiceError::internal)?
-    }
-
-    /// Returns what an entry is based on, and the ids of all pins, as `principal` sees them. Fails if it is absent.
-    async fn find_entry_basis_and_pins(
-        self: &Arc<Self>,
-        principal: Principal,
-        request: &ReportRequest,
-        entry: &EntryChange,
-    ) -> Result<(Option<EntryBasis>, Vec<String>), ServiceError> {
-        let mut preview =
-            self.compose_with_draft(Author::Staff, principal, request, Some(entry.clone()), COUNT_WAIT).await?;
-        let basis = preview.bases.remove(&entry.id);
-        if basis.is_none() {
-            return Err(ServiceError::usage_error("the report for this period and audience has no such entry")
-                .with_hint("`cresset report draft` lists the entries; pin an object to add it"));
-        }
-        let pinned = preview.draft.entries.into_iter().filter(|entry| entry.state == EntryState::Pinned);
-        Ok((basis, pinned.map(|entry| entry.id).collect()))
     }
 
     /// Makes a change, and returns the draft as `principal` sees it.

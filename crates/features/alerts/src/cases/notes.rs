@@ -37,18 +37,7 @@ pub fn list_object_notes(
         return Ok(None);
     }
 
-    let mut notes = read_newest_notes(hub, reader, about)?;
-    notes.reverse();
-    let more = sort_and_trim_timeline(&mut notes);
-    Ok(Some(NoteList { notes, more }))
-}
-
-/// Reads the notes on an object, newest first. Each hub has its own limit, so that it cannot displace the others.
-fn read_newest_notes(
-    hub: &HubInfo,
-    reader: &Reader<'_>,
-    about: &ObjectUuid,
-) -> Result<Vec<TimelineEntry>, ServiceError> {
+    // Notes are read newest first. Each hub has its own limit, so that it cannot displace the others.
     let mut events = list_annotations(reader, about)?;
     events.sort_by_key(|event| Reverse((event.handle.stored, event.handle.object.index)));
 
@@ -64,7 +53,10 @@ fn read_newest_notes(
             notes.extend(entries.into_iter().rev());
         }
     }
-    Ok(notes)
+
+    notes.reverse();
+    let more = sort_and_trim_timeline(&mut notes);
+    Ok(Some(NoteList { notes, more }))
 }
 
 /// Whether any of the notes on an object that the reader may see is TLP:RED. It opens no note, so no read is logged.
@@ -165,7 +157,11 @@ pub(super) fn read_timeline_entries(
         for link in iter_elements_about(&event, "Relationship", about).take(ENTRIES_MAX) {
             // Only in an event made for one addition does the note belong to the relationship.
             let comment = if is_single_note_or_addition(&event) { notes.next() } else { None };
-            entries.extend(build_entry_for_linked_object(hub, reader, opened, &event, link, comment)?);
+            // If the reader may not see the object, its comment is hidden too.
+            let Some(object_id) = parse_uuid_field(link, "related_object_uuid") else { continue };
+            let Some(object) = describe_linked_object(hub, reader, &object_id)? else { continue };
+            let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
+            entries.push(build_timeline_entry(hub, opened, &event, link, text, Some(object)));
         }
     }
 
@@ -174,22 +170,6 @@ pub(super) fn read_timeline_entries(
         entries.push(build_timeline_entry(hub, opened, &event, note, get_text(note, "note"), None));
     }
     Ok(entries)
-}
-
-/// Builds the entry for a `link` that adds an object to a case. Returns `None` if the reader may not see the object,
-/// so that its `comment` is hidden too.
-fn build_entry_for_linked_object(
-    hub: &HubInfo,
-    reader: &Reader<'_>,
-    opened: &AuthorisedView,
-    event: &Value,
-    link: &Value,
-    comment: Option<&Value>,
-) -> Result<Option<TimelineEntry>, ServiceError> {
-    let Some(object_id) = parse_uuid_field(link, "related_object_uuid") else { return Ok(None) };
-    let Some(object) = describe_linked_object(hub, reader, &object_id)? else { return Ok(None) };
-    let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
-    Ok(Some(build_timeline_entry(hub, opened, event, link, text, Some(object))))
 }
 
 /// Iterates over the live elements under `key` that refer to the object `about`.

@@ -102,34 +102,17 @@ impl AlertService {
                 continue;
             }
             let Ok(about) = ObjectUuid::parse_hyphenated(&object.id) else { continue };
-            timeline.extend(self.read_object_notes_and_messages(reader, &about, object)?);
+            // A case that is added to another is only named there.
+            if !is_case(&about) {
+                let notes = self.list_notes(reader, &about)?.unwrap_or_default().notes;
+                timeline.extend(notes.into_iter().map(|note| TimelineEntry { object: Some(object.clone()), ..note }));
+                timeline.extend(self.read_message_entries(reader, &about, Some(object))?);
+            }
             more |= sort_and_trim_timeline(&mut timeline);
         }
         more |= sort_and_trim_timeline(&mut timeline);
 
         Ok(Some(NoteList { notes: timeline, more }))
-    }
-
-    /// Reads the notes and messages on one object of a case.
-    fn read_object_notes_and_messages(
-        &self,
-        reader: &Reader<'_>,
-        about: &ObjectUuid,
-        object: &LinkedObject,
-    ) -> Result<Vec<TimelineEntry>, ServiceError> {
-        // A case that is added to another is only named there.
-        if is_case(about) {
-            return Ok(Vec::new());
-        }
-
-        let mut entries = Vec::new();
-        if let Some(list) = self.list_notes(reader, about)? {
-            for note in list.notes {
-                entries.push(TimelineEntry { object: Some(object.clone()), ..note });
-            }
-        }
-        entries.extend(self.read_message_entries(reader, about, Some(object))?);
-        Ok(entries)
     }
 
     /// Reads the messages about a case, or about one `object` in it, as entries of its time line.

@@ -126,7 +126,12 @@ impl<'c> ReportSubjects<'c> {
         let known_in_tags = object.tags.iter().flat_map(|tag| catalogue.find_topics_in_text(tag));
         let tagged = select_specific_canonical_topics(catalogue, known_in_tags.collect());
 
-        let in_title = find_title_topics(catalogue, object, &title, &coined);
+        // The title has the names that it repeats from fields or tags, and those that a catalogue knows.
+        let repeated = object.stated.iter().filter(|topic| title_contains(&title, topic)).chain(&coined).cloned();
+        let in_title = select_specific_canonical_topics(
+            catalogue,
+            repeated.chain(catalogue.find_topics_in_text(&object.title)).collect(),
+        );
         let names = concat_distinct_topics([&in_title, &stated, &tagged]);
 
         // Also keep every tag as if it were the name of a malware family, for later comparison.
@@ -179,20 +184,6 @@ impl<'c> ReportSubjects<'c> {
             _ => true,
         }
     }
-}
-
-/// Finds the names in a report's `title`: those that it repeats from fields or `coined` tags, and those that a
-/// catalogue knows.
-fn find_title_topics(
-    catalogue: &ReferenceCatalogue,
-    object: &ObjectNames,
-    title: &NormalisedWords,
-    coined: &[Topic],
-) -> Vec<Topic> {
-    let mut topics = Vec::from_iter(object.stated.iter().filter(|topic| title_contains(title, topic)).cloned());
-    topics.extend_from_slice(coined);
-    topics.extend(catalogue.find_topics_in_text(&object.title));
-    select_specific_canonical_topics(catalogue, topics)
 }
 
 /// Joins the lists in their order, with each topic once.

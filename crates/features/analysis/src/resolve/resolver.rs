@@ -7,11 +7,10 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{ObjectHandle, Query, Reader, SearchTerm, TimelineQuery};
+use cresset_hub::access::{Query, Reader, SearchTerm, TimelineQuery};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, ValueAssessment, assess_reports};
 use cresset_interop::benign::{BenignCategory, Guard};
-use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::ObjectUuid;
@@ -278,10 +277,16 @@ fn assess_holders(
     // assessor, and use its answer only if it finds the value disputed.
     let is_reported =
         !context.sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, indicator).is_empty();
-    if (is_partial || is_reported)
-        && let Some(disputed) = find_disputed_assessment(context, reader, &object.visible.handle, indicator)?
-    {
-        return Ok(Some(disputed));
+    if is_partial || is_reported {
+        let assessor = IndicatorAssessor::new(reader, &context.sightings)?;
+        let decision = assessor.assess_indicators(Some(&object.visible.handle), std::slice::from_ref(indicator))?.pop();
+        // With a minimum score of 0, a low score is never the reason for exclusion.
+        if let Some(decision) = decision
+            && let Some(ExclusionReason::ReportedFalsePositive(_) | ExclusionReason::ReportedExpired(_)) =
+                decision.assessment.exclusion_reason(0)
+        {
+            return Ok(Some(decision.assessment));
+        }
     }
 
     // Objects that come from the same source count as one reporter. A single one need not be read for that.
@@ -292,26 +297,6 @@ fn assess_holders(
         holder.reports.iter().map(move |held| (reporter, held.report.with_sightings(held.sighted)))
     });
     Ok(Some(assess_reports(reports, context.hub.now().0)))
-}
-
-/// Assesses `indicator` against all reports at this hub. Returns the result only if a sighting disputes the value.
-fn find_disputed_assessment(
-    context: &GatewayContext,
-    reader: &Reader<'_>,
-    handle: &ObjectHandle,
-    indicator: &Indicator,
-) -> Result<Option<ValueAssessment>, StoreError> {
-    let assessor = IndicatorAssessor::new(reader, &context.sightings)?;
-    let Some(decision) = assessor.assess_indicators(Some(handle), std::slice::from_ref(indicator))?.pop() else {
-        return Ok(None);
-    };
-
-    // With a minimum score of 0, a low score is never the reason for exclusion.
-    let is_disputed = matches!(
-        decision.assessment.exclusion_reason(0),
-        Some(ExclusionReason::ReportedFalsePositive(_) | ExclusionReason::ReportedExpired(_))
-    );
-    Ok(is_disputed.then_some(decision.assessment))
 }
 
 /// The topic kinds for which a name is tried as a topic name.

@@ -57,8 +57,21 @@ fn read_page(
     mode: MatchMode,
     start: Option<PageStart>,
 ) -> Result<SearchPage, AnalysisError> {
-    let OrderedHits { found, next, total } = read_ordered_hits(scan, request, mode, start)?;
-    let is_ranked = is_ranked_search(scan, request);
+    let limit = request.resolve_page_size()?;
+    let read_unranked = |after| match request.sort {
+        SearchSortOrder::Title => read_page_by_title(scan, mode, after, limit),
+        _ => read_page_by_arrival(scan, mode, after, limit),
+    };
+
+    // Relevance needs words to score. A cursor is valid only for the kind of order that produced it.
+    let is_ranked = request.sort == SearchSortOrder::Relevance && scan.has_words();
+    let OrderedHits { found, next, total } = match (is_ranked, start) {
+        (true, None) => Ranking::new(scan, mode)?.read_page(GroupStart::FIRST, None, limit)?,
+        (true, Some(PageStart::Ranked(group, below))) => Ranking::new(scan, mode)?.read_page(group, below, limit)?,
+        (false, None) => read_unranked(None)?,
+        (false, Some(PageStart::After(position))) => read_unranked(Some(position))?,
+        _ => return Err(cursor::invalid_cursor_error().into()),
+    };
 
     Ok(SearchPage {
         ambiguous: describe_ambiguous_topics(scan.context, &request.topics)?,
@@ -71,33 +84,6 @@ fn read_page(
         indexing: scan.context.access.is_indexing(),
         incomplete: scan.context.access.has_unreadable_objects(),
     })
-}
-
-/// Whether hits are ordered by relevance, which needs words to score.
-fn is_ranked_search(scan: &ObjectScan<'_, '_>, request: &SearchRequest) -> bool {
-    request.sort == SearchSortOrder::Relevance && scan.has_words()
-}
-
-/// Reads the hits of one page. A cursor is valid only for the kind of order that produced it.
-fn read_ordered_hits(
-    scan: &ObjectScan<'_, '_>,
-    request: &SearchRequest,
-    mode: MatchMode,
-    start: Option<PageStart>,
-) -> Result<OrderedHits, AnalysisError> {
-    let limit = request.resolve_page_size()?;
-    let read_unranked = |after| match request.sort {
-        SearchSortOrder::Title => read_page_by_title(scan, mode, after, limit),
-        _ => read_page_by_arrival(scan, mode, after, limit),
-    };
-
-    match (is_ranked_search(scan, request), start) {
-        (true, None) => Ok(Ranking::new(scan, mode)?.read_page(GroupStart::FIRST, None, limit)?),
-        (true, Some(PageStart::Ranked(group, below))) => Ok(Ranking::new(scan, mode)?.read_page(group, below, limit)?),
-        (false, None) => read_unranked(None),
-        (false, Some(PageStart::After(position))) => read_unranked(Some(position)),
-        _ => Err(cursor::invalid_cursor_error().into()),
-    }
 }
 
 /// Explains each of `topics` that can mean several entities.

@@ -49,9 +49,15 @@ impl OrderedHits {
         let is_only_group = start == GroupStart::FIRST && group.next.is_none();
         self.total = is_only_group.then_some(group.hits.len());
 
-        self.append_hits_below_rank(start, group.hits, below, limit);
-        if self.next.is_some() {
-            return None;
+        // Earlier pages had the hits down to `below`.
+        let mut last_rank = below;
+        for (rank, hit) in group.hits.into_iter().filter(|(rank, _)| below.is_none_or(|below| *rank < below)) {
+            if self.found.len() == limit {
+                self.next = Some(PageStart::Ranked(start, last_rank));
+                return None;
+            }
+            self.found.push(hit);
+            last_rank = Some(rank);
         }
 
         // If the page ends exactly with this group, the next page begins at the top of the next group.
@@ -61,29 +67,6 @@ impl OrderedHits {
             return None;
         }
         Some(next_group)
-    }
-
-    /// Adds the `hits` of the group at `start` that rank after `below`. Sets `next` if they exceed `limit`.
-    fn append_hits_below_rank(
-        &mut self,
-        start: GroupStart,
-        hits: Vec<(Rank, ListedHit)>,
-        below: Option<Rank>,
-        limit: usize,
-    ) {
-        let mut last_rank = below;
-        for (rank, hit) in hits {
-            let was_on_earlier_page = below.is_some_and(|below| rank >= below);
-            if was_on_earlier_page {
-                continue;
-            }
-            if self.found.len() == limit {
-                self.next = Some(PageStart::Ranked(start, last_rank));
-                return;
-            }
-            self.found.push(hit);
-            last_rank = Some(rank);
-        }
     }
 }
 

@@ -93,28 +93,21 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
                 return Ok(ControlFlow::Break(()));
             }
 
-            if let Some(hit) = self.build_hit(&listed, opened.as_ref(), &terms)? {
-                found.push((listed, hit));
-            }
+            // Only an object that was opened for matching has a snippet.
+            let (row, snippet) = match &opened {
+                Some(opened) => {
+                    let schema = self.context.access.formats().schema(&opened.view().share().media_type);
+                    (
+                        Some(ObjectRow::from_view(self.context, opened)),
+                        Snippet::from_best_match(schema, opened.view().units(), &terms),
+                    )
+                }
+                None => (ObjectRow::load_for_visible_object(self.context, &self.reader, &listed)?, None),
+            };
+            found.extend(row.map(|object| (listed, ObjectSearchHit { object, snippet })));
             Ok(ControlFlow::Continue(()))
         })?;
         Ok((found, has_more))
-    }
-
-    /// Builds the hit for an object, if it is readable. Only an object that was opened for matching has a snippet.
-    fn build_hit(
-        &self,
-        listed: &VisibleObject,
-        opened: Option<&AuthorisedView>,
-        terms: &[Vec<SearchTerm>],
-    ) -> Result<Option<ObjectSearchHit>, StoreError> {
-        let Some(opened) = opened else {
-            let row = ObjectRow::load_for_visible_object(self.context, &self.reader, listed)?;
-            return Ok(row.map(|object| ObjectSearchHit { object, snippet: None }));
-        };
-        let schema = self.context.access.formats().schema(&opened.view().share().media_type);
-        let snippet = Snippet::from_best_match(schema, opened.view().units(), terms);
-        Ok(Some(ObjectSearchHit { object: ObjectRow::from_view(self.context, opened), snippet }))
     }
 
     /// Adds the origin of each imported object.

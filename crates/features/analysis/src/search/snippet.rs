@@ -35,22 +35,6 @@ pub struct Snippet {
     pub after: String,
 }
 
-/// Returns the first term of each group that `text` has, and adds the numbers of those groups to `matched_groups`.
-fn find_terms_and_mark_groups<'t>(
-    text: &PassageText<'_>,
-    groups: &[&'t Vec<SearchTerm>],
-    matched_groups: &mut BTreeSet<usize>,
-) -> Vec<&'t SearchTerm> {
-    let mut matched_terms = Vec::new();
-    for (number, terms) in groups.iter().enumerate() {
-        if let Some(term) = text.find_first_term(terms) {
-            matched_terms.push(term);
-            matched_groups.insert(number);
-        }
-    }
-    matched_terms
-}
-
 impl Snippet {
     /// Builds a snippet from the visible passage that matches the most words and topics, or else from the first matching value.
     pub(super) fn from_best_match(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
@@ -83,8 +67,13 @@ impl Snippet {
             for passage in passages(schema, &unit) {
                 let text = PassageText::new(&unit, &passage);
 
-                // This also adds the groups that match here to `matched_groups`, which ends the outer loop.
-                let matched_terms = find_terms_and_mark_groups(&text, &groups, &mut matched_groups);
+                let mut matched_terms = Vec::new();
+                for (number, terms) in groups.iter().enumerate() {
+                    if let Some(term) = text.find_first_term(terms) {
+                        matched_terms.push(term);
+                        matched_groups.insert(number);
+                    }
+                }
 
                 // The earlier passage wins a tie. The snippet shows its first matching term.
                 if matched_terms.len() > best_count

@@ -171,19 +171,6 @@ impl Advisory {
         Some(AssetMatchReason { vulnerabilities, ..self.build_reason(asset, verdict, &title.label) })
     }
 
-    fn match_products_lacking_status(
-        &self,
-        asset: &str,
-        compared: &[Option<ProductComparison<'_>>],
-    ) -> Option<AssetMatchReason> {
-        let (verdict, products) = self.assess_vulnerability(&self.unstated, compared)?;
-        let vulnerabilities = self.list_affecting_vulnerabilities();
-        Some(AssetMatchReason {
-            vulnerabilities,
-            ..self.build_reason(asset, verdict, self.find_first_product_label(&products))
-        })
-    }
-
     /// The vulnerabilities that affect any of its products.
     fn list_affecting_vulnerabilities(&self) -> Vec<Vulnerability> {
         let is_open = |finding: &&AdvisoryVulnerability| {
@@ -258,8 +245,12 @@ impl Advisory {
         }
 
         let reasons = self.group_vulnerability_matches_by_verdict(asset, &comparisons);
-        if reasons.is_empty() {
-            return Vec::from_iter(self.match_products_lacking_status(asset, &comparisons));
+        // Otherwise a product may match to which the advisory gives no status.
+        if reasons.is_empty()
+            && let Some((verdict, products)) = self.assess_vulnerability(&self.unstated, &comparisons)
+        {
+            let reason = self.build_reason(asset, verdict, self.find_first_product_label(&products));
+            return vec![AssetMatchReason { vulnerabilities: self.list_affecting_vulnerabilities(), ..reason }];
         }
         reasons
     }

@@ -105,9 +105,16 @@ pub(super) fn find_most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdi
     let mut verdicts = BTreeMap::<ProductVerdict, BTreeSet<usize>>::new();
     let mut contradictions = ContradictionCache::new();
     for hit in filter_out_redundant_hits(hits, &direct) {
-        let Some((status, doubt)) = decide_verdict_checking_contradictions(hit, &direct, &mut contradictions) else {
-            continue;
-        };
+        let Some((mut status, mut doubt)) = decide_verdict(hit.status, hit.relation, hit.comparison) else { continue };
+
+        // "Affected" becomes uncertain if one of the direct hits contradicts it.
+        if (status, doubt) == (AssetMatchStatus::Affected, None) {
+            let cached = contradictions.entry((hit.comparison.is_bounded, hit.comparison.nearness));
+            doubt = *cached.or_insert_with(|| find_evidence_against_affected_status(hit.comparison, &direct));
+            if doubt.is_some() {
+                status = AssetMatchStatus::Uncertain;
+            }
+        }
 
         // A clear statement that the product is safe overrides uncertain matches, but not certain ones.
         if doubt.is_none() || !is_known_safe {
@@ -122,22 +129,6 @@ pub(super) fn find_most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdi
 /// Results of [`find_evidence_against_affected_status`], which depend only on a comparison's `is_bounded` and `nearness`. An advisory may
 /// list thousands of versions.
 type ContradictionCache = HashMap<(bool, Option<usize>), Option<MatchUncertainty>>;
-
-/// Decides the verdict for one hit. "Affected" becomes uncertain if one of the `direct` hits contradicts it.
-fn decide_verdict_checking_contradictions(
-    hit: &Hit<'_>,
-    direct: &[&Hit<'_>],
-    cache: &mut ContradictionCache,
-) -> Option<ProductVerdict> {
-    let verdict = decide_verdict(hit.status, hit.relation, hit.comparison)?;
-    if verdict != (AssetMatchStatus::Affected, None) {
-        return Some(verdict);
-    }
-
-    let cached = cache.entry((hit.comparison.is_bounded, hit.comparison.nearness));
-    let doubt = *cached.or_insert_with(|| find_evidence_against_affected_status(hit.comparison, direct));
-    Some(if doubt.is_some() { (AssetMatchStatus::Uncertain, doubt) } else { verdict })
-}
 
 /// Leaves out the hits that add nothing to the `direct` ones.
 fn filter_out_redundant_hits<'h, 'a>(hits: &'h [Hit<'a>], direct: &[&Hit<'_>]) -> Vec<&'h Hit<'a>> {

@@ -159,7 +159,11 @@ pub(super) fn contains_required_words_in_order(
 
     for at in 0..=sought.len() {
         // From each position, also step over the words of `name` that need no match.
-        reached = extend_positions_past_skippable_words(reached, name, |word| word.is_optional || may_skip(at, word));
+        for (position, word) in name.iter().enumerate() {
+            if reached & (1 << position) != 0 && (word.is_optional || may_skip(at, word)) {
+                reached |= 1 << (position + 1);
+            }
+        }
 
         // After the last sought word, the end of `name` must be reachable.
         let Some(word) = sought.get(at) else { return reached & (1 << name.len()) != 0 };
@@ -178,16 +182,6 @@ pub(super) fn contains_required_words_in_order(
         }
     }
     false
-}
-
-/// Adds to the bit set `reached` the positions in `name` that follow by passing over skippable words.
-fn extend_positions_past_skippable_words(mut reached: u64, name: &[Word], is_skippable: impl Fn(&Word) -> bool) -> u64 {
-    for (position, word) in name.iter().enumerate() {
-        if reached & (1 << position) != 0 && is_skippable(word) {
-            reached |= 1 << (position + 1);
-        }
-    }
-    reached
 }
 
 /// Matches `sought` from `at` on at each `reached` position. Returns the positions after one sought word, and after two.

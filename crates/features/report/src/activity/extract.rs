@@ -117,8 +117,14 @@ impl Extract for ActivityExtract {
             return rows.declare_dependencies(container_number, 0..view.units().len());
         }
 
+        // An alert is parsed as a whole, so its rows depend on every unit.
+        let mut alert: Option<Alert> = None;
+        if view.share().media_type == ALERT_MEDIA_TYPE {
+            rows.declare_dependencies(container_number, 0..view.units().len());
+            alert = formats.rebuild(view).ok().and_then(|document| serde_json::from_slice(&document).ok());
+        }
+
         // An early warning only refers to its alert, which is counted instead.
-        let alert = parse_alert_and_declare_dependencies(formats, view, container_number, rows);
         if alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
             return;
         }
@@ -138,20 +144,6 @@ impl Extract for ActivityExtract {
 /// Whether the object only comments on another, and has no indicators of its own.
 fn is_annotation_without_indicators(view: &VerifiedView) -> bool {
     is_annotation_event(&view.share().uuid) && view.units().of_kind(UnitKind::Attribute).next().is_none()
-}
-
-/// Parses the object if it is an alert. An alert is parsed as a whole, so its rows then depend on every unit.
-fn parse_alert_and_declare_dependencies(
-    formats: &Formats,
-    view: &VerifiedView,
-    container_number: usize,
-    rows: &mut RowWriter<'_, ActivityRow>,
-) -> Option<Alert> {
-    if view.share().media_type != ALERT_MEDIA_TYPE {
-        return None;
-    }
-    rows.declare_dependencies(container_number, 0..view.units().len());
-    serde_json::from_slice(&formats.rebuild(view).ok()?).ok()
 }
 
 impl IndicatorRow {
@@ -200,11 +192,7 @@ fn add_unit_rows(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut Row
     for key in topics(schema, unit).iter().filter_map(ActivityTermKey::from_topic) {
         rows.push_distinct(number, &ActivityRow::Topic(label, key.0));
     }
-    add_provenance_row(schema, number, unit, rows);
-}
-
-/// Writes a row if the unit tags its object as a situation report, or names its creator.
-fn add_provenance_row(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut RowWriter<'_, ActivityRow>) {
+    // The unit may tag its object as a situation report, or name its creator.
     match unit.kind {
         UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| tag == REPORT_TAG) => {
             rows.push_distinct(number, &ActivityRow::Report);

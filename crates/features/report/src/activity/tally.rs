@@ -79,7 +79,21 @@ impl Tally for ActivityTally {
         let guard = context.publisher.benign().get_or_rebuild_guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
 
-        let Some(has_changed) = self.reread_changes(&round, changed)? else { return Ok(None) };
+        // Without a list of changes, all objects are read again.
+        let mut has_changed = changed.is_none();
+        let mut to_reread = match changed {
+            Some(changed) => changed,
+            None => self.reread_and_list_remaining_objects(&round)?,
+        };
+
+        // Add the objects of which it was not yet known whether all hubs got them.
+        to_reread.append(&mut self.unsettled);
+        for uuid in to_reread {
+            if reader.is_cancelled() {
+                return Ok(None);
+            }
+            has_changed |= self.reread_object(&round, uuid)?;
+        }
 
         // All was read, so the next update can continue from here. A new day moves the counted period.
         self.state = Some((checkpoint.clone(), today));
@@ -104,30 +118,6 @@ impl ActivityTally {
         self.sources.retain(|source| Arc::strong_count(source) > 1);
     }
 
-    /// Rereads the `changed` objects, or all objects if there is no such list. Returns whether the tally may have
-    /// changed, or `None` if the reader was cancelled.
-    fn reread_changes(
-        &mut self,
-        round: &TallyUpdate<'_>,
-        changed: Option<BTreeSet<ObjectUuid>>,
-    ) -> Result<Option<bool>, ServiceError> {
-        let mut has_changed = changed.is_none();
-        let mut to_reread = match changed {
-            Some(changed) => changed,
-            None => self.reread_and_list_remaining_objects(round)?,
-        };
-
-        // Add the objects of which it was not yet known whether all hubs got them.
-        to_reread.append(&mut self.unsettled);
-        for uuid in to_reread {
-            if round.reader.is_cancelled() {
-                return Ok(None);
-            }
-            has_changed |= self.reread_object(round, uuid)?;
-        }
-        Ok(Some(has_changed))
-    }
-
     /// Rereads most objects in one pass, and returns those that have to be read one by one.
     fn reread_and_list_remaining_objects(
         &mut self,
@@ -141,7 +131,18 @@ impl ActivityTally {
             }
         })?;
 
-        self.prune_and_list_remaining_objects(round, scanned, rest)
+        scanned.sort_unstable();
+        let was_scanned = |uuid: &ObjectUuid| scanned.binary_search(uuid).is_ok();
+
+        // The scan does not read sightings.
+        let mut rest = BTreeSet::from_iter(rest);
+        rest.extend(round.context.sightings.list_sighted_objects()?.into_iter().filter(was_scanned));
+        // The feed dates a withdrawal by the last arrival before it, which may be before the period.
+        rest.extend(self.objects.values().filter(|stats| stats.withdrawn.is_some()).map(|stats| stats.uuid));
+
+        self.objects.retain(|uuid, _| was_scanned(uuid) || rest.contains(uuid));
+        self.recount_values_and_terms();
+        Ok(rest)
     }
 
     /// Takes a scanned object out of the tally, and returns its current statistics, or `None` if it is not counted.
@@ -164,27 +165,6 @@ impl ActivityTally {
             Arc::make_mut(&mut stats).went_to_all = went_to_all;
         }
         Some(stats)
-    }
-
-    /// Forgets the objects that a scan no longer found, and extends `rest` to all that need to be read one by one.
-    fn prune_and_list_remaining_objects(
-        &mut self,
-        round: &TallyUpdate<'_>,
-        mut scanned: Vec<ObjectUuid>,
-        rest: Vec<ObjectUuid>,
-    ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        scanned.sort_unstable();
-        let was_scanned = |uuid: &ObjectUuid| scanned.binary_search(uuid).is_ok();
-
-        // The scan does not read sightings.
-        let mut rest = BTreeSet::from_iter(rest);
-        rest.extend(round.context.sightings.list_sighted_objects()?.into_iter().filter(was_scanned));
-        // The feed dates a withdrawal by the last arrival before it, which may be before the period.
-        rest.extend(self.objects.values().filter(|stats| stats.withdrawn.is_some()).map(|stats| stats.uuid));
-
-        self.objects.retain(|uuid, _| was_scanned(uuid) || rest.contains(uuid));
-        self.recount_values_and_terms();
-        Ok(rest)
     }
 
     /// Rereads one object and returns whether the tally changed.
@@ -229,7 +209,13 @@ impl ActivityTally {
         let stamp = (handle.object.version, grant.digest());
         let stats = match previous.filter(|stats| stats.stamp == stamp) {
             Some(unchanged) => Some(unchanged.clone()),
-            None => self.read_stats_from_extract(round, &handle, time)?,
+            None => reader.read_extract::<ActivityExtract>(&handle)?.and_then(|extract| {
+                self.compute_stats_and_intern_source(
+                    round,
+                    &Arrival::from_handle(&handle, &extract.grant, time),
+                    extract.rows,
+                )
+            }),
         };
         let Some(mut stats) = stats else { return Ok(None) };
 
@@ -237,18 +223,6 @@ impl ActivityTally {
         stats.withdrawn = withdrawn;
         self.refresh_sightings_and_recipients(round, &mut stats, &handle, &grant)?;
         Ok(Some(stats))
-    }
-
-    /// Computes the statistics of an object that arrived at `time` from its stored extract.
-    fn read_stats_from_extract(
-        &mut self,
-        round: &TallyUpdate<'_>,
-        handle: &ObjectHandle,
-        time: UnixSeconds,
-    ) -> Result<Option<ObjectStats>, ServiceError> {
-        let Some(extract) = round.reader.read_extract::<ActivityExtract>(handle)? else { return Ok(None) };
-        let arrival = Arrival::from_handle(handle, &extract.grant, time);
-        Ok(self.compute_stats_and_intern_source(round, &arrival, extract.rows))
     }
 
     /// Updates who has sighted an object and whether all hubs got it. If that is unknown, the next update asks again.

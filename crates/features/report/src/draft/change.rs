@@ -153,7 +153,18 @@ impl EntryChange {
             None => EntryChoice::new(&self.id),
         };
         let mut new_index = if choice.state == EntryState::Pinned { old_index } else { None };
-        self.apply_state_and_comment(&mut choice, basis, draft.texts.label)?;
+        choice.state = self.state.unwrap_or(choice.state);
+        if let Some(comment) = &self.comment {
+            // Whoever later widens the draft's label may not see this comment, so it keeps the present one.
+            choice.label = find_stated_label(comment)?.max(draft.texts.label);
+            choice.comment = comment.clone();
+        }
+
+        // An old comment may quote what its author saw, so it keeps that basis.
+        let keeps_old_comment = self.comment.is_none() && !choice.comment.is_empty();
+        if !keeps_old_comment && let Some(basis) = basis {
+            choice.basis = basis.clone();
+        }
 
         // A requested position counts only the pins that the analyst sees, so translate it to the full list.
         if let Some(position) = self.position {
@@ -172,28 +183,6 @@ impl EntryChange {
     fn find_insertion_index(&self, draft: &Draft, pins: &[String], position: usize) -> Option<usize> {
         let next_pin = pins.iter().filter(|id| **id != self.id).nth(position.saturating_sub(1))?;
         draft.choices.iter().position(|choice| choice.entry == *next_pin)
-    }
-
-    /// Sets the new state and comment of a choice. `draft_label` is the TLP of the draft's texts.
-    fn apply_state_and_comment(
-        &self,
-        choice: &mut EntryChoice,
-        basis: Option<&EntryBasis>,
-        draft_label: Tlp,
-    ) -> Result<(), ServiceError> {
-        choice.state = self.state.unwrap_or(choice.state);
-        if let Some(comment) = &self.comment {
-            // Whoever later widens the draft's label may not see this comment, so it keeps the present one.
-            choice.label = find_stated_label(comment)?.max(draft_label);
-            choice.comment = comment.clone();
-        }
-
-        // An old comment may quote what its author saw, so it keeps that basis.
-        let keeps_old_comment = self.comment.is_none() && !choice.comment.is_empty();
-        if !keeps_old_comment && let Some(basis) = basis {
-            choice.basis = basis.clone();
-        }
-        Ok(())
     }
 }
 

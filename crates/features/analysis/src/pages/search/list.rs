@@ -148,7 +148,15 @@ async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, e
     let table = if is_log && form.text("values").is_empty() {
         Some(LookupTable::default())
     } else {
-        look_up_form(&viewer, &mut form, is_log).await?
+        let mut request = LookupRequest { export: parse_export_format(&form), ..LookupRequest::default() };
+        if is_log {
+            request.values = form.raw("values").lines().map(str::to_owned).collect();
+        } else {
+            request.text = form.raw("values").to_owned();
+        }
+
+        let found = run_query(&viewer, &form, move |context, reader| look_up_values(context, reader, &request)).await?;
+        found.map_err(|fault| add_field_error(&mut form, "values", &fault)).ok()
     };
     if let (Some(table), Some(export)) = (&table, parse_export_format(&form)) {
         return build_export_response(table, export, LookupTable::to_csv);
@@ -163,19 +171,6 @@ async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, e
         form,
     };
     render_with_status(page.form.status(), &page)
-}
-
-/// Looks the form's values up, or adds an error to it.
-async fn look_up_form(viewer: &Viewer, form: &mut FormFields, is_log: bool) -> Result<Option<LookupTable>, PageError> {
-    let mut request = LookupRequest { export: parse_export_format(form), ..LookupRequest::default() };
-    if is_log {
-        request.values = form.raw("values").lines().map(str::to_owned).collect();
-    } else {
-        request.text = form.raw("values").to_owned();
-    }
-
-    let found = run_query(viewer, form, move |context, reader| look_up_values(context, reader, &request)).await?;
-    Ok(found.map_err(|fault| add_field_error(form, "values", &fault)).ok())
 }
 
 fn parse_occurrences(form: &FormFields, excerpts: &[String]) -> HashMap<String, LogOccurrence> {

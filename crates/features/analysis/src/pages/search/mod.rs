@@ -161,16 +161,6 @@ async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageResult {
     render_with_status(page.form.status(), &page)
 }
 
-/// Whether `name` consists of plain words, and some object has them as a phrase.
-fn is_plain_phrase_with_hits(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<bool, AnalysisError> {
-    let is_plain = name.chars().all(|character| character.is_alphanumeric() || " -_.'".contains(character));
-    if !is_plain {
-        return Ok(false);
-    }
-    let request = SearchRequest { text: format!("\"{name}\""), limit: Some(1), ..SearchRequest::default() };
-    Ok(!search(context, reader, &request)?.hits.is_empty())
-}
-
 /// Lists the newest TLP:RED objects without opening them, so no read is logged.
 fn list_newest_red_objects(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
     let mut found = Vec::new();
@@ -211,11 +201,10 @@ impl TextSearchResults {
         results.topics = find_named_topics(context, reader, name)?;
 
         // Text that names no topic may still be a name, if some object has it as a phrase.
-        if results.topics.is_empty()
-            && !results.found.hits.is_empty()
-            && is_plain_phrase_with_hits(context, reader, name)?
-        {
-            results.name = Some(name.to_owned());
+        let is_plain = name.chars().all(|character| character.is_alphanumeric() || " -_.'".contains(character));
+        if is_plain && results.topics.is_empty() && !results.found.hits.is_empty() {
+            let phrase = SearchRequest { text: format!("\"{name}\""), limit: Some(1), ..SearchRequest::default() };
+            results.name = (!search(context, reader, &phrase)?.hits.is_empty()).then(|| name.to_owned());
         }
         Ok(results)
     }
