@@ -13,7 +13,7 @@
 mod accounts;
 mod alerts;
 mod app;
-mod attachments;
+
 mod cases;
 mod config;
 #[cfg(test)]

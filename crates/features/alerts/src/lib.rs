@@ -7,7 +7,6 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod acknowledge;
 mod author;
 mod background;
 mod case_identity;

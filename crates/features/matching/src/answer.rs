@@ -9,9 +9,8 @@ use cresset_interop::matching::{
 };
 use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 
-use crate::config::MatchingConfig;
 use crate::records::{QueryDecision, QuotaUsage, ReceivedQueryRecord, to_write_change};
-use crate::service::{MatchingService, OutgoingMatchObject, new_id};
+use crate::service::{MatchingConfig, MatchingService, OutgoingMatchObject, new_id};
 use crate::views::{ReceivedQuery, ReceivedState};
 
 /// Maximum refusals sent to one hub per day. Each costs a signature, so further queries are dropped.

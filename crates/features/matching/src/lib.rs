@@ -12,7 +12,6 @@ mod answer;
 mod ask;
 mod background;
 pub mod commands;
-mod config;
 mod control;
 mod offer;
 pub mod oprf;
@@ -28,9 +27,8 @@ mod tests;
 mod values;
 mod views;
 
-pub use config::{ApprovalMode, MatchingConfig};
+pub use self::service::{ApprovalMode, MatchingConfig, MatchingService, ROLE};
 pub use reveal::find_local_matches;
-pub use service::{MatchingService, ROLE};
 pub use values::{VALUES_MAX, ValueError, check_values};
 pub use views::{
     HolderState, HolderView, IncomingReveal, LocalMatches, MatchQueryForm, MatchingOverview, OfferMetadata, OwnObject,

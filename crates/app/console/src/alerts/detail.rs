@@ -19,8 +19,7 @@ use cresset_ui::{
 };
 
 use super::forms::{Alerts, to_page_error};
-use super::present;
-use crate::attachments::{self, AttachmentsExtension};
+use super::present::{self, AttachmentsExtension};
 use crate::inbox::{HandoverCard, Queue};
 use crate::navigation;
 
@@ -79,7 +78,7 @@ pub(super) async fn show_alert(
             detail: Some(detail),
             map: present::draw_sensor_geometry(&mut map, &entry).then(|| map.zoom_to_last_point()),
             related,
-            attached: attachments::list_attachments_about(&files, reader, &entry.id, ATTACHED_MAX)?,
+            attached: present::list_attachments_about(&files, reader, &entry.id, ATTACHED_MAX)?,
             handover: work.map(|work| HandoverCard::new(viewer, work)),
             constituents: constituents.build_card(reader, &id)?,
             ..DetailPage::without_content(&alerts, viewer, entry)?

@@ -1,12 +1,16 @@
-//! Shows what an alert refers to: an object as a link, and a position on the map.
+//! Shows what belongs to an alert: an object as a link, a position on the map, and attachments.
 
+use std::sync::Arc;
+
+use axum::Extension;
 use cresset_alerts::AlertEntry;
+use cresset_attachments::{AttachmentSelection, AttachmentService, AttachmentSummary};
 use cresset_hub::access::Reader;
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_ui::{EuropeMap, StatusTone};
+use cresset_ui::{EuropeMap, PageError, StatusTone};
 
 /// Returns the URL path and title of a referenced object; `None` if it is absent or hidden. Never reads a TLP:RED title.
 pub(crate) fn find_object_path_and_title(
@@ -32,4 +36,20 @@ pub(crate) fn draw_sensor_geometry(map: &mut EuropeMap, entry: &AlertEntry) -> b
     let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
     let (tone, prefix) = if entry.exercise { (StatusTone::Info, "Exercise: ") } else { (entry.tone(), "") };
     map.draw_geometry(geometry, tone, &format!("{prefix}{}", entry.title_or_placeholder()))
+}
+
+/// Extractor for the attachment service; `None` if the console has no such service.
+pub(crate) type AttachmentsExtension = Option<Extension<Arc<AttachmentService>>>;
+
+/// The newest attachments about the object with this UUID, such as an alert.
+pub(crate) fn list_attachments_about(
+    service: &AttachmentsExtension,
+    reader: &Reader<'_>,
+    id: &str,
+    limit: usize,
+) -> Result<Vec<AttachmentSummary>, PageError> {
+    let (Some(Extension(attachments)), Ok(id)) = (service, ObjectUuid::parse_hyphenated(id)) else {
+        return Ok(Vec::new());
+    };
+    Ok(attachments.list_summaries(reader, AttachmentSelection { about: Some(id), skip: 0, limit })?)
 }

@@ -31,7 +31,7 @@ use self::lists::{
     record_visit_and_get_previous,
 };
 use crate::alerts::present;
-use crate::{attachments, navigation};
+use crate::navigation;
 
 const PERIODS: [u64; 3] = [7, 30, 90];
 const DEFAULT_PERIOD: u64 = 7;
@@ -68,7 +68,7 @@ pub(crate) fn routes(alerts: Arc<AlertService>, activity: Arc<ActivityTracker>) 
 /// Shows the open alerts, and the sharing activity of the chosen period.
 async fn show_situation(
     State((alerts, activity)): SituationState,
-    files: attachments::AttachmentsExtension,
+    files: present::AttachmentsExtension,
     viewer: Viewer,
     query: FormFields,
 ) -> PageResult {
@@ -105,7 +105,7 @@ struct OpenAlerts {
 impl OpenAlerts {
     fn load(
         alerts: &AlertService,
-        files: &attachments::AttachmentsExtension,
+        files: &present::AttachmentsExtension,
         reader: &Reader<'_>,
     ) -> Result<Self, PageError> {
         let mut red_count = 0;
@@ -118,7 +118,7 @@ impl OpenAlerts {
         let mut attached = BTreeSet::new();
         for entry in warnings.iter().take(DRAWN_MAX) {
             let has_sensor = entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());
-            if has_sensor && !attachments::list_attachments_about(files, reader, &entry.id, 1)?.is_empty() {
+            if has_sensor && !present::list_attachments_about(files, reader, &entry.id, 1)?.is_empty() {
                 attached.insert(entry.id.clone());
             }
         }

@@ -5,7 +5,6 @@
 
 mod build;
 mod catalogue;
-mod connector;
 pub(crate) mod control;
 mod correlation;
 mod entity;
@@ -17,22 +16,33 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Router;
-use cresset_gateway::{GatewayContext, HubFeature, TargetStatus};
+use axum::http::HeaderMap;
+use cresset_gateway::connector::{Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, StepProgress, StepTrigger};
+use cresset_gateway::{ConnectorDirection, GatewayContext, HubFeature, HubInfo, TargetStatus, outbound_section};
+use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::ids::SECONDS_PER_DAY;
+use cresset_tasks::block_in_place;
 use futures::future::BoxFuture;
+use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
+use url::Url;
 
-use self::connector::ReferenceConnector;
+use crate::source_section::{FileStamp, SourceLocation, check_sections, deserialize_optional_duration, polling_interval, read_file_stamp, unreadable_file_error};
+
+
 
 pub use self::catalogue::{NAMED_KINDS, ReferenceCatalogue};
-pub use self::connector::{ReferenceConfig, check_sources};
-pub(crate) use self::correlation::ReportSubjects;
 pub use self::entity::{AliasDecision, Entity, EntityAlias, Tactic, format_topic};
 pub use self::parse::FILE_BYTES_MAX;
 pub use self::source::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
 pub use self::store::ReferenceStore;
+pub(crate) use self::correlation::ReportSubjects;
 
 /// The control routes, and a connector for each configured file or URL.
 pub struct ReferenceGateway {
@@ -63,4 +73,92 @@ impl HubFeature for ReferenceGateway {
         let pullers: Vec<_> = self.connectors.iter().map(|puller| (puller.handle.clone(), puller.clone())).collect();
         Box::pin(cresset_gateway::connector::run_connectors_until_stopped(pullers, stop))
     }
+}
+
+/// Longest pause after a failure. Every attempt downloads the whole catalogue from a public server.
+const RETRY_MAX_S: u64 = 3_600;
+
+/// Keeps a catalogue up to date from the file or URL of a `[[reference]]` section.
+#[derive(Clone)]
+struct ReferenceConnector {
+    config: ReferenceConfig,
+    catalogues: ReferenceStore,
+    handle: ConnectorHandle,
+    /// The file when it was last loaded.
+    loaded: Option<FileStamp>,
+}
+
+impl Connector for ReferenceConnector {
+    async fn run_sync_step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
+        match self.config.parse_location().map_err(Problem::new)? {
+            SourceLocation::File(path) => self.loaded = Some(block_in_place(|| self.import_file_if_changed(path))?),
+            SourceLocation::Download(url) => self.download_and_import(&url).await?,
+        }
+        Ok(StepProgress::Idle)
+    }
+}
+
+impl ReferenceConnector {
+    fn new(hub: &HubInfo, config: ReferenceConfig, catalogues: ReferenceStore) -> Self {
+        let schedule = ConnectorSchedule::from_interval_s(config.polling_interval_s())
+            .with_retry_max(config.polling_interval_s().min(RETRY_MAX_S));
+        let handle = ConnectorHandle::new(hub, "reference", &config.name, ConnectorDirection::Pull, schedule);
+        Self { config, catalogues, handle, loaded: None }
+    }
+
+    fn import_file_if_changed(&self, path: &Path) -> Result<FileStamp, ConnectorFailure> {
+        let unreadable = |error| unreadable_file_error(path, error);
+        let stamp = read_file_stamp(path).map_err(unreadable)?;
+        if self.loaded != Some(stamp) {
+            self.catalogues.import(File::open(path).map_err(unreadable)?, false)?;
+        }
+        Ok(stamp)
+    }
+
+    async fn download_and_import(&self, url: &Url) -> Result<(), ConnectorFailure> {
+        let downloader = Downloader::new(&self.handle, url, self.config.egress(), None)?;
+        let response = downloader.download_list(url, &HeaderMap::new(), FILE_BYTES_MAX).await?;
+        block_in_place(|| self.catalogues.import(io::Cursor::new(response.body), false))?;
+        Ok(())
+    }
+}
+
+/// Default polling interval for URLs, in seconds. Catalogues are large and change slowly.
+const URL_EVERY_S: u64 = SECONDS_PER_DAY;
+
+outbound_section! {
+    /// `[[reference]]`: where a catalogue of actors, malware or techniques comes from.
+    #[derive(Clone, Debug, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct ReferenceConfig {
+        /// The name shown in status and metrics.
+        pub name: String,
+        /// The URL of a STIX bundle of ATT&CK, or of the clusters of a MISP galaxy.
+        pub url: Option<String>,
+        /// Instead of `url`: a file, which is loaded again when it changes.
+        pub file: Option<PathBuf>,
+        /// Seconds between downloads, or between checks of the file.
+        #[serde(default, deserialize_with = "deserialize_optional_duration")]
+        pub every: Option<u64>,
+    }
+    paths: file
+}
+
+impl ReferenceConfig {
+    fn parse_location(&self) -> Result<SourceLocation<'_>, &'static str> {
+        SourceLocation::parse(self.url.as_deref(), self.file.as_deref())
+    }
+
+    fn polling_interval_s(&self) -> u64 {
+        polling_interval(self.every, self.file.as_deref(), URL_EVERY_S)
+    }
+}
+
+/// Validates the sections. The error names the invalid section and the reason.
+pub fn check_sources(sources: &[ReferenceConfig]) -> Result<(), String> {
+    check_sections(
+        "reference",
+        "cresset reference import",
+        sources.iter().map(|source| (source.name.as_str(), source.every, source.parse_location().err())),
+    )
 }
