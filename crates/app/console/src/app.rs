@@ -115,7 +115,17 @@ impl Console {
     fn build_page_routes(&self) -> Router {
         let services = &self.services;
         let constituents = ConstituentServices { concerns: self.concerns.clone(), notifier: services.notifier.clone() };
-        let mut pages = self.build_core_routes().layer(Extension(constituents));
+        let with_news = alerts::routes(services.alerts.clone())
+            .merge(cases::routes(services.alerts.clone()))
+            .route_layer(from_fn_with_state(services.work.clone(), inbox::mark_shown_news_as_read));
+
+        let mut pages = situation::routes(services.alerts.clone(), services.reports.activity.clone())
+            .merge(inbox::routes(services.work.clone(), services.alerts.clone(), self.closing.clone()))
+            .merge(with_news)
+            .merge(objects::routes(&self.site.context))
+            .merge(values::routes())
+            .merge(accounts::routes())
+            .layer(Extension(constituents));
         for feature in &services.features {
             pages = pages.merge(feature.clone().pages());
         }
@@ -123,39 +133,19 @@ impl Console {
         // The remaining services are optional. A layer reaches only the routes that were added before it, so the
         // extensions come after the features' pages.
         if let Some(operations) = &services.operations {
-            pages = self.add_operator_routes(pages, operations);
+            let planner: Arc<dyn ReportPlanner> = Arc::new(operations.clone());
+            pages = pages
+                .merge(objects::withdrawals::routes(operations))
+                .merge(release::routes(operations))
+                .merge(writing::routes(services.alerts.clone(), operations))
+                .merge(operate::routes(operations))
+                .layer(Extension(planner));
         }
         if let Some(attachments) = &services.attachments {
             pages = pages.layer(Extension(attachments.clone()));
         }
 
         pages.layer(Extension(services.work.clone()))
-    }
-
-    /// Builds the routes of the pages that every console has.
-    fn build_core_routes(&self) -> Router {
-        let services = &self.services;
-        let with_news = alerts::routes(services.alerts.clone())
-            .merge(cases::routes(services.alerts.clone()))
-            .route_layer(from_fn_with_state(services.work.clone(), inbox::mark_shown_news_as_read));
-
-        situation::routes(services.alerts.clone(), services.reports.activity.clone())
-            .merge(inbox::routes(services.work.clone(), services.alerts.clone(), self.closing.clone()))
-            .merge(with_news)
-            .merge(objects::routes(&self.site.context))
-            .merge(values::routes())
-            .merge(accounts::routes())
-    }
-
-    /// Adds the operators' pages, and makes the release planner available to all pages so far.
-    fn add_operator_routes(&self, pages: Router, operations: &OperatorServices) -> Router {
-        let planner: Arc<dyn ReportPlanner> = Arc::new(operations.clone());
-        pages
-            .merge(objects::withdrawals::routes(operations))
-            .merge(release::routes(operations))
-            .merge(writing::routes(self.services.alerts.clone(), operations))
-            .merge(operate::routes(operations))
-            .layer(Extension(planner))
     }
 
     async fn delete_expired_rows_periodically(&self) {

@@ -434,11 +434,11 @@ const PARTNER_NOT_TOLD: &str = "may have this object and is not told, because me
                                 publish a corrected version or withdraw the object, which does cross";
 
 /// What a message inherits from the object that it is about.
-pub(crate) struct MessageSubject {
-    pub(crate) version: u64,
-    pub(crate) marking: Marking,
-    pub(crate) tlp: Tlp,
-    pub(crate) audience: BTreeSet<HubId>,
+struct MessageSubject {
+    version: u64,
+    marking: Marking,
+    tlp: Tlp,
+    audience: BTreeSet<HubId>,
     /// Warnings about recipients that the author may expect but the message cannot reach.
     unreached: Vec<String>,
 }
@@ -518,9 +518,9 @@ const RESTRICTED: &str = "the value stays in block lists and streams, because a 
                           `cresset blocklist benign add` removes it here without telling anybody";
 
 /// The subject of a false-positive report, and the restrictions that its author set.
-pub(crate) struct FalsePositiveTarget {
-    pub(crate) object: ObjectUuid,
-    pub(crate) unit: Option<ObjectUuid>,
-    pub(crate) label: Option<Tlp>,
+struct FalsePositiveTarget {
+    object: ObjectUuid,
+    unit: Option<ObjectUuid>,
+    label: Option<Tlp>,
     names_recipients: bool,
 }

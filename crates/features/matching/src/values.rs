@@ -134,7 +134,7 @@ fn truncate_to_tag(output: &Output) -> u64 {
 
 /// Why a line cannot be queried as exact values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum InexactValue {
+enum InexactValue {
     Network,
     Wildcard,
 }

@@ -232,7 +232,7 @@ fn iter_parts<K, T>(slots: &BTreeMap<K, Slot<T>>) -> impl Iterator<Item = (PartD
 }
 
 /// Why a part is refused. It is only ever shown to the sender.
-pub(crate) type Refusal = Box<dyn std::error::Error>;
+type Refusal = Box<dyn std::error::Error>;
 
 /// A verified request to join, or for new keys.
 pub(crate) struct RequestSummary {

@@ -379,13 +379,13 @@ fn describe_and_cite_withdrawal(
 }
 
 /// A report's period, with the counts that its audience may see. Days are counted from 1970.
-pub(crate) struct ReportPeriod {
-    pub(crate) first_day: u64,
-    pub(crate) last_day: u64,
+struct ReportPeriod {
+    first_day: u64,
+    last_day: u64,
     /// Of the days before this one, only late arrivals are known.
     first_known_day: u64,
     /// Selects the objects that were reported in the period.
-    pub(crate) selection: ActivitySelection,
+    selection: ActivitySelection,
     /// All counts up to `last_day`, oldest first.
     counts: Vec<DailyCount>,
     locale: Locale,
@@ -399,7 +399,7 @@ struct PeriodSums {
 }
 
 impl ReportPeriod {
-    pub(crate) fn new(snapshot: &ActivitySnapshot, request: &ValidatedReportRequest, now: u64) -> Self {
+    fn new(snapshot: &ActivitySnapshot, request: &ValidatedReportRequest, now: u64) -> Self {
         let ValidatedReportRequest { first_day, last_day, audience, .. } = *request;
         let span = first_day * SECONDS_PER_DAY..(last_day + 1) * SECONDS_PER_DAY;
         Self {

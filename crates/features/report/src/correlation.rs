@@ -374,22 +374,22 @@ const CANDIDATES_MAX: usize = 500;
 type Rank = (Reverse<usize>, Reverse<usize>, u64);
 
 /// A set of objects (by snapshot index), with the keys of the values in exactly those objects, or of the names of their topics.
-pub(crate) struct CorrelationCandidate {
+struct CorrelationCandidate {
     /// Its id as an entry.
-    pub(crate) id: String,
-    pub(crate) objects: Vec<u32>,
-    pub(crate) keys: Vec<ActivityTermKey>,
+    id: String,
+    objects: Vec<u32>,
+    keys: Vec<ActivityTermKey>,
 }
 
 /// The keys of a topic's names, and the objects (by snapshot index) that mention any of them.
 #[derive(Default)]
-pub(crate) struct TopicMentions {
-    pub(crate) keys: Vec<ActivityTermKey>,
-    pub(crate) objects: Vec<u32>,
+struct TopicMentions {
+    keys: Vec<ActivityTermKey>,
+    objects: Vec<u32>,
 }
 
 #[derive(Default)]
-pub(crate) struct CandidateRanking {
+struct CandidateRanking {
     leading: BTreeMap<Rank, CorrelationCandidate>,
     /// The identity hash of every candidate, including those not kept.
     all: HashSet<u64>,

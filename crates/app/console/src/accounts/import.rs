@@ -196,7 +196,7 @@ fn render_form(pending: &PendingImports, viewer: &Viewer, form: FormFields, done
 const ENTRY_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// Carries one value per operator, such as an uploaded file, from one request to the next, in memory.
-pub(super) struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
+struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
 
 impl<T> Default for OperatorCache<T> {
     fn default() -> Self {
@@ -219,12 +219,12 @@ impl<T: Send + 'static> OperatorCache<T> {
         ticket
     }
 
-    pub(super) fn ticket(&self, owner: &AccountId) -> Option<String> {
+    fn ticket(&self, owner: &AccountId) -> Option<String> {
         self.0.lock().get(owner).map(|(ticket, _)| ticket.clone())
     }
 
     /// Removes and returns the operator's entry if the ticket matches.
-    pub(super) fn take(&self, owner: &AccountId, ticket: &str) -> Option<T> {
+    fn take(&self, owner: &AccountId, ticket: &str) -> Option<T> {
         let mut entries = self.0.lock();
         entries.get(owner).filter(|(known, _)| known == ticket)?;
         entries.remove(owner).map(|(_, value)| value)

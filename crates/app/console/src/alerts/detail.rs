@@ -191,9 +191,9 @@ pub(crate) struct ConstituentServices {
 }
 
 /// Names the constituents concerned, and says whether each was told.
-pub(super) struct ConstituentsCard {
-    pub(super) named: Vec<(WarnedAccount, Option<ReachStatus>)>,
-    pub(super) total: usize,
+struct ConstituentsCard {
+    named: Vec<(WarnedAccount, Option<ReachStatus>)>,
+    total: usize,
 }
 
 impl ConstituentServices {

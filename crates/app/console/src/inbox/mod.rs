@@ -85,14 +85,13 @@ impl Section {
 }
 
 async fn show_inbox(Extension(queue): Queue, viewer: Viewer) -> PageResult {
-    let page = viewer.new_page(navigation::INBOX, "Inbox");
-    let context = viewer.context().clone();
-    let reading = viewer.read(move |reader| {
+    let rendering = viewer.look_up(move |viewer, reader| {
+        let page = viewer.new_page(navigation::INBOX, "Inbox");
         let inbox = queue.list(reader)?;
-        let saved = SavedSearchCards::new(&context, reader, &page)?;
-        Ok(InboxPage { page, sections: group_into_sections(&inbox.items), omitted: inbox.omitted, saved })
+        let saved = SavedSearchCards::new(viewer.context(), reader, &page)?;
+        render(&InboxPage { page, sections: group_into_sections(&inbox.items), omitted: inbox.omitted, saved })
     });
-    render(&reading.await?)
+    rendering.await
 }
 
 fn group_into_sections(entries: &[InboxEntry]) -> Vec<(Section, Vec<InboxEntry>)> {

@@ -138,24 +138,6 @@ impl Vulnerability {
         let remediations_omitted = remediations.len().saturating_sub(ITEMS_MAX);
         remediations.truncate(ITEMS_MAX);
 
-        let cve = read_string(item, "/cve");
-        Self {
-            cve: if cve.is_empty() { None } else { Some(shorten_to_line(cve, NAME_CHARS_MAX)) },
-            title: shorten_to_line(Self::find_title(item, cve), NAME_CHARS_MAX),
-            summary: shorten_to_line(Self::find_summary(item), PARAGRAPH_CHARS_MAX),
-            cvss: Self::find_highest_score(item),
-            is_stated_exploited: !read_array(item, "/first_known_exploitation_dates").is_empty(),
-            statuses: Self::group_products_by_status(item, tree),
-            remediations_omitted,
-            remediations: remediations.into_iter().map(|entry| Remediation::new(entry, tree)).collect(),
-        }
-    }
-
-    /// Lists the products under each status, such as "Fixed", and omits statuses without any.
-    fn group_products_by_status(
-        item: &Value,
-        tree: &ProductTree<'_>,
-    ) -> Vec<(&'static str, StatusTone, ProductNameList)> {
         let mut statuses = Vec::new();
         for (name, tone, keys) in STATUSES {
             let product_ids = keys.iter().flat_map(|key| read_array(item, &format!("/product_status/{key}")));
@@ -164,7 +146,18 @@ impl Vulnerability {
                 statuses.push((name, tone, products));
             }
         }
-        statuses
+
+        let cve = read_string(item, "/cve");
+        Self {
+            cve: if cve.is_empty() { None } else { Some(shorten_to_line(cve, NAME_CHARS_MAX)) },
+            title: shorten_to_line(Self::find_title(item, cve), NAME_CHARS_MAX),
+            summary: shorten_to_line(Self::find_summary(item), PARAGRAPH_CHARS_MAX),
+            cvss: Self::find_highest_score(item),
+            is_stated_exploited: !read_array(item, "/first_known_exploitation_dates").is_empty(),
+            statuses,
+            remediations_omitted,
+            remediations: remediations.into_iter().map(|entry| Remediation::new(entry, tree)).collect(),
+        }
     }
 
     /// Returns the title, or else the name of the weakness. Empty if it would only repeat the CVE ID.

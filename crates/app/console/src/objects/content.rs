@@ -213,7 +213,25 @@ impl PagedObjectContent {
         if lists_indicators {
             content.indicators = Some(content.build_indicator_table(viewer, reader, object, request, sightings)?);
         }
-        content.load_rows(context, object, request)?;
+        // Not every unit (part) of an object gets a row, so translate row numbers into positions in the object.
+        let range = content.pager.range();
+        let positions = content.overview.outline.listed.get(content.pager.range()).unwrap_or_default();
+
+        match content.kind {
+            ObjectPageKind::Advisory => {
+                // The catalogue says which vulnerabilities are known to be exploited.
+                let catalogue = request.exploited.load_catalogue()?;
+                content.vulnerabilities = content.overview.list_vulnerabilities(&catalogue, context.hub.now(), range);
+            }
+            ObjectPageKind::Rules => {
+                let rules = object.view().units().at(positions.iter().copied());
+                content.rules = rules.map(|unit| DetectionRuleView::new(&unit)).collect();
+            }
+
+            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {}
+            ObjectPageKind::Other => content.parts = units::build_rows_in_range(context, object, range),
+        }
+
         Ok(content)
     }
 
@@ -254,34 +272,6 @@ impl PagedObjectContent {
         table.text_tlp = Some(object.grant().strictest_tlp());
         table.object_path = Some(path);
         Ok(table)
-    }
-
-    /// Fills in the current page of the vulnerabilities of an advisory, the rules of a file, or the units of any other object.
-    fn load_rows(
-        &mut self,
-        context: &GatewayContext,
-        object: &AuthorisedView,
-        request: &ObjectRequest,
-    ) -> Result<(), PageError> {
-        // Not every unit (part) of an object gets a row, so translate row numbers into positions in the object.
-        let range = self.pager.range();
-        let positions = self.overview.outline.listed.get(self.pager.range()).unwrap_or_default();
-
-        match self.kind {
-            ObjectPageKind::Advisory => {
-                // The catalogue says which vulnerabilities are known to be exploited.
-                let catalogue = request.exploited.load_catalogue()?;
-                self.vulnerabilities = self.overview.list_vulnerabilities(&catalogue, context.hub.now(), range);
-            }
-            ObjectPageKind::Rules => {
-                let rules = object.view().units().at(positions.iter().copied());
-                self.rules = rules.map(|unit| DetectionRuleView::new(&unit)).collect();
-            }
-
-            ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {}
-            ObjectPageKind::Other => self.parts = units::build_rows_in_range(context, object, range),
-        }
-        Ok(())
     }
 
     pub(super) fn has_indicator_tab(&self) -> bool {

@@ -94,11 +94,10 @@ pub(super) async fn handle_sighting_form(
     let event = parse_object_id(&uuid)?;
     let attribute = parse_object_id(&attribute)?;
 
-    let context = viewer.context().clone();
     let opens_red = fields.has("open", "yes");
     viewer
-        .read(move |reader| {
-            record_or_remove_sighting(&context, &reader.with_red_if(opens_red), action, event, attribute)
+        .look_up(move |viewer, reader| {
+            record_or_remove_sighting(viewer.context(), &reader.with_red_if(opens_red), action, event, attribute)
         })
         .await?;
 

@@ -176,11 +176,6 @@ impl UnitRow {
             return;
         }
 
-        self.add_text(roles, &text, chars_left);
-    }
-
-    /// Shows up to `chars_left` characters as a main text or a remark, or folded if they exceed one line.
-    fn add_text(&mut self, roles: FieldRoles, text: &str, chars_left: &mut usize) {
         let main_roles =
             FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::NAME | FieldRoles::BODY;
         let remark_roles = FieldRoles::PROSE | FieldRoles::COMMENT | FieldRoles::DESCRIPTION;

@@ -207,7 +207,16 @@ impl ConsoleReleasePlanner {
         let upload = PlanOrigin::Upload(derive_reader_user_number(reader));
 
         match source {
-            DocumentSource::File(content, query) => self.convert_uploaded_file(upload, content, *query),
+            DocumentSource::File(content, mut query) => {
+                // The plan page asks for confirmation, so the import need not hold the list for review.
+                query.asks_about_text = true;
+
+                let (document, notes, layout) =
+                    block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
+                refuse_feed_header(&document)
+                    .map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;
+                Ok(PlanInput { origin: upload, document, query, may_widen: true, notes, layout, form: None })
+            }
             DocumentSource::Derived { document, inputs } => {
                 let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };
                 Ok(PlanInput::new(upload, document, query))
@@ -216,35 +225,18 @@ impl ConsoleReleasePlanner {
                 Ok(PlanInput { layout, form: Some(form), ..PlanInput::new(upload, document, *query) })
             }
             DocumentSource::Review { id, role, signs } => self.load_review_input(reader, id, role, signs),
-            DocumentSource::Contribution(id) => self.load_contribution_input(reader, id),
+            DocumentSource::Contribution(id) => {
+                self.queues.require_visible(reader, PendingKind::Contribution, id)?;
+                let (summary, document) =
+                    self.queues.submissions.load_summary_and_document(&self.documents.accounts, id)?;
+                let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
+                Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
+            }
             DocumentSource::Plan(id) => {
                 let plan = self.documents.find_visible_plan(reader, id)?.ok_or_else(not_found_error)?;
                 Ok(plan.input.clone())
             }
         }
-    }
-
-    /// Converts an uploaded file into a document that can be planned.
-    fn convert_uploaded_file(
-        &self,
-        origin: PlanOrigin,
-        content: Vec<u8>,
-        mut query: PublishQuery,
-    ) -> Result<PlanInput, ServiceError> {
-        // The plan page asks for confirmation, so the import need not hold the list for review.
-        query.asks_about_text = true;
-
-        let (document, notes, layout) = block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
-        refuse_feed_header(&document).map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;
-        Ok(PlanInput { origin, document, query, may_widen: true, notes, layout, form: None })
-    }
-
-    /// Loads a document that an account has contributed, if the reader may see it.
-    fn load_contribution_input(&self, reader: &Reader<'_>, id: u64) -> Result<PlanInput, ServiceError> {
-        self.queues.require_visible(reader, PendingKind::Contribution, id)?;
-        let (summary, document) = self.queues.submissions.load_summary_and_document(&self.documents.accounts, id)?;
-        let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
-        Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
     }
 
     /// Returns a review case's document with the operator's answer applied, and its original publish options.

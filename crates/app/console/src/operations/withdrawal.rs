@@ -31,7 +31,12 @@ impl WithdrawalRegister {
         class: Class,
         reason: &str,
     ) -> Result<(), ServiceError> {
-        if !self.is_own_and_visible(reader, object)? && self.find_lost_version(reader, object)?.is_none() {
+        // `decide_grant_uncached` also accepts an object that is already withdrawn, whose withdrawal can be raised to a stricter class.
+        let is_own_and_visible = match reader.list_version_handles(object)?.pop() {
+            Some(newest) if newest.origin == self.hub => reader.with_red().decide_grant_uncached(&newest)?.is_some(),
+            _ => false,
+        };
+        if !is_own_and_visible && self.find_lost_version(reader, object)?.is_none() {
             return Err(ServiceError::not_found_with_message(
                 "this hub has published no such object that your account may see",
             ));
@@ -46,16 +51,6 @@ impl WithdrawalRegister {
             dry_run: false,
         };
         self.recalls.withdraw(identify_caller(reader), request).map(drop)
-    }
-
-    /// Whether this hub published the object's newest version, and the reader may see it.
-    fn is_own_and_visible(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
-        // `decide_grant_uncached` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
-        // stricter class.
-        Ok(match reader.list_version_handles(object)?.pop() {
-            Some(newest) if newest.origin == self.hub => reader.with_red().decide_grant_uncached(&newest)?.is_some(),
-            _ => false,
-        })
     }
 
     /// The newest version of an own object, if a restore has lost its content while recipients keep theirs. Policy has no units

@@ -76,17 +76,17 @@ pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFiel
 const TITLES_MAX: usize = 3;
 
 /// What a person must know before they release a plan.
-pub(super) struct PlanSummary {
+struct PlanSummary {
     /// The title of its object, or the number of its objects.
-    pub(super) subject: String,
+    subject: String,
     /// The strictest label of the parts that leave.
-    pub(super) tlp: Option<Tlp>,
+    tlp: Option<Tlp>,
     /// Each with the titles of the objects that it concerns, if the plan has several.
-    pub(super) exceptions: Vec<(String, String)>,
+    exceptions: Vec<(String, String)>,
 }
 
 impl PlanSummary {
-    pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject]) -> Self {
+    fn new(context: &GatewayContext, objects: &[PlannedObject]) -> Self {
         let hubs = objects.iter().flat_map(|object| &object.hubs);
         let recipients = hubs.filter(|hub| hub.outcomes.iter().any(|outcome| outcome.is_released));
         let recipients = BTreeSet::from_iter(recipients.map(|hub| hub.domain.as_str()));
@@ -170,29 +170,29 @@ fn count_exceptional_units(hub: &HubPlan) -> BTreeMap<(&'static str, String), us
 }
 
 /// One page of a plan, as a table of units and hubs.
-pub(super) struct PlanMatrix {
+struct PlanMatrix {
     /// The objects that have units on this page.
-    pub(super) sections: Vec<PlanMatrixSection>,
+    sections: Vec<PlanMatrixSection>,
     /// The deciding rules of the whole plan, so that their footnote numbers are the same on every page.
-    pub(super) reasons: Vec<PlanMatrixReason>,
+    reasons: Vec<PlanMatrixReason>,
     /// Names of the hubs that receive at least one unit anywhere in the plan.
-    pub(super) recipients: Vec<String>,
+    recipients: Vec<String>,
 }
 
-pub(super) struct PlanMatrixSection {
+struct PlanMatrixSection {
     pub(super) title: String,
     pub(super) units: usize,
     pub(super) columns: Vec<PlanMatrixColumn>,
     pub(super) rows: Vec<(UnitRow, Vec<PlanMatrixCell>)>,
 }
 
-pub(super) struct PlanMatrixColumn {
+struct PlanMatrixColumn {
     pub(super) country: String,
     pub(super) domain: String,
     pub(super) released: usize,
 }
 
-pub(super) struct PlanMatrixCell {
+struct PlanMatrixCell {
     pub(super) is_released: bool,
     /// One-based index into [`PlanMatrix::reasons`].
     pub(super) reason: usize,
@@ -200,7 +200,7 @@ pub(super) struct PlanMatrixCell {
 }
 
 #[derive(PartialEq, Eq)]
-pub(super) struct PlanMatrixReason {
+struct PlanMatrixReason {
     pub(super) is_released: bool,
     pub(super) words: String,
     /// The rule's id and its clause of the consortium agreement.
@@ -210,12 +210,19 @@ pub(super) struct PlanMatrixReason {
 
 impl PlanMatrix {
     /// Builds one page of a plan's table. `range` indexes the concatenated units of all objects.
-    pub(super) fn new(context: &GatewayContext, objects: &[PlannedObject], range: Range<usize>) -> Self {
+    fn new(context: &GatewayContext, objects: &[PlannedObject], range: Range<usize>) -> Self {
         let mut matrix = Self { sections: Vec::new(), reasons: Vec::new(), recipients: Vec::new() };
 
         // Reasons and recipients come from the whole plan, so that they are the same on every page.
         for hub in objects.iter().flat_map(|object| &object.hubs) {
-            matrix.add_reasons_and_recipient(hub);
+            for reason in hub.outcomes.iter().map(PlanMatrixReason::from_decision) {
+                if !matrix.reasons.contains(&reason) {
+                    matrix.reasons.push(reason);
+                }
+            }
+            if count_released_units(hub) > 0 {
+                matrix.recipients.push(look_up_country_name(&hub.country));
+            }
         }
         matrix.recipients.sort();
         matrix.recipients.dedup();
@@ -231,18 +238,6 @@ impl PlanMatrix {
             offset += unit_count;
         }
         matrix
-    }
-
-    /// Adds the new reasons among a hub's decisions, and lists the hub as a recipient if it gets anything.
-    fn add_reasons_and_recipient(&mut self, hub: &HubPlan) {
-        for reason in hub.outcomes.iter().map(PlanMatrixReason::from_decision) {
-            if !self.reasons.contains(&reason) {
-                self.reasons.push(reason);
-            }
-        }
-        if count_released_units(hub) > 0 {
-            self.recipients.push(look_up_country_name(&hub.country));
-        }
     }
 
     fn build_section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> PlanMatrixSection {

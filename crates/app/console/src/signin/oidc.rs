@@ -98,7 +98,8 @@ impl OidcProvider {
         Ok(url.into())
     }
 
-    /// Exchanges the authorization code for an ID token, and returns the token's subject.
+    /// Exchanges the authorization code for an ID token (RFC 6749 section 4.1.3), and returns the token's subject. `attempt` is the
+    /// secret in the browser's sign-in cookie, and `callback` is the URL to which it returned.
     pub(super) async fn exchange_code_for_subject(
         &self,
         attempt: &SessionSecret,
@@ -106,25 +107,6 @@ impl OidcProvider {
         code: &str,
     ) -> Result<String, String> {
         let endpoints = self.get_or_discover_endpoints().await?;
-        let tokens = self.exchange_code_for_tokens(endpoints, attempt, callback, code).await?;
-
-        // The verifier awaits this future only if it needs claims that the ID token lacks.
-        let user_info = self.fetch_user_info(tokens.access_token.as_deref());
-        let subject =
-            endpoints.verifier.verify_id_token(&tokens.id_token, &attempt.derive_for_label("nonce"), user_info).await;
-        subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
-    }
-
-    /// Exchanges the one-time `code`, with which a browser returns from single sign-on, for the user's tokens
-    /// (RFC 6749 section 4.1.3). `attempt` is the secret in that browser's sign-in cookie, and `callback` is the URL to
-    /// which it returned. The tokens are not yet verified.
-    async fn exchange_code_for_tokens(
-        &self,
-        endpoints: &OidcEndpoints,
-        attempt: &SessionSecret,
-        callback: &str,
-        code: &str,
-    ) -> Result<OidcTokenResponse, String> {
         // The provider decides whether the client's credentials go in a header or in the body.
         let OidcEndpoints { token: token_endpoint, wants_secret_in_body, .. } = endpoints;
         let secret = self.client_secret.as_ref().map(|secret| secret.as_str());
@@ -152,12 +134,18 @@ impl OidcProvider {
             .send(request.timeout(ANSWER_TIMEOUT), ANSWER_BYTES_MAX)
             .await
             .map_err(|error| error.to_string())?;
-        serde_json::from_slice(&response.body).map_err(|_| {
+        let tokens: OidcTokenResponse = serde_json::from_slice(&response.body).map_err(|_| {
             format!(
                 "the token endpoint returned {} without an ID token: check `client_id` and the secret",
                 response.status
             )
-        })
+        })?;
+
+        // The verifier awaits this future only if it needs claims that the ID token lacks.
+        let user_info = self.fetch_user_info(tokens.access_token.as_deref());
+        let subject =
+            endpoints.verifier.verify_id_token(&tokens.id_token, &attempt.derive_for_label("nonce"), user_info).await;
+        subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
     }
 
     /// Fetches the user's claims (OpenID Connect Core 1.0 section 5.3).

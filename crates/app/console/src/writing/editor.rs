@@ -157,7 +157,18 @@ fn draft_event(
         header.tags.push(case.set_recipients_and_build_tag(&viewer.context().hub, form));
     }
 
-    validate_edits(form, stored.as_ref(), rows, pasted);
+    if stored.as_ref().is_some_and(|stored| !form.has("version", stored.version)) {
+        form.add_error(
+            "",
+            "The event has changed since you opened it. Copy what you typed, and start again from its page.",
+        );
+    }
+    for (number, row) in (1..).zip(rows).filter(|(_, row)| row.is_invalid && !row.is_removed) {
+        form.add_error("", format!("Value {number} is not a valid `{}`. Correct it, or tick Remove.", row.kind));
+    }
+    if pasted.is_some_and(|pasted| !pasted.values.iter().any(|value| value.is_picked)) {
+        form.add_error("text", "Pick at least one of its values, or remove the text.");
+    }
     if !form.is_valid() {
         return None;
     }
@@ -173,29 +184,7 @@ fn draft_event(
 async fn load_event_to_correct(viewer: &Viewer, form: &FormFields) -> Result<Option<StoredEvent>, PageError> {
     let Some(id) = form.optional_text("correct") else { return Ok(None) };
     let id = parse_object_id(&id)?;
-    let context = viewer.context().clone();
-    viewer.read(move |reader| StoredEvent::load(&context, reader, &id)).await.map(Some)
-}
-
-/// Adds an error to the form for an outdated version, an invalid value, or a pasted text of which nothing is picked.
-fn validate_edits(
-    form: &mut FormFields,
-    stored: Option<&StoredEvent>,
-    rows: &[AttributeRow],
-    pasted: Option<&PastedText>,
-) {
-    if stored.is_some_and(|stored| !form.has("version", stored.version)) {
-        form.add_error(
-            "",
-            "The event has changed since you opened it. Copy what you typed, and start again from its page.",
-        );
-    }
-    for (number, row) in (1..).zip(rows).filter(|(_, row)| row.is_invalid && !row.is_removed) {
-        form.add_error("", format!("Value {number} is not a valid `{}`. Correct it, or tick Remove.", row.kind));
-    }
-    if pasted.is_some_and(|pasted| !pasted.values.iter().any(|value| value.is_picked)) {
-        form.add_error("text", "Pick at least one of its values, or remove the text.");
-    }
+    viewer.look_up(move |viewer, reader| StoredEvent::load(viewer.context(), reader, &id)).await.map(Some)
 }
 
 /// The labels of the text cover the whole event, whose description may quote it.
@@ -274,20 +263,20 @@ async fn render_editor(viewer: &Viewer, mut form: FormFields, rows: Vec<Attribut
     render_with_status(editor.form.status(), &editor)
 }
 
-pub(super) struct StoredEvent {
-    pub(super) event: Value,
-    pub(super) version: u64,
+struct StoredEvent {
+    event: Value,
+    version: u64,
     tlp: Tlp,
-    pub(super) is_case: bool,
+    is_case: bool,
     /// The options of its last release, which the document does not state.
-    pub(super) query: PublishQuery,
+    query: PublishQuery,
 }
 
 impl StoredEvent {
     /// Loads an event of this hub, with the recipients of its last release.
     ///
     /// Fails unless the reader sees all of the event. Reading TLP:RED is logged.
-    pub(super) fn load(context: &GatewayContext, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Self, PageError> {
+    fn load(context: &GatewayContext, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Self, PageError> {
         let object = reader.with_red().get(id)?.ok_or_else(PageError::not_found)?;
         let version = object.handle().object.version;
 
@@ -309,7 +298,7 @@ impl StoredEvent {
     }
 
     /// Fills the editor's form. The hubs of a case are shown as choices instead of as a tag.
-    pub(super) fn prefill_form(&self, form: FormFields) -> FormFields {
+    fn prefill_form(&self, form: FormFields) -> FormFields {
         let mut tags = list_tag_names(&self.event);
         tags.retain(|tag| !(self.is_case && tag.starts_with(HUBS_TAG_PREFIX)));
 

@@ -242,8 +242,7 @@ impl AttributeRow {
         is_changed
     }
 
-    /// Lists the fields in which this row differs from the stored attribute, with their new values.
-    fn list_changed_fields(&self, attribute: &Value) -> Vec<(String, Value)> {
+    fn apply_to_attribute(&self, attribute: &mut Value, now: u64) -> bool {
         let mut changes = Vec::new();
         for (key, text) in [("value", &self.value), ("comment", &self.comment)] {
             if *text != strip_line_breaks(read_string(attribute, key)) {
@@ -253,11 +252,7 @@ impl AttributeRow {
         if self.is_detected != is_for_detection(attribute) {
             changes.push(("to_ids".to_owned(), self.is_detected.into()));
         }
-        changes
-    }
 
-    fn apply_to_attribute(&self, attribute: &mut Value, now: u64) -> bool {
-        let changes = self.list_changed_fields(attribute);
         if changes.is_empty() {
             return false;
         }

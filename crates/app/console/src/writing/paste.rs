@@ -52,8 +52,15 @@ impl PastedText {
         // A browser submits its own line endings, which a text that the hub has filled in does not have.
         let digest = HEXLOWER.encode(&Sha256::digest(text.replace('\r', "")));
 
-        let (ImportedText { event, notes, layout }, doubtful) =
-            ImportedText::import_with_inline_indicators(viewer, &text).await?;
+        // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
+        let first_import = ImportedText::import(viewer, text.clone()).await;
+        let (extended, doubtful) = copy_inline_indicators_to_lines(text, first_import.as_ref().ok());
+        let ImportedText { event, notes, layout } = match extended {
+            Some(extended) => ImportedText::import(viewer, extended).await?,
+            None if indicators(&text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
+            None => first_import?,
+        };
+
         if iter_undeleted(&event, "Attribute").count() > ROWS_MAX {
             return Err(too_large_error(&format!("{ROWS_MAX} values")));
         }
@@ -149,22 +156,6 @@ impl FoundValue {
 }
 
 impl ImportedText {
-    /// Imports a text, including values within sentences. Also returns the values that may not be indicators.
-    async fn import_with_inline_indicators(
-        viewer: &Viewer,
-        text: &str,
-    ) -> Result<(Self, BTreeSet<String>), ServiceError> {
-        // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
-        let first_import = Self::import(viewer, text.to_owned()).await;
-        let (extended, doubtful) = copy_inline_indicators_to_lines(text, first_import.as_ref().ok());
-        let imported = match extended {
-            Some(extended) => Self::import(viewer, extended).await?,
-            None if indicators(text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
-            None => first_import?,
-        };
-        Ok((imported, doubtful))
-    }
-
     async fn import(viewer: &Viewer, text: String) -> Result<Self, ServiceError> {
         let publisher = &viewer.context().publisher;
         let mut query = PublishQuery {

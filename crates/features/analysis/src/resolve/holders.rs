@@ -264,7 +264,7 @@ const PARENTS_MAX: usize = 8;
 
 /// What an object must have to count for a candidate.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Requirement {
+enum Requirement {
     /// The value in any role, also as the host of a URL or in a text.
     Mention,
     /// An indicator for detection that covers it. So one URL on a host says nothing about the others there.

@@ -320,12 +320,12 @@ fn convert_write_error(error: WriteError) -> io::Error {
     }
 }
 
-pub(super) struct PartialChunkFile {
+struct PartialChunkFile {
     path: PathBuf,
     /// Offset of the chunk in the content.
     start: u64,
     /// Plaintext bytes in the fragments. `length` is their size on disk.
-    pub(super) bytes: usize,
+    bytes: usize,
     length: u64,
 }
 
@@ -348,7 +348,7 @@ impl PartialChunkFile {
         Ok(tail)
     }
 
-    pub(super) fn read(&self, cipher: &ChunkCipher) -> io::Result<Vec<u8>> {
+    fn read(&self, cipher: &ChunkCipher) -> io::Result<Vec<u8>> {
         let (buffer, _) = self.read_and_decrypt_fragments(cipher)?;
         if buffer.len() - NONCE_BYTES != self.bytes {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the upload's last chunk is damaged"));
@@ -357,7 +357,7 @@ impl PartialChunkFile {
     }
 
     /// Durably adds the content of a [`file::allocate_chunk_encryption_buffer`].
-    pub(super) fn append(&mut self, cipher: &ChunkCipher, mut buffer: Vec<u8>) -> io::Result<()> {
+    fn append(&mut self, cipher: &ChunkCipher, mut buffer: Vec<u8>) -> io::Result<()> {
         let bytes = buffer.len() - NONCE_BYTES;
         if bytes == 0 {
             return Ok(());

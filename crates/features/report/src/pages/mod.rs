@@ -31,7 +31,8 @@ use crate::service::{Author, COUNT_WAIT, ReportService};
 pub(crate) use self::participation::PARTICIPATION;
 
 pub(crate) fn routes(reports: Arc<ReportService>) -> Router {
-    participation::routes(reports.activity.clone()).merge(routes(reports))
+    let participation = participation::routes(reports.activity.clone());
+    Router::new().route("/report", get(handle_show).post(handle_submit)).with_state(reports).merge(participation)
 }
 
 pub(crate) const REPORT: NavEntry = NavEntry::new(NavGroup::Report, 70, "Report", "/report", "file-text");
@@ -85,10 +86,6 @@ struct ShownReport {
     warnings: Vec<String>,
     dropped: Vec<ReportEntry>,
     sections: ReportSections,
-}
-
-pub(crate) fn routes(reports: Arc<ReportService>) -> Router {
-    Router::new().route("/report", get(handle_show).post(handle_submit)).with_state(reports)
 }
 
 async fn handle_show(

@@ -221,7 +221,16 @@ impl Form {
     /// Parses a `multipart/form-data` body into text fields and files; `None` if it is malformed or exceeds a
     /// limit.
     async fn from_multipart(content_type: &str, body: Bytes) -> Option<Self> {
-        let mut parts = create_multipart_parser(content_type, body).await?;
+        let (_, boundary) = content_type.split_once("boundary=")?;
+        if boundary.trim_matches('"').len() > BOUNDARY_BYTES_MAX {
+            return None;
+        }
+
+        // The body has been read already, but axum's parser takes only a request.
+        let mut request = Request::new(Body::from(body));
+        request.headers_mut().insert(header::CONTENT_TYPE, content_type.parse().ok()?);
+        DefaultBodyLimit::max(FORM_BYTES_MAX).apply(&mut request);
+        let mut parts = <Multipart as FromRequest<()>>::from_request(request, &()).await.ok()?;
 
         let mut form = Self { fields: FormFields::default(), files: Vec::new() };
         // One extra iteration is needed to detect the end of the body.
@@ -241,20 +250,6 @@ impl Form {
         // The form has more than `FIELDS_MAX` parts.
         None
     }
-}
-
-/// Creates a parser for a multipart body; `None` if the boundary in `content_type` is missing or too long.
-async fn create_multipart_parser(content_type: &str, body: Bytes) -> Option<Multipart> {
-    let (_, boundary) = content_type.split_once("boundary=")?;
-    if boundary.trim_matches('"').len() > BOUNDARY_BYTES_MAX {
-        return None;
-    }
-
-    // The body has been read already, but axum's parser takes only a request.
-    let mut request = Request::new(Body::from(body));
-    request.headers_mut().insert(header::CONTENT_TYPE, content_type.parse().ok()?);
-    DefaultBodyLimit::max(FORM_BYTES_MAX).apply(&mut request);
-    <Multipart as FromRequest<()>>::from_request(request, &()).await.ok()
 }
 
 #[cfg(test)]

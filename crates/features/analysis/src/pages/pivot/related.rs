@@ -61,17 +61,17 @@ const CHART_ROW: usize = 34;
 const CHART_BOTTOM_TRIM: usize = 6;
 
 /// A three-column graph: an object, its values and names, and the other objects that contain them.
-pub(super) struct RelatedGraph {
-    pub(super) height: usize,
+struct RelatedGraph {
+    height: usize,
     /// The y coordinate of the subject object.
-    pub(super) middle: usize,
-    pub(super) features: Vec<RelatedGraphNode>,
-    pub(super) objects: Vec<RelatedGraphNode>,
+    middle: usize,
+    features: Vec<RelatedGraphNode>,
+    objects: Vec<RelatedGraphNode>,
     /// For each edge: the y coordinates of its feature and its object, and the feature's CSS class.
-    pub(super) edges: Vec<(usize, usize, &'static str)>,
+    edges: Vec<(usize, usize, &'static str)>,
 }
 
-pub(super) struct RelatedGraphNode {
+struct RelatedGraphNode {
     pub(super) y: usize,
     pub(super) class: &'static str,
     pub(super) label: String,
@@ -80,16 +80,16 @@ pub(super) struct RelatedGraphNode {
 }
 
 /// A chart of the objects by reported time, with one row per country.
-pub(super) struct ReportChart {
-    pub(super) height: usize,
+struct ReportChart {
+    height: usize,
     /// The y coordinate and label of each row.
-    pub(super) rows: Vec<(usize, String)>,
-    pub(super) marks: Vec<ReportChartPoint>,
-    pub(super) from: String,
-    pub(super) until: String,
+    rows: Vec<(usize, String)>,
+    marks: Vec<ReportChartPoint>,
+    from: String,
+    until: String,
 }
 
-pub(super) struct ReportChartPoint {
+struct ReportChartPoint {
     pub(super) x: String,
     pub(super) y: usize,
     pub(super) is_subject: bool,
@@ -101,7 +101,7 @@ impl RelatedGraph {
     /// edges.
     ///
     /// A feature is a value or a topic, such as an address or a malware family. Positions are in pixels from the top.
-    pub(super) fn new(page: &Page, result: &RelatedObjects) -> Self {
+    fn new(page: &Page, result: &RelatedObjects) -> Self {
         let hits = result.related.get(..OBJECTS_MAX).unwrap_or(&result.related);
         let chosen = select_shared_features_to_draw(hits);
 
@@ -166,7 +166,7 @@ impl ReportChart {
     ///
     /// The chart shows an analyst which country reported a threat first, and who followed. Only the layout is
     /// computed here: the time axis runs from the earliest report to the latest, and heights are in pixels.
-    pub(super) fn new(result: &RelatedObjects) -> Self {
+    fn new(result: &RelatedObjects) -> Self {
         // The object itself comes last, so that it is drawn on top.
         let objects = Vec::from_iter(result.related.iter().map(|hit| &hit.object).chain([&result.object]));
         let first = objects.iter().map(|object| object.reported_at).min().unwrap_or(0);
