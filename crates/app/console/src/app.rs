@@ -86,12 +86,12 @@ impl Console {
 
     /// Issues a one-time sign-in link for the Unix user `maker`. This call blocks.
     pub fn issue_sign_in_link(&self, maker: u32, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
-        signin::issue_link(&self.site, &self.sign_in.url, maker, request)
+        signin::issue_sign_in_link(&self.site, &self.sign_in.url, maker, request)
     }
 
     /// Returns the router with all console routes.
     pub fn build_router(&self) -> Router {
-        cresset_ui::build_session_protected_router(&self.site, self.build_page_routes(), signin(self.sign_in.clone()))
+        cresset_ui::build_session_protected_router(&self.site, self.build_page_routes(), signin::routes(self.sign_in.clone()))
     }
 
     /// Serves its listener until `stop` is cancelled, or the listener fails.

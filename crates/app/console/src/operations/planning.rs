@@ -215,7 +215,7 @@ impl ConsoleReleasePlanner {
                     block_on(self.documents.publisher.import_with_layout(content, &mut query))?;
                 refuse_feed_header(&document)
                     .map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;
-                Ok(PlanInput { origin: upload, document, query, may_widen: true, notes, layout, form: None })
+                Ok(PlanInput { origin: upload, document, query: *query, may_widen: true, notes, layout, form: None })
             }
             DocumentSource::Derived { document, inputs } => {
                 let query = PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() };

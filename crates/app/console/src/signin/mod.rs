@@ -23,7 +23,6 @@ use cresset_ui::{
 };
 use data_encoding::BASE64URL_NOPAD;
 
-pub(crate) use self::issue_sign_in_link as issue_link;
 pub(crate) use oidc::OidcProvider;
 
 /// Maximum size of an unauthenticated form submission.

@@ -54,7 +54,7 @@ impl PastedText {
 
         // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
         let first_import = ImportedText::import(viewer, text.clone()).await;
-        let (extended, doubtful) = copy_inline_indicators_to_lines(text, first_import.as_ref().ok());
+        let (extended, doubtful) = copy_inline_indicators_to_lines(&text, first_import.as_ref().ok());
         let ImportedText { event, notes, layout } = match extended {
             Some(extended) => ImportedText::import(viewer, extended).await?,
             None if indicators(&text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
