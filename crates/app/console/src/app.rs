@@ -91,7 +91,11 @@ impl Console {
 
     /// Returns the router with all console routes.
     pub fn build_router(&self) -> Router {
-        cresset_ui::build_session_protected_router(&self.site, self.build_page_routes(), signin::routes(self.sign_in.clone()))
+        cresset_ui::build_session_protected_router(
+            &self.site,
+            self.build_page_routes(),
+            signin::routes(self.sign_in.clone()),
+        )
     }
 
     /// Serves its listener until `stop` is cancelled, or the listener fails.

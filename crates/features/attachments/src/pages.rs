@@ -6,7 +6,6 @@ use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method};
-use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;

@@ -8,7 +8,7 @@ mod holders;
 mod resolver;
 mod response;
 
-pub(crate) use self::holders::{Finding, Holder, shorten_comment};
+pub(crate) use self::holders::{Holder, shorten_comment};
 pub use self::holders::{detect_type_and_search_terms, is_plain_text_value};
 pub use self::resolver::decide_blocking;
 pub(crate) use self::resolver::{Resolution, explain_benign, find_named_topics, resolve_values};

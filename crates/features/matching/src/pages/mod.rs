@@ -8,7 +8,6 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::response::Redirect;
 use axum::routing::{get, post};
 use cresset_alerts::AlertAuthor;
 use cresset_gateway::{NavEntry, NavGroup};

@@ -2,7 +2,7 @@
 
 use cresset_interop::topic::TopicKind;
 use cresset_ui::Page;
-use cresset_ui::text::{self, defang};
+use cresset_ui::text::defang;
 
 use crate::row::{Mention, TAG_KIND};
 
