@@ -79,7 +79,8 @@ async fn plan_release_of_upload(state: Operations, viewer: Viewer, submitted: Fo
     show_start_page(state, viewer, form).await
 }
 
-/// Takes the uploaded file or the pasted text, with the name of its field. Adds an error to the form unless there is exactly one, of allowed size.
+/// Takes the uploaded file or the pasted text, with the name of its field. Adds an error to the form unless there is exactly one,
+/// of allowed size.
 fn read_document(form: &mut FormFields, file: Option<Upload>) -> Option<(&'static str, Vec<u8>)> {
     let (field, content) = match (file, form.optional_text("text")) {
         (Some(file), None) => ("file", file.bytes),
