@@ -3,13 +3,10 @@
 use std::sync::Arc;
 
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_protocol::signing::{
-    MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey, P384Signature,
-};
 use zeroize::Zeroizing;
 
 use crate::error::KeyStoreError;
-use crate::keystore::{KeyName, KeyStore};
+use crate::keystore::{KeyKind, KeyName, KeyStore};
 
 /// Combines a new and a former key store. Keys are looked up in the new store first.
 pub struct HandoverKeyStore {
@@ -34,15 +31,6 @@ impl HandoverKeyStore {
     }
 }
 
-/// Fails if the former store has a key of this name, which would become ambiguous.
-fn check_name_unused<K>(name: &KeyName, former: Result<K, KeyStoreError>) -> Result<(), KeyStoreError> {
-    match former {
-        Ok(_) => Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }),
-        Err(KeyStoreError::NotFound { .. }) => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
 impl KeyStore for HandoverKeyStore {
     fn pq_custody(&self) -> PqCustody {
         self.next.pq_custody()
@@ -60,48 +48,25 @@ impl KeyStore for HandoverKeyStore {
         }
     }
 
-    fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        check_name_unused(name, self.former.p384(name))?;
-        self.next.generate_p384(name)
+    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+        // A second signing key of one name would be ambiguous. A former wrapping key may stay, to unwrap older secrets.
+        if kind != KeyKind::Wrapping {
+            match self.former.public_key(name, kind) {
+                Ok(_) => return Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }),
+                Err(KeyStoreError::NotFound { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        self.next.generate(name, kind)
     }
 
-    fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        check_name_unused(name, self.former.ml_dsa_65(name))?;
-        self.next.generate_ml_dsa_65(name)
+    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+        self.call_with_fallback(|store| store.public_key(name, kind))
     }
 
-    fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        check_name_unused(name, self.former.ml_dsa_87(name))?;
-        self.next.generate_ml_dsa_87(name)
-    }
-
-    /// The former store may keep a wrapping key of the same name, to unwrap older secrets.
-    fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
-        self.next.generate_wrapping(name)
-    }
-
-    fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        self.call_with_fallback(|store| store.p384(name))
-    }
-
-    fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        self.call_with_fallback(|store| store.ml_dsa_65(name))
-    }
-
-    fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        self.call_with_fallback(|store| store.ml_dsa_87(name))
-    }
-
-    fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        self.call_with_fallback(|store| store.sign_p384(name, message))
-    }
-
-    fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
-        self.call_with_fallback(|store| store.sign_ml_dsa_65(name, message))
-    }
-
-    fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
-        self.call_with_fallback(|store| store.sign_ml_dsa_87(name, message))
+    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+        self.call_with_fallback(|store| store.sign(name, kind, message))
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {

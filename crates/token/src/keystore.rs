@@ -4,6 +4,7 @@ use cresset_protocol::membership::roster::PqCustody;
 use cresset_protocol::signing::{
     MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey, P384Signature,
 };
+use minicbor::{CborLen, Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::error::KeyStoreError;
@@ -25,25 +26,11 @@ pub trait KeyStore: Send + Sync {
         self.wrap(wrapping_key, b"cresset health probe", &[0; 32]).map(drop)
     }
 
-    /// Creates a P-384 key. Fails if the name exists.
-    fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError>;
-    /// Creates an ML-DSA-65 key. Fails if the name exists.
-    fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError>;
-    /// Creates an ML-DSA-87 key. Fails if the name exists.
-    fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError>;
-    /// Creates a key that never leaves the store and only wraps other keys: AES-256, or P-384 on a token without AES.
-    fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError>;
-
-    /// Public half of a P-384 key.
-    fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError>;
-    /// Public half of an ML-DSA-65 key.
-    fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError>;
-    /// Public half of an ML-DSA-87 key.
-    fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError>;
-
-    fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError>;
-    fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError>;
-    fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError>;
+    /// Creates a key and returns its public half, which is empty for a wrapping key. Fails if the name exists.
+    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError>;
+    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError>;
+    /// Returns a signature that has been verified.
+    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError>;
 
     /// Encrypts a secret under the named wrapping key (AES-256-GCM, random nonce, `context` as AAD).
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError>;
@@ -52,6 +39,51 @@ pub trait KeyStore: Send + Sync {
 
     /// Destroys a key of any kind. Succeeds if there is none.
     fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError>;
+
+    fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
+        parse(name, "public key", &self.generate(name, KeyKind::P384)?)
+    }
+
+    fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
+        parse(name, "public key", &self.generate(name, KeyKind::MlDsa65)?)
+    }
+
+    fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
+        parse(name, "public key", &self.generate(name, KeyKind::MlDsa87)?)
+    }
+
+    /// Creates a key that never leaves the store and only wraps other keys: AES-256, or P-384 on a token without AES.
+    fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
+        self.generate(name, KeyKind::Wrapping).map(drop)
+    }
+
+    fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
+        parse(name, "public key", &self.public_key(name, KeyKind::P384)?)
+    }
+
+    fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
+        parse(name, "public key", &self.public_key(name, KeyKind::MlDsa65)?)
+    }
+
+    fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
+        parse(name, "public key", &self.public_key(name, KeyKind::MlDsa87)?)
+    }
+
+    fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
+        parse(name, "signature", &self.sign(name, KeyKind::P384, message)?)
+    }
+
+    fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
+        parse(name, "signature", &self.sign(name, KeyKind::MlDsa65, message)?)
+    }
+
+    fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
+        parse(name, "signature", &self.sign(name, KeyKind::MlDsa87, message)?)
+    }
+}
+
+fn parse<'b, T: TryFrom<&'b [u8]>>(name: &KeyName, what: &'static str, bytes: &'b [u8]) -> Result<T, KeyStoreError> {
+    T::try_from(bytes).map_err(|_| KeyStoreError::Faulty { name: name.as_str().to_owned(), what })
 }
 
 /// Name of a key within a store: lower-case ASCII letters, digits and hyphens, at most 32 (`log-p384`, `officer-ml-dsa`).
@@ -74,5 +106,33 @@ impl KeyName {
 
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+}
+
+/// What a key is for. A name holds one key of one kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, CborLen)]
+#[cbor(index_only)]
+pub enum KeyKind {
+    #[n(0)]
+    P384,
+    #[n(1)]
+    MlDsa65,
+    #[n(2)]
+    MlDsa87,
+    #[n(3)]
+    Wrapping,
+}
+
+impl KeyKind {
+    pub(crate) const ALL: [Self; 4] = [Self::P384, Self::MlDsa65, Self::MlDsa87, Self::Wrapping];
+
+    /// Name used in file names, wrap contexts and messages.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::P384 => "p384",
+            Self::MlDsa65 => "ml-dsa-65",
+            Self::MlDsa87 => "ml-dsa-87",
+            Self::Wrapping => "aes-256",
+        }
     }
 }

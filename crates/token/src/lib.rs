@@ -42,18 +42,17 @@ pub mod pkcs11;
 
 mod ec_point;
 mod health;
-mod kind;
 mod permits;
 mod settings;
 mod signature_check;
 mod software;
 
+pub use self::keystore::{KeyKind, KeyName, KeyStore};
 pub use config::{FileConfig, KeyStoreConfig, Pkcs11Config, TokenSelector, open, open_isolated};
 pub use error::KeyStoreError;
 pub use file::FileKeyStore;
 pub use handover::HandoverKeyStore;
 pub use isolated::IsolatedKeyStore;
-pub use keystore::{KeyName, KeyStore};
 pub use pin::{Pin, PinError, PinSource};
 pub use pkcs11::examine::{TokenCheck, TokenCheckStatus, TokenDiagnostics};
 pub use pkcs11::init::{

@@ -1,45 +1,38 @@
 //! Verifies every signature against its public key before the store returns it.
 
 use cresset_crypto::{Verifier, normalise_p384};
-use cresset_protocol::signing::{
-    MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey, P384Signature,
-    SignatureVerifier,
-};
+use cresset_protocol::signing::SignatureVerifier;
 
 use crate::error::KeyStoreError;
-use crate::keystore::KeyName;
+use crate::keystore::{KeyKind, KeyName};
 
-pub(crate) fn normalise_and_verify_p384(
+/// Returns the signature if it is valid. A P-384 signature is normalised to low s.
+pub(crate) fn verify(
     name: &KeyName,
-    key: &P384PublicKey,
+    kind: KeyKind,
+    key: &[u8],
     message: &[u8],
     raw: &[u8],
-) -> Result<P384Signature, KeyStoreError> {
-    let signature = normalise_p384(raw.try_into().map_err(|_| report_bad_signature(name))?);
-    if Verifier.verify_p384(key, message, &signature) { Ok(signature) } else { Err(report_bad_signature(name)) }
+) -> Result<Vec<u8>, KeyStoreError> {
+    normalise_if_valid(kind, key, message, raw).ok_or_else(|| {
+        tracing::error!(
+            key = name.as_str(),
+            "the key store returned a signature that does not verify; it was withheld"
+        );
+        KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "signature" }
+    })
 }
 
-pub(crate) fn verify_ml_dsa_65(
-    name: &KeyName,
-    key: &MlDsa65PublicKey,
-    message: &[u8],
-    raw: &[u8],
-) -> Result<MlDsa65Signature, KeyStoreError> {
-    let signature = MlDsa65Signature::try_from(raw).map_err(|_| report_bad_signature(name))?;
-    if Verifier.verify_ml_dsa_65(key, message, &signature) { Ok(signature) } else { Err(report_bad_signature(name)) }
-}
-
-pub(crate) fn verify_ml_dsa_87(
-    name: &KeyName,
-    key: &MlDsa87PublicKey,
-    message: &[u8],
-    raw: &[u8],
-) -> Result<MlDsa87Signature, KeyStoreError> {
-    let signature = MlDsa87Signature::try_from(raw).map_err(|_| report_bad_signature(name))?;
-    if Verifier.verify_ml_dsa_87(key, message, &signature) { Ok(signature) } else { Err(report_bad_signature(name)) }
-}
-
-fn report_bad_signature(name: &KeyName) -> KeyStoreError {
-    tracing::error!(key = name.as_str(), "the key store returned a signature that does not verify; it was withheld");
-    KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "signature" }
+fn normalise_if_valid(kind: KeyKind, key: &[u8], message: &[u8], raw: &[u8]) -> Option<Vec<u8>> {
+    let is_valid = match kind {
+        KeyKind::P384 => {
+            let signature = normalise_p384(raw.try_into().ok()?);
+            let is_valid = Verifier.verify_p384(&key.try_into().ok()?, message, &signature);
+            return is_valid.then(|| signature.as_bytes().to_vec());
+        }
+        KeyKind::MlDsa65 => Verifier.verify_ml_dsa_65(&key.try_into().ok()?, message, &raw.try_into().ok()?),
+        KeyKind::MlDsa87 => Verifier.verify_ml_dsa_87(&key.try_into().ok()?, message, &raw.try_into().ok()?),
+        KeyKind::Wrapping => false,
+    };
+    is_valid.then(|| raw.to_vec())
 }

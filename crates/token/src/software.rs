@@ -5,18 +5,16 @@ use aws_lc_rs::rand::{SystemRandom, fill};
 use aws_lc_rs::signature::{
     ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, KeyPair, ML_DSA_65_SIGNING, ML_DSA_87_SIGNING, PqdsaKeyPair,
 };
-use cresset_protocol::signing::{
-    MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey,
-};
+use cresset_protocol::signing::{MlDsa65Signature, MlDsa87Signature};
 use zeroize::Zeroizing;
 
 use crate::error::KeyStoreError;
-use crate::kind::KeyKind;
+use crate::keystore::KeyKind;
 
 /// Longest secret that can be wrapped, in bytes: key material, not data.
 pub(crate) const SECRET_BYTES_MAX: usize = 64 << 10;
 /// First byte of a wrapped secret, on a token or in software: AES-256-GCM, then nonce, ciphertext and tag.
-pub(crate) const WRAP_VERSION: u8 = 1;
+const WRAP_VERSION: u8 = 1;
 /// Length of an ML-DSA seed and of an AES-256 key.
 const SEED_BYTES: usize = 32;
 
@@ -51,19 +49,12 @@ impl SoftwareKey {
         })
     }
 
-    pub(crate) fn p384_public_key(&self) -> Option<P384PublicKey> {
-        let Self::P384(pair) = self else { return None };
-        P384PublicKey::try_from(pair.public_key().as_ref()).ok()
-    }
-
-    pub(crate) fn ml_dsa_65_public_key(&self) -> Option<MlDsa65PublicKey> {
-        let Self::MlDsa65(pair) = self else { return None };
-        MlDsa65PublicKey::try_from(pair.public_key().as_ref()).ok()
-    }
-
-    pub(crate) fn ml_dsa_87_public_key(&self) -> Option<MlDsa87PublicKey> {
-        let Self::MlDsa87(pair) = self else { return None };
-        MlDsa87PublicKey::try_from(pair.public_key().as_ref()).ok()
+    pub(crate) fn public_key(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::P384(pair) => Some(pair.public_key().as_ref().to_vec()),
+            Self::MlDsa65(pair) | Self::MlDsa87(pair) => Some(pair.public_key().as_ref().to_vec()),
+            Self::Wrapping(_) => None,
+        }
     }
 
     /// A raw signature, not yet checked. `None` for a wrapping key.

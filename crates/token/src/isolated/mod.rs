@@ -4,7 +4,6 @@
 //! once the module has loaded, and then [`KeyStore`](crate::KeyStore) calls. Arguments and environment contain no secrets. The
 //! signer exits when the socket closes.
 
-mod process;
 mod serve;
 mod store;
 mod wire;

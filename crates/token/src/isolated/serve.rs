@@ -18,7 +18,6 @@ use super::wire::{
 };
 use crate::error::KeyStoreError;
 use crate::keystore::{KeyName, KeyStore};
-use crate::kind::KeyKind;
 use crate::pin::Pin;
 use crate::pkcs11::Pkcs11KeyStore;
 use crate::settings::Pkcs11Config;
@@ -139,21 +138,9 @@ impl SignerServer {
 
         let bytes = match request.action {
             // Only the public half of a new key is returned. A wrapping key is symmetric, so has none.
-            KeyOperation::Generate(KeyKind::P384) => store.generate_p384(name)?.as_bytes().to_vec(),
-            KeyOperation::Generate(KeyKind::MlDsa65) => store.generate_ml_dsa_65(name)?.as_bytes().to_vec(),
-            KeyOperation::Generate(KeyKind::MlDsa87) => store.generate_ml_dsa_87(name)?.as_bytes().to_vec(),
-            KeyOperation::Generate(KeyKind::Wrapping) => store.generate_wrapping(name).map(|()| Vec::new())?,
-
-            KeyOperation::Public(KeyKind::P384) => store.p384(name)?.as_bytes().to_vec(),
-            KeyOperation::Public(KeyKind::MlDsa65) => store.ml_dsa_65(name)?.as_bytes().to_vec(),
-            KeyOperation::Public(KeyKind::MlDsa87) => store.ml_dsa_87(name)?.as_bytes().to_vec(),
-
-            KeyOperation::Sign(KeyKind::P384) => store.sign_p384(name, content)?.as_bytes().to_vec(),
-            KeyOperation::Sign(KeyKind::MlDsa65) => store.sign_ml_dsa_65(name, content)?.as_bytes().to_vec(),
-            KeyOperation::Sign(KeyKind::MlDsa87) => store.sign_ml_dsa_87(name, content)?.as_bytes().to_vec(),
-            KeyOperation::Public(KeyKind::Wrapping) | KeyOperation::Sign(KeyKind::Wrapping) => {
-                return Err(KeyStoreError::Unsupported { what: "public key or signing for a wrapping key" });
-            }
+            KeyOperation::Generate(kind) => store.generate(name, kind)?,
+            KeyOperation::Public(kind) => store.public_key(name, kind)?,
+            KeyOperation::Sign(kind) => store.sign(name, kind, content)?,
 
             // Encrypt or decrypt a secret with a wrapping key. A decrypted secret is already in a wiped buffer.
             KeyOperation::Wrap => store.wrap(name, request.context, content)?,

@@ -8,12 +8,12 @@ use minicbor::{CborLen, Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::error::KeyStoreError;
-use crate::kind::KeyKind;
+use crate::keystore::KeyKind;
 use crate::pin::{FdSource, PinSource};
 use crate::settings::{Pkcs11Config, TokenSelector};
 
 /// Largest frame. The longest message that a hub signs is a request to the officers, some 100 kB.
-pub(super) const FRAME_BYTES_MAX: usize = 1 << 20;
+const FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// A frame's content, which may hold a PIN or a key.
 pub(super) type Frame = Zeroizing<Vec<u8>>;

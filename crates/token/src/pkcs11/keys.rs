@@ -11,8 +11,7 @@ use cryptoki::session::{Session, SessionState};
 use crate::ec_point::{PointEncoding, parse_ec_point};
 use crate::error::KeyStoreError;
 use crate::file::keys::wrong_kind_error;
-use crate::keystore::KeyName;
-use crate::kind::KeyKind;
+use crate::keystore::{KeyKind, KeyName};
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::login::LoginEpoch;
 use crate::pkcs11::profile::{DeviceProfile, OptionalAttribute};
@@ -65,6 +64,16 @@ impl TokenPublicKey {
             Self::MlDsa65(_) => KeyKind::MlDsa65,
             Self::MlDsa87(_) => KeyKind::MlDsa87,
             Self::Wrapping | Self::Ecdh(_) => KeyKind::Wrapping,
+        }
+    }
+
+    /// `None` for a wrapping key.
+    pub(crate) fn to_bytes(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::P384(key) => Some(key.as_bytes().to_vec()),
+            Self::MlDsa65(key) => Some(key.as_bytes().to_vec()),
+            Self::MlDsa87(key) => Some(key.as_bytes().to_vec()),
+            Self::Wrapping | Self::Ecdh(_) => None,
         }
     }
 }

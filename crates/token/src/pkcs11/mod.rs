@@ -1,15 +1,12 @@
 //! Keys on a PKCS#11 token.
 
-mod abilities;
 pub(crate) mod backoff;
-mod ecdh;
 pub mod examine;
 mod fault;
 pub mod init;
 mod keys;
 mod login;
 mod module;
-mod pool;
 mod profile;
 mod recovery;
 mod wrapping;
@@ -20,33 +17,28 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA384, digest};
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_protocol::signing::{
-    MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey, P384Signature,
-};
-use cryptoki::mechanism::Mechanism;
+use cryptoki::error::{Error, RvError};
+use cryptoki::mechanism::{Mechanism, MechanismType};
+use cryptoki::slot::Slot;
 use minicbor::{CborLen, Decode, Encode};
 use zeroize::Zeroizing;
 
+use self::fault::{AttemptError, AttemptResult};
+use self::keys::{KeyCache, SOFTWARE_KEYS};
+use self::login::{Login, check_token_present, find_token_slot};
+use self::module::{Module, ModuleGuard};
+use self::profile::{DeviceProfile, MlDsaUse, WrappingChoice};
+use self::recovery::Token;
+use self::wrapping::{WrapMethod, WrappedSecret, WrappingKey, WrappingSecret};
 use crate::error::KeyStoreError;
 use crate::file::keys::{KeyFiles, wrong_kind_error};
-use crate::keystore::{KeyName, KeyStore};
-use crate::kind::KeyKind;
+use crate::keystore::{KeyKind, KeyName, KeyStore};
 use crate::pin::Pin;
-use crate::pkcs11::abilities::TokenCapabilities;
-use crate::pkcs11::ecdh::WrappingSecret;
-use crate::pkcs11::fault::{AttemptError, AttemptResult};
-use crate::pkcs11::keys::{KeyCache, SOFTWARE_KEYS, TokenPublicKey};
-use crate::pkcs11::login::{Login, check_token_present, find_token_slot};
-use crate::pkcs11::module::{Module, ModuleGuard};
-use crate::pkcs11::profile::{DeviceProfile, WrappingChoice};
-use crate::pkcs11::recovery::Token;
-use crate::pkcs11::wrapping::{WrapMethod, WrappedSecret, WrappingKey};
 use crate::settings::Pkcs11Config;
 use crate::signature_check;
 use crate::software::{SoftwareKey, check_wrap_lengths};
 
-pub use self::ecdh::check_secret_outside;
-pub use self::wrapping::wrapping_method;
+pub use self::wrapping::{check_secret_outside, wrapping_method};
 
 /// A token. Several stores of one process may use tokens of the same module; each token should have one store.
 pub struct Pkcs11KeyStore {
@@ -178,10 +170,6 @@ impl Pkcs11KeyStore {
         })
     }
 
-    fn load_public_key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {
-        Ok(self.token.run_and_record_health(|call| call.get_or_load_key(name, kind))?.public)
-    }
-
     /// The wrapped key in memory, or `None` when the key must be looked for on the token.
     fn load_wrapped_key(&self, name: &KeyName, kind: KeyKind) -> Result<Option<Arc<SoftwareKey>>, KeyStoreError> {
         match &self.wrapped_keys {
@@ -224,17 +212,15 @@ impl Pkcs11KeyStore {
         wrap(WrapMethod::DerivedKey)
     }
 
-    fn sign_p384_and_verify(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
+    fn sign_p384_and_verify(&self, name: &KeyName, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         // Hashed here because SoftHSM has no CKM_ECDSA_SHA384.
         let hash = digest(&SHA384, message);
         let (public, raw) = self.token.run_and_record_health(|call| {
             let key = call.get_or_load_key(name, KeyKind::P384)?;
             Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
         })?;
-        match public {
-            TokenPublicKey::P384(public) => signature_check::normalise_and_verify_p384(name, &public, message, &raw),
-            _ => Err(wrong_kind_error(name, KeyKind::P384)),
-        }
+        let public = public.to_bytes().ok_or_else(|| wrong_kind_error(name, KeyKind::P384))?;
+        signature_check::verify(name, KeyKind::P384, &public, message, &raw)
     }
 
     fn sign_with_ml_dsa(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
@@ -304,66 +290,39 @@ impl KeyStore for Pkcs11KeyStore {
         self.token.health.current_problem()
     }
 
-    fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        self.generate_key_on_token(name, KeyKind::P384)?;
-        self.p384(name)
-    }
-
-    fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        self.generate_ml_dsa_key(name, KeyKind::MlDsa65)?;
-        self.ml_dsa_65(name)
-    }
-
-    fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        self.generate_ml_dsa_key(name, KeyKind::MlDsa87)?;
-        self.ml_dsa_87(name)
-    }
-
-    fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
-        self.generate_key_on_token(name, KeyKind::Wrapping)
-    }
-
-    fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        match self.load_public_key(name, KeyKind::P384)? {
-            TokenPublicKey::P384(key) => Ok(key),
-            _ => Err(wrong_kind_error(name, KeyKind::P384)),
+    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+        match kind {
+            KeyKind::Wrapping => return self.generate_key_on_token(name, kind).map(|()| Vec::new()),
+            KeyKind::P384 => self.generate_key_on_token(name, kind)?,
+            KeyKind::MlDsa65 | KeyKind::MlDsa87 => self.generate_ml_dsa_key(name, kind)?,
         }
+        self.public_key(name, kind)
     }
 
-    fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        if let Some(key) = self.load_wrapped_key(name, KeyKind::MlDsa65)? {
-            return key.ml_dsa_65_public_key().ok_or_else(|| wrong_kind_error(name, KeyKind::MlDsa65));
+    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+        let public = if matches!(kind, KeyKind::MlDsa65 | KeyKind::MlDsa87)
+            && let Some(key) = self.load_wrapped_key(name, kind)?
+        {
+            key.public_key()
+        } else {
+            self.token.run_and_record_health(|call| call.get_or_load_key(name, kind))?.public.to_bytes()
+        };
+        public.ok_or_else(|| wrong_kind_error(name, kind))
+    }
+
+    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+        match kind {
+            KeyKind::P384 => {
+                let signature = self.sign_p384_and_verify(name, message);
+                self.token.health.record_token_computation(&signature);
+                signature
+            }
+            KeyKind::MlDsa65 | KeyKind::MlDsa87 => {
+                let raw = self.sign_with_ml_dsa(name, kind, message)?;
+                signature_check::verify(name, kind, &self.public_key(name, kind)?, message, &raw)
+            }
+            KeyKind::Wrapping => Err(wrong_kind_error(name, kind)),
         }
-        match self.load_public_key(name, KeyKind::MlDsa65)? {
-            TokenPublicKey::MlDsa65(key) => Ok(key),
-            _ => Err(wrong_kind_error(name, KeyKind::MlDsa65)),
-        }
-    }
-
-    fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        if let Some(key) = self.load_wrapped_key(name, KeyKind::MlDsa87)? {
-            return key.ml_dsa_87_public_key().ok_or_else(|| wrong_kind_error(name, KeyKind::MlDsa87));
-        }
-        match self.load_public_key(name, KeyKind::MlDsa87)? {
-            TokenPublicKey::MlDsa87(key) => Ok(key),
-            _ => Err(wrong_kind_error(name, KeyKind::MlDsa87)),
-        }
-    }
-
-    fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        let signature = self.sign_p384_and_verify(name, message);
-        self.token.health.record_token_computation(&signature);
-        signature
-    }
-
-    fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
-        let raw = self.sign_with_ml_dsa(name, KeyKind::MlDsa65, message)?;
-        signature_check::verify_ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &raw)
-    }
-
-    fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
-        let raw = self.sign_with_ml_dsa(name, KeyKind::MlDsa87, message)?;
-        signature_check::verify_ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &raw)
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
@@ -392,5 +351,35 @@ impl KeyStore for Pkcs11KeyStore {
             files.destroy(name)?;
         }
         self.token.run_and_record_health(|call| call.destroy_key_objects(name))
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TokenCapabilities {
+    /// New ML-DSA keys are generated on the token.
+    pub(crate) ml_dsa: bool,
+    /// The token has AES-CBC but no AES-GCM.
+    needs_derived_keys: bool,
+}
+
+impl TokenCapabilities {
+    pub(crate) fn detect(module: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
+        let listed = module.pkcs11().get_mechanism_list(slot)?;
+        let supports = |mechanism: Mechanism<'_>| match mechanism {
+            // cryptoki drops vendor-defined numbers from the list, so the token is asked for each of them.
+            Mechanism::VendorDefined(_) => match module.pkcs11().get_mechanism_info(slot, mechanism.mechanism_type()) {
+                Ok(_) => Ok(true),
+                Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => Ok(false),
+                Err(error) => Err(error),
+            },
+            _ => Ok(listed.contains(&mechanism.mechanism_type())),
+        };
+
+        Ok(Self {
+            ml_dsa: profile.ml_dsa == MlDsaUse::WhenListed
+                && supports(profile.ml_dsa_signing_mechanism())?
+                && supports(profile.ml_dsa_generation_mechanism())?,
+            needs_derived_keys: !listed.contains(&MechanismType::AES_GCM) && listed.contains(&MechanismType::AES_CBC),
+        })
     }
 }

@@ -1,16 +1,20 @@
 //! Runs an operation on the token, with escalating recovery steps when it fails.
+//!
+//! Each operation in flight has a session of its own, from a bounded pool.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
+use cryptoki::session::Session;
+
 use crate::error::KeyStoreError;
 use crate::health::KeyStoreHealth;
+use crate::permits::{self, Permits};
 use crate::pkcs11::backoff::Backoff;
 use crate::pkcs11::fault::{AttemptError, AttemptResult, RecoveryStep, module_error_name};
 use crate::pkcs11::keys::{KeyCache, TokenCall};
 use crate::pkcs11::login::{Login, LoginEpoch};
-use crate::pkcs11::module::Module;
-use crate::pkcs11::pool::{Permit, SessionPool};
+use crate::pkcs11::module::{Module, ModuleGuard};
 
 /// A token in use: module, login, sessions and handles.
 pub(crate) struct Token {
@@ -174,5 +178,54 @@ impl Token {
 
     fn lock_backoff(&self) -> std::sync::MutexGuard<'_, Backoff> {
         self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct SessionPool {
+    permits: Permits,
+    idle: Mutex<Vec<(LoginEpoch, Session)>>,
+}
+
+/// The right to have one operation in flight.
+pub(crate) struct Permit<'a> {
+    pool: &'a SessionPool,
+    _permit: permits::Permit<'a>,
+}
+
+impl SessionPool {
+    fn new(sessions: u16) -> Self {
+        Self { permits: Permits::new(sessions), idle: Mutex::default() }
+    }
+
+    /// Waits for a permit. Call this before `Module::lock_shared`, so that waiting does not block re-initialisation.
+    fn acquire_permit(&self) -> Result<Permit<'_>, KeyStoreError> {
+        Ok(Permit { pool: self, _permit: self.permits.acquire()? })
+    }
+}
+
+impl Permit<'_> {
+    /// Gives a working session back for reuse.
+    fn return_session(&self, epoch: LoginEpoch, session: Session) {
+        self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner).push((epoch, session));
+    }
+
+    /// Closes a session, unless the module has been re-initialised since it was opened.
+    fn discard_session(&self, entered: &ModuleGuard<'_>, epoch: LoginEpoch, session: Session) {
+        if epoch.generation == entered.generation() {
+            // It failed, so it may well be gone already.
+            let _ = session.close();
+        }
+    }
+
+    /// Takes an idle session of this login, and discards those of earlier ones.
+    fn take_idle_session(&self, module: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
+        let mut idle = self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        while let Some((session_epoch, session)) = idle.pop() {
+            if session_epoch == epoch {
+                return Some(session);
+            }
+            self.discard_session(module, session_epoch, session);
+        }
+        None
     }
 }

@@ -18,7 +18,7 @@ const SIGNING_FILES: [&str; 10] = [
     "crates/hub/src/lifecycle/succession.rs",
     "crates/hub/src/log/log_keys.rs",
     "crates/network/src/transport/handshake.rs",
-    "crates/network/src/transport/signer.rs",
+    "crates/network/src/transport/tls.rs",
     "crates/provenance/src/log_writer/signer.rs",
     "crates/token/src/csr.rs",
     "node/src/cli/doctor/token.rs",
@@ -97,7 +97,7 @@ fn every_fault_found_by_fuzzing_names_a_test_that_exists() {
 
 #[test]
 fn only_the_listed_files_sign_with_the_keys_of_a_hub() {
-    let mut files = search_product("-lE", r"\.sign_(p384|ml_dsa_65)\(|log_keys::sign\b");
+    let mut files = search_product("-lE", r"\.sign_(p384|ml_dsa_65)\(|\.sign\(.*KeyKind|log_keys::sign\b");
     // The rest of that crate implements the key stores.
     files.retain(|file| !file.starts_with("crates/token/") || file.ends_with("/csr.rs"));
     assert_eq!(files, SIGNING_FILES, "S2 of {CHAPTER} must list each use of a key");

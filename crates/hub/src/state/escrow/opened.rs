@@ -2,11 +2,8 @@
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_protocol::signing::{
-    EncryptionPublicKey, MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey,
-    P384Signature,
-};
-use cresset_token::{KeyName, KeyStore, KeyStoreError};
+use cresset_protocol::signing::EncryptionPublicKey;
+use cresset_token::{KeyKind, KeyName, KeyStore, KeyStoreError};
 use zeroize::Zeroizing;
 
 use super::error::EscrowError;
@@ -57,43 +54,15 @@ impl KeyStore for EscrowedKeys {
         PqCustody::Software
     }
 
-    fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
+    fn generate(&self, name: &KeyName, _: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
         Err(not_found_error(name))
     }
 
-    fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
+    fn public_key(&self, name: &KeyName, _: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
         Err(not_found_error(name))
     }
 
-    fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        Err(not_found_error(name))
-    }
-
-    fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
-        Err(not_found_error(name))
-    }
-
-    fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        Err(not_found_error(name))
-    }
-
-    fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        Err(not_found_error(name))
-    }
-
-    fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        Err(not_found_error(name))
-    }
-
-    fn sign_p384(&self, name: &KeyName, _: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        Err(not_found_error(name))
-    }
-
-    fn sign_ml_dsa_65(&self, name: &KeyName, _: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
-        Err(not_found_error(name))
-    }
-
-    fn sign_ml_dsa_87(&self, name: &KeyName, _: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
+    fn sign(&self, name: &KeyName, _: KeyKind, _: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         Err(not_found_error(name))
     }
 

@@ -5,7 +5,7 @@ use cryptoki::mechanism::MechanismType;
 use cryptoki::slot::{Limit, Slot, TokenInfo};
 
 use super::TokenCheck;
-use crate::pkcs11::abilities::TokenCapabilities;
+use crate::pkcs11::TokenCapabilities;
 use crate::pkcs11::fault::module_error_name;
 use crate::pkcs11::module::ModuleGuard;
 use crate::pkcs11::profile::DeviceProfile;
