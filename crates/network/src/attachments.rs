@@ -3,27 +3,26 @@
 //! A stream carries many requests, which are answered in order. Yamux starts each stream with a window of 256 KiB and widens it to what
 //! the path needs, so a stream for each request would be slow over a long distance.
 
-use std::collections::BTreeMap;
-use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::ControlFlow;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::limits::FRAME_BYTES_MAX;
-use cresset_tasks::JoinSetExt;
 use futures::future::{BoxFuture, ready};
 use futures::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt, stream};
 use libp2p::Stream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::behaviour::ATTACHMENTS_PROTOCOL;
 use crate::frame::{self, Frame, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::{AttachmentRequest, ChunkRange, RequestRejection};
+use crate::peers::Peer;
 use crate::rate_limit::{RateLimitedResource, RateLimits};
-use crate::streams::{STREAM_LIFETIME_MAX, reject_and_close};
+use crate::serve::{STREAM_LIFETIME_MAX, reject_and_close, serve_each};
 
 /// Maximum number of chunks per request.
 pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;
@@ -93,53 +92,40 @@ impl NetworkHandle {
     /// its own task. Runs until the future is dropped, which ends every stream. Returns at once if a server is
     /// already running.
     pub async fn serve_attachments(&self, source: Arc<dyn AttachmentSource>) {
-        let Ok(mut incoming) = self.control.clone().accept(ATTACHMENTS_PROTOCOL) else { return };
-        let mut running = JoinSet::new();
-        let mut slots = BTreeMap::<HubId, Arc<Semaphore>>::new();
+        let Ok(incoming) = self.control.clone().accept(ATTACHMENTS_PROTOCOL) else { return };
 
-        while let Some((peer, mut stream)) = incoming.next().await {
-            // Reap finished tasks, so that the set does not grow.
-            while running.try_join_next().is_some() {}
-
-            // Serve only hubs with full access (not a suspended one, for example) and within their rate limit. A
-            // stream that is skipped here is dropped, which resets it.
-            let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
-            if !self.rate_limits.try_consume(hub, RateLimitedResource::Streams, 1) {
-                continue;
-            }
-
-            // Each hub may have only a few streams at once, so that a slow one cannot block the others. Without a
-            // free slot, `serve_stream` answers "busy".
-            let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
-            let slot = hub_slots.clone().try_acquire_owned().ok();
-
-            // Serve the stream in a task of its own, for a limited time.
-            let source = source.clone();
-            let limits = self.rate_limits.clone();
-            running.spawn_boxed(async move {
-                let serving = serve_stream(source, &limits, hub, slot, &mut stream);
-                if let Ok(Err(error)) = tokio::time::timeout(STREAM_LIFETIME_MAX, serving).await {
-                    tracing::debug!(%hub, %error, "a stream of attachments ended early");
-                }
-            });
-        }
+        // Without a free slot, `serve_stream` answers "busy".
+        let serve = |peer: Peer, stream, slot| {
+            let serving = serve_stream(source.clone(), self.rate_limits.clone(), peer.hub, slot, stream);
+            Some(frame::within(STREAM_LIFETIME_MAX, serving))
+        };
+        serve_each(
+            ATTACHMENTS_PROTOCOL,
+            incoming,
+            &self.peers,
+            &self.rate_limits,
+            RateLimitedResource::Streams,
+            STREAMS_PER_HUB_MAX,
+            serve,
+        )
+        .await;
     }
 }
 
 /// Serves one stream to its end, or refuses it if the hub has no free `slot`.
 async fn serve_stream(
     source: Arc<dyn AttachmentSource>,
-    limits: &RateLimits,
+    limits: Arc<RateLimits>,
     hub: HubId,
     slot: Option<OwnedSemaphorePermit>,
-    stream: &mut Stream,
+    mut stream: Stream,
 ) -> Result<(), FrameError> {
-    let Some(slot) = slot else { return reject_and_close(stream, RequestRejection::Busy).await };
-    let final_frame = serve_requests(source, limits, hub, stream).await?;
+    let Some(slot) = slot else { return reject_and_close(&mut stream, RequestRejection::Busy).await };
+    let final_frame = serve_requests(source, &limits, hub, &mut stream).await?;
 
     // Free the slot first: the peer may open its next stream as soon as it sees the final frame.
     drop(slot);
-    frame::write(stream, &final_frame).await?;
+    frame::write(&mut stream, &final_frame).await?;
     stream.close().await.map_err(FrameError::Io)
 }
 

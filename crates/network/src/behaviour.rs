@@ -2,27 +2,31 @@
 
 #![allow(unreachable_code, reason = "the derive macro forwards the events of behaviours that have none")]
 
+use std::io;
+use std::marker::PhantomData;
 use std::time::Duration;
 
+use cresset_protocol::codec;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::limits::{
     CONNECTIONS_PER_PEER_MAX, FRAME_BYTES_MAX, HANDSHAKES_CONCURRENT_MAX, HUBS_MAX, ROSTER_FRAME_BYTES_MAX,
     STREAMS_PER_PEER_MAX,
 };
+use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::allow_block_list::{self, AllowedPeers};
 use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::request_response::{self, ProtocolSupport};
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::{StreamProtocol, gossipsub, ping};
+use minicbor::{Decode, Encode};
 
-use super::codec::CborCodec;
 use super::gated::FullSessionsOnly;
 use super::messages::{LogRequest, LogResponse, RosterRequest, RosterResponse};
 use super::{NetworkError, gossip};
 use crate::transport::{CompletedHellos, IDLE_TIMEOUT, MembershipReader};
 
-pub(crate) const LOG_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/log/1");
-pub(crate) const ROSTER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/roster/1");
+const LOG_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/log/1");
+const ROSTER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/roster/1");
 pub(crate) const ENTRIES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/entries/1");
 pub(crate) const ENVELOPES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/envelopes/1");
 pub(crate) const DELIVER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/deliver/1");
@@ -111,4 +115,75 @@ fn build_connection_limits() -> ConnectionLimits {
         .with_max_pending_outgoing(Some(2 * handshake_slots))
         .with_max_established(Some(established))
         .with_max_established_per_peer(Some(CONNECTIONS_PER_PEER_MAX))
+}
+
+/// Canonical CBOR on libp2p's request-response streams: one message per direction, then end of stream.
+pub(crate) struct CborCodec<Req, Resp> {
+    request_bytes_max: usize,
+    response_bytes_max: usize,
+    types: PhantomData<fn() -> (Req, Resp)>,
+}
+
+impl<Req, Resp> CborCodec<Req, Resp> {
+    pub(crate) fn new(request_bytes_max: usize, response_bytes_max: usize) -> Self {
+        Self { request_bytes_max, response_bytes_max, types: PhantomData }
+    }
+}
+
+// Deriving `Clone` would require the message types to be `Clone`.
+impl<Req, Resp> Clone for CborCodec<Req, Resp> {
+    fn clone(&self) -> Self {
+        Self::new(self.request_bytes_max, self.response_bytes_max)
+    }
+}
+
+impl<Req, Resp> request_response::Codec for CborCodec<Req, Resp>
+where
+    Req: Encode<()> + for<'b> Decode<'b, ()> + Send + 'static,
+    Resp: Encode<()> + for<'b> Decode<'b, ()> + Send + 'static,
+{
+    type Protocol = StreamProtocol;
+    type Request = Req;
+    type Response = Resp;
+
+    async fn read_request<T: AsyncRead + Unpin + Send>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Req> {
+        read_message(io, self.request_bytes_max).await
+    }
+
+    async fn read_response<T: AsyncRead + Unpin + Send>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Resp> {
+        read_message(io, self.response_bytes_max).await
+    }
+
+    async fn write_request<T>(&mut self, _: &StreamProtocol, io: &mut T, request: Req) -> io::Result<()>
+    where
+        T: AsyncWrite + Unpin + Send,
+    {
+        write_and_close(io, codec::encode(&request), self.request_bytes_max).await
+    }
+
+    async fn write_response<T>(&mut self, _: &StreamProtocol, io: &mut T, response: Resp) -> io::Result<()>
+    where
+        T: AsyncWrite + Unpin + Send,
+    {
+        write_and_close(io, codec::encode(&response), self.response_bytes_max).await
+    }
+}
+
+async fn read_message<T, M>(io: &mut T, bytes_max: usize) -> io::Result<M>
+where
+    T: AsyncRead + Unpin + Send,
+    M: Encode<()> + for<'b> Decode<'b, ()>,
+{
+    let mut bytes = Vec::new();
+    // Read one extra byte to detect an oversized message.
+    io.take(bytes_max as u64 + 1).read_to_end(&mut bytes).await?;
+    codec::decode(&bytes, bytes_max).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+async fn write_and_close<T: AsyncWrite + Unpin + Send>(io: &mut T, bytes: Vec<u8>, bytes_max: usize) -> io::Result<()> {
+    if bytes.len() > bytes_max {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the message is larger than its limit"));
+    }
+    io.write_all(&bytes).await?;
+    io.close().await
 }

@@ -24,7 +24,7 @@ use crate::frame::{self, FRAME_TIMEOUT, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::reject_and_close;
+use crate::serve::reject_and_close;
 use crate::transport::{CONNECT_TIMEOUT, MembershipReader, Tunnel};
 
 /// Circuits that begin or end at one hub. Half of a connection's streams remain for its own traffic.

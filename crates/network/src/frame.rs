@@ -36,7 +36,7 @@ pub(crate) async fn read<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Frame, 
         let (kind, length) = read_kind_and_length(stream).await?;
         read_payload(stream, kind, length).await
     };
-    tokio::time::timeout(FRAME_TIMEOUT, reading).await.map_err(|_| FrameError::Stalled)?
+    within(FRAME_TIMEOUT, reading).await
 }
 
 /// The kind of a frame and the length of its payload.
@@ -126,7 +126,7 @@ pub(crate) async fn write_bytes_unflushed<W: AsyncWrite + Unpin>(
 }
 
 async fn flush<W: AsyncWrite + Unpin>(stream: &mut W) -> Result<(), FrameError> {
-    Ok(tokio::time::timeout(FRAME_TIMEOUT, stream.flush()).await.map_err(|_| FrameError::Stalled)??)
+    within(FRAME_TIMEOUT, stream.flush()).await
 }
 
 async fn write_frame_unflushed<W: AsyncWrite + Unpin>(
@@ -144,7 +144,7 @@ async fn write_frame_unflushed<W: AsyncWrite + Unpin>(
         stream.write_all(&[kind]).await?;
         stream.write_all(payload).await
     };
-    Ok(tokio::time::timeout(FRAME_TIMEOUT, sending).await.map_err(|_| FrameError::Stalled)??)
+    within(FRAME_TIMEOUT, sending).await
 }
 
 /// Reads `length` bytes from data frames. The caller must have checked `length` against a limit.
@@ -168,8 +168,7 @@ pub(crate) async fn fill_buffer_from_data_frames<R: AsyncRead + Unpin>(
     mut buffer: &mut [u8],
 ) -> Result<(), FrameError> {
     while !buffer.is_empty() {
-        let reading = tokio::time::timeout(FRAME_TIMEOUT, read_one_data_frame(stream, buffer));
-        let length = reading.await.map_err(|_| FrameError::Stalled)??;
+        let length = within(FRAME_TIMEOUT, read_one_data_frame(stream, buffer)).await?;
         buffer = buffer.split_at_mut(length).1;
     }
     Ok(())
@@ -187,6 +186,14 @@ async fn read_one_data_frame<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut 
 
     stream.read_exact(buffer.get_mut(..length).ok_or(FrameError::TooLarge { length })?).await?;
     Ok(length)
+}
+
+/// Fails with [`FrameError::Stalled`] if an exchange takes longer than `limit`.
+pub(crate) async fn within<T>(
+    limit: Duration,
+    exchange: impl Future<Output = Result<T, impl Into<FrameError>>>,
+) -> Result<T, FrameError> {
+    tokio::time::timeout(limit, exchange).await.map_err(|_| FrameError::Stalled)?.map_err(Into::into)
 }
 
 /// An error while reading or writing frames.

@@ -1,6 +1,9 @@
 //! The handle through which the rest of the node uses the network.
 
-use cresset_protocol::codec;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
 use cresset_protocol::ids::{HubId, LogId};
 use cresset_protocol::limits::{ENVELOPE_RANGE_BYTES_MAX, FRAME_BYTES_MAX};
 use cresset_protocol::log::evidence::LeafPath;
@@ -10,9 +13,6 @@ use cresset_protocol::sync::comparison::{HeadRangeDigest, HeadsComparison, Wante
 use cresset_protocol::sync::engine::{GossipVerdict, MessageId};
 use libp2p::{Stream, StreamProtocol};
 use libp2p_stream::{Control, OpenStreamError};
-use std::io::{self, Write};
-use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 use super::frame::{self, Frame, FrameError};
@@ -22,10 +22,8 @@ use super::messages::{
 };
 use super::peers::{DialAttempt, Peer, Peers};
 use super::serve::EnvelopeBytes;
-use super::streams::{
-    StreamKind, is_delivery_within_size_limits, is_valid_entries_request, is_valid_envelopes_request,
-};
 use crate::rate_limit::RateLimits;
+use crate::serve::{StreamKind, is_delivery_within_size_limits, is_valid_entries_request, is_valid_envelopes_request};
 use crate::transport::{Handshaker, Identity, TlsError};
 
 /// Maximum wait for a free stream slot on the connection.
@@ -134,8 +132,7 @@ impl NetworkHandle {
     pub async fn compare_heads(&self, hub: HubId, range: HeadRangeDigest) -> Result<HeadsComparison, RequestError> {
         match self.log(hub, LogRequest::Heads(range)).await? {
             LogResponse::Heads(comparison) if comparison.answers(&range) => Ok(comparison),
-            LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
-            _ => Err(RequestError::UnexpectedAnswer),
+            other => Err(unwanted_response_error(other)),
         }
     }
 
@@ -145,8 +142,7 @@ impl NetworkHandle {
         match self.log(hub, LogRequest::Notes(wanted)).await? {
             // Expect at most one note per requested log, in request order.
             LogResponse::Notes(notes) if are_notes_subsequence_of_logs(&notes, &logs) => Ok(notes),
-            LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
-            _ => Err(RequestError::UnexpectedAnswer),
+            other => Err(unwanted_response_error(other)),
         }
     }
 
@@ -154,8 +150,7 @@ impl NetworkHandle {
     pub async fn request_path(&self, hub: HubId, request: PathRequest) -> Result<LeafPath, RequestError> {
         match self.log(hub, LogRequest::Path(request)).await? {
             LogResponse::Path(path) => Ok(path),
-            LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
-            _ => Err(RequestError::UnexpectedAnswer),
+            other => Err(unwanted_response_error(other)),
         }
     }
 
@@ -163,8 +158,7 @@ impl NetworkHandle {
     pub async fn request_checkpoint(&self, hub: HubId, log: LogId) -> Result<Head, RequestError> {
         match self.log(hub, LogRequest::Checkpoint(log)).await? {
             LogResponse::Checkpoint(head) => Ok(head),
-            LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
-            _ => Err(RequestError::UnexpectedAnswer),
+            other => Err(unwanted_response_error(other)),
         }
     }
 
@@ -363,6 +357,13 @@ async fn read_range_response(
     }
 }
 
+fn unwanted_response_error(response: LogResponse) -> RequestError {
+    match response {
+        LogResponse::Refused(refusal) => RequestError::Refused(refusal),
+        _ => RequestError::UnexpectedAnswer,
+    }
+}
+
 /// A stream of packages (batches of log entries with proofs) from a peer. Dropping it ends the fetch.
 pub struct Packages {
     stream: Stream,
@@ -429,11 +430,6 @@ impl From<FrameError> for RequestError {
             other => Self::Stream(other),
         }
     }
-}
-
-/// Size of an encoded roster push, so that a sender can split it.
-pub fn roster_push_bytes(rosters: &[SignedRoster]) -> usize {
-    codec::encode(&RosterRequest::Push(rosters.to_vec())).len()
 }
 
 /// Whether the notes' logs form a subsequence of `logs`.

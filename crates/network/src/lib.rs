@@ -15,8 +15,6 @@ mod attachments;
 mod behaviour;
 mod carrier;
 mod clocks;
-mod codec;
-mod dialer;
 mod dialling;
 mod error;
 mod frame;
@@ -35,7 +33,6 @@ pub mod resolve;
 mod routing;
 mod serve;
 mod services;
-mod streams;
 mod swarm_task;
 pub mod transport;
 mod views;
@@ -57,7 +54,7 @@ pub use attachments::{
     AttachmentPiece, AttachmentSource, AttachmentStream, CHUNKS_PER_REQUEST_MAX, STREAMS_PER_HUB_MAX,
 };
 pub use frame::FrameError;
-pub use handle::{NetworkHandle, Packages, RequestError, roster_push_bytes};
+pub use handle::{NetworkHandle, Packages, RequestError};
 pub use messages::{
     AttachmentRequest, ChunkRange, Delivery, DeliveryAck, DeliveryHead, EntriesRequest, EnvelopeRange,
     EnvelopesRequest, Head, LogRequest, LogResponse, PathRequest, PeerRosterState, RECEIPTS_PER_REQUEST_MAX, RangeHead,

@@ -21,7 +21,6 @@ pub struct Peer {
 
 /// How an attempt to connect to a hub ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DialAttempt {
     /// The endpoints that were tried, as `HOST:PORT` separated by commas, or `no address`.
     pub address: String,
@@ -58,12 +57,6 @@ impl Peers {
 
     pub(crate) fn find_by_peer_id(&self, peer: &PeerId) -> Option<Peer> {
         self.all().into_iter().find(|known| known.peer == *peer)
-    }
-
-    /// The hub behind `peer`, unless it is disconnected or its session is limited to rosters.
-    pub(crate) fn find_hub_with_full_session(&self, peer: &PeerId) -> Option<HubId> {
-        let session = self.find_by_peer_id(peer)?;
-        if session.limited { None } else { Some(session.hub) }
     }
 
     pub(crate) fn all(&self) -> Vec<Peer> {

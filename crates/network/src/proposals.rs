@@ -1,23 +1,20 @@
 //! Both sides of `/cresset/proposals/1` (`protocol-spec/23-proposals.md`): one request and one response on each stream.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::proposals::{MESSAGE_BYTES_MAX, ProposalMessage};
-use cresset_tasks::JoinSetExt;
-use futures::{AsyncWriteExt, StreamExt};
+use futures::AsyncWriteExt;
 use libp2p::Stream;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::behaviour::PROPOSALS_PROTOCOL;
 use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::reject_and_close;
+use crate::serve::{reject_and_close, serve_each};
 
 /// Maximum duration of a request and its response.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -45,45 +42,36 @@ impl NetworkHandle {
             write_message(&mut stream, request).await?;
             read_message(&mut stream).await
         };
-        Ok(tokio::time::timeout(EXCHANGE_TIMEOUT, exchange).await.map_err(|_| RequestError::TimedOut)??)
+        Ok(frame::within(EXCHANGE_TIMEOUT, exchange).await?)
     }
 
     /// Answers other hubs' messages about open proposals: changes to the member list for which signatures are being
     /// collected. Each stream carries one request, which `handler` answers. Runs until the future is dropped, and
     /// returns at once if a server is already running.
     pub async fn serve_proposals(&self, handler: Arc<dyn ProposalHandler>) {
-        let Ok(mut incoming) = self.control.clone().accept(PROPOSALS_PROTOCOL) else { return };
-        let mut running = JoinSet::new();
-        let mut slots = BTreeMap::<HubId, Arc<Semaphore>>::new();
+        let Ok(incoming) = self.control.clone().accept(PROPOSALS_PROTOCOL) else { return };
 
-        while let Some((peer, stream)) = incoming.next().await {
-            // Reap finished tasks, so that the set does not grow.
-            while running.try_join_next().is_some() {}
-
-            // Serve only hubs with full access (not a suspended one, for example) and within their rate limit. A
-            // stream that is skipped here is dropped, which resets it.
-            let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
-            if !self.rate_limits.try_consume(hub, RateLimitedResource::ProposalRequests, 1) {
-                continue;
-            }
-
-            // Each hub may have only a few streams at once, so that a slow one cannot block the others.
-            let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
-            let Ok(slot) = hub_slots.clone().try_acquire_owned() else { continue };
-
-            // Answer in a separate task, which holds the slot until the exchange ends or times out.
-            let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve_proposal_request(handler.clone(), stream));
-            running.spawn_boxed(async move {
-                if let Ok(Err(error)) = serving.await {
-                    tracing::debug!(%hub, %error, "an exchange of proposals ended early");
-                }
-                drop(slot);
-            });
-        }
+        let serve = |_, stream, slot: Option<_>| {
+            Some(frame::within(EXCHANGE_TIMEOUT, serve_proposal_request(handler.clone(), stream, slot?)))
+        };
+        serve_each(
+            PROPOSALS_PROTOCOL,
+            incoming,
+            &self.peers,
+            &self.rate_limits,
+            RateLimitedResource::ProposalRequests,
+            STREAMS_PER_HUB_MAX,
+            serve,
+        )
+        .await;
     }
 }
 
-async fn serve_proposal_request(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -> Result<(), FrameError> {
+async fn serve_proposal_request(
+    handler: Arc<dyn ProposalHandler>,
+    mut stream: Stream,
+    _slot: OwnedSemaphorePermit,
+) -> Result<(), FrameError> {
     let request = read_message(&mut stream).await?;
     let response = cresset_tasks::spawn_blocking(move || handler.respond(request)).await;
     match response.unwrap_or(Err(RequestRejection::Failed)) {

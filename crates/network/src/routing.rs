@@ -15,7 +15,6 @@ const DEFAULT_CARRIER_BYTES_PER_S: NonZeroU32 = NonZeroU32::new(8 << 20).expect(
 
 /// How a hub uses a proxy and carriers.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Routing {
     /// The proxy for all outgoing connections.
     pub proxy: Option<Proxy>,

@@ -9,8 +9,7 @@ use crate::behaviour::{CARRIED_PROTOCOL, CARRY_PROTOCOL};
 use crate::carrier::{self, Carrier};
 use crate::handle::NetworkHandle;
 use crate::routing::Routing;
-use crate::serve::RequestServer;
-use crate::streams::{StreamKind, StreamServer};
+use crate::serve::{RequestServer, StreamKind, StreamServer};
 use crate::transport::Tunnel;
 use crate::{NetworkParts, clocks};
 

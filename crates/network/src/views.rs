@@ -7,20 +7,19 @@ use std::time::Duration;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::patch::PatchTarget;
-use cresset_tasks::JoinSetExt;
-use futures::{AsyncWriteExt, StreamExt};
+use futures::AsyncWriteExt;
 use libp2p::Stream;
 use minicbor::{Decode, Encode};
-use tokio::sync::{Mutex, Semaphore};
-use tokio::task::JoinSet;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::behaviour::VIEWS_PROTOCOL;
 use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
+use crate::peers::Peer;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::reject_and_close;
+use crate::serve::{reject_and_close, serve_each};
 
 /// Time for the other hub to queue the request and build the view.
 const PREPARATION: Duration = Duration::from_secs(180);
@@ -53,22 +52,6 @@ impl ViewRequest {
     }
 }
 
-/// What keeps one hub's requests from crowding out the others'.
-struct HubLimits {
-    stream_slots: Arc<Semaphore>,
-    /// The earliest time at which its next view is built.
-    next_turn: Arc<Mutex<Instant>>,
-}
-
-impl HubLimits {
-    fn new() -> Self {
-        Self {
-            stream_slots: Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)),
-            next_turn: Arc::new(Mutex::new(Instant::now())),
-        }
-    }
-}
-
 /// Answers other hubs' requests for whole views.
 pub trait ViewHandler: Send + Sync + 'static {
     /// The view's payload, if this hub may have it. May block.
@@ -92,35 +75,25 @@ impl NetworkHandle {
     /// travel as patches, and a hub that lacks the earlier version asks here for the full copy. Runs until the
     /// future is dropped, and returns at once if a server is already running.
     pub async fn serve_views(&self, handler: Arc<dyn ViewHandler>) {
-        let Ok(mut incoming) = self.control.clone().accept(VIEWS_PROTOCOL) else { return };
-        let mut running = JoinSet::new();
-        let mut limits_by_hub = BTreeMap::new();
-
+        let Ok(incoming) = self.control.clone().accept(VIEWS_PROTOCOL) else { return };
+        let mut next_turns = BTreeMap::new();
         // Views can be large, so all hubs share a limit on how many are in memory.
         let response_slots = Arc::new(Semaphore::new(RESPONSES_MAX));
 
-        while let Some((peer, stream)) = incoming.next().await {
-            // Reap finished tasks, so that the set does not grow.
-            while running.try_join_next().is_some() {}
-
-            // Serve only hubs with full access (not a suspended one, for example), within their rate limit and
-            // their number of open streams. A stream that is skipped here is dropped, which resets it.
-            let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
-            if !self.rate_limits.try_consume(hub, RateLimitedResource::Streams, 1) {
-                continue;
-            }
-            let limits = limits_by_hub.entry(hub).or_insert_with(HubLimits::new);
-            let Ok(slot) = limits.stream_slots.clone().try_acquire_owned() else { continue };
-
-            // Answer in a separate task, which holds the hub's slot until it ends.
-            let serving = serve_view(handler.clone(), response_slots.clone(), limits.next_turn.clone(), hub, stream);
-            running.spawn_boxed(async move {
-                if let Err(error) = serving.await {
-                    tracing::debug!(%hub, %error, "a request for a whole view ended early");
-                }
-                drop(slot);
-            });
-        }
+        let serve = |peer: Peer, stream, slot: Option<_>| {
+            let next_turn = next_turns.entry(peer.hub).or_insert_with(|| Arc::new(Mutex::new(Instant::now())));
+            Some(serve_view(handler.clone(), response_slots.clone(), next_turn.clone(), peer.hub, stream, slot?))
+        };
+        serve_each(
+            VIEWS_PROTOCOL,
+            incoming,
+            &self.peers,
+            &self.rate_limits,
+            RateLimitedResource::Streams,
+            STREAMS_PER_HUB_MAX,
+            serve,
+        )
+        .await;
     }
 }
 
@@ -149,6 +122,7 @@ async fn serve_view(
     next_turn: Arc<Mutex<Instant>>,
     hub: HubId,
     mut stream: Stream,
+    _slot: OwnedSemaphorePermit,
 ) -> Result<(), FrameError> {
     let request: ViewRequest = frame::read_message(&mut stream).await?;
 
@@ -175,8 +149,6 @@ async fn serve_view(
 
     // Send the length and then the bytes, within a time limit that grows with the size.
     frame::write_message_unflushed(&mut stream, &(payload.len() as u64)).await?;
-    let written =
-        tokio::time::timeout(request.compute_timeout(), frame::write_data_frames(&mut stream, &payload)).await;
-    written.map_err(|_| FrameError::Stalled)??;
+    frame::within(request.compute_timeout(), frame::write_data_frames(&mut stream, &payload)).await?;
     stream.close().await.map_err(FrameError::Io)
 }

@@ -5,6 +5,13 @@
 //! same hub, over the exporter of this very session. Both must hold. Each step consumes the state before it, so no step
 //! can be left out or repeated.
 
+#[cfg(test)]
+#[path = "hello_tests.rs"]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds};
@@ -12,8 +19,10 @@ use cresset_protocol::limits::{FORMER_KEY_SECONDS_MAX, HELLO_FRAME_BYTES_MAX};
 use cresset_protocol::membership::roster::{HubStatus, VersionRange};
 use cresset_protocol::signing::{MlDsa65PublicKey, MlDsa65Signature, SignatureVerifier};
 use cresset_protocol::suite::Suite;
+use libp2p::Multiaddr;
+use libp2p::core::ConnectedPoint;
 use minicbor::{Decode, Encode};
-use std::sync::Arc;
+use parking_lot::Mutex;
 use thiserror::Error;
 
 use super::membership::{Member, Membership, SUPPORTED_VERSIONS, sha256};
@@ -475,6 +484,40 @@ fn describe_refusal(code: u8) -> &'static str {
     }
 }
 
-#[cfg(test)]
-#[path = "hello_tests.rs"]
-mod tests;
+/// Identifies a connection to both the transport and the swarm. The peer id is not enough: two connections of one peer may have
+/// proven different authentication keys, only one of them current.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ConnectionRoute {
+    /// We dialled this address.
+    Dialled(Multiaddr),
+    /// An inbound connection.
+    Accepted { local: Multiaddr, remote: Multiaddr },
+}
+
+impl From<&ConnectedPoint> for ConnectionRoute {
+    fn from(endpoint: &ConnectedPoint) -> Self {
+        match endpoint {
+            ConnectedPoint::Dialer { address, .. } => Self::Dialled(address.clone()),
+            ConnectedPoint::Listener { local_addr, send_back_addr } => {
+                Self::Accepted { local: local_addr.clone(), remote: send_back_addr.clone() }
+            }
+        }
+    }
+}
+
+/// Finished hellos that the swarm has not taken over yet. An entry left by a losing parallel dial is replaced by the
+/// next dial.
+///
+/// It is needed because libp2p transports yield only a peer id.
+#[derive(Clone, Default)]
+pub(crate) struct CompletedHellos(Arc<Mutex<BTreeMap<ConnectionRoute, AuthenticatedPeer>>>);
+
+impl CompletedHellos {
+    pub(crate) fn insert(&self, route: ConnectionRoute, session: AuthenticatedPeer) {
+        self.0.lock().insert(route, session);
+    }
+
+    pub(crate) fn take(&self, route: &ConnectionRoute) -> Option<AuthenticatedPeer> {
+        self.0.lock().remove(route)
+    }
+}

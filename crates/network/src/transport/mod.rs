@@ -4,58 +4,57 @@
 //! session. Deliberately absent: multistream-select before or around TLS, Noise, QUIC, and any second key
 //! exchange.
 
-mod causes;
-mod coalesce;
-mod connection_limit;
+#[cfg(any(test, feature = "test-util"))]
+#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
+pub mod fixture;
 mod handshake;
 mod hello;
-mod identity;
-mod idle;
+#[cfg(test)]
+mod limbo_tests;
 mod membership;
 mod profile;
 mod revocation;
-mod sessions;
-mod signer;
+#[cfg(test)]
+#[path = "transport_tests.rs"]
+mod tests;
 mod tls;
-mod trust;
 mod tunnel;
-mod verifier;
 
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use cresset_protocol::limits::{CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, STREAMS_PER_CONNECTION_MAX};
 use cresset_protocol::signing::SignatureVerifier;
-use futures::TryFutureExt;
-use futures::io::BufReader;
-use libp2p::PeerId;
+use futures::io::{BufReader, BufWriter};
+use futures::{AsyncRead, AsyncWrite, TryFutureExt};
 use libp2p::core::ConnectedPoint;
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::timeout::{TransportTimeout, TransportTimeoutError};
 use libp2p::core::transport::{Boxed, Transport as _};
 use libp2p::core::upgrade::{InboundConnectionUpgrade as _, OutboundConnectionUpgrade as _};
-use libp2p::{tcp, yamux};
+use libp2p::{PeerId, tcp, yamux};
+use tokio::time::{Instant, Sleep};
 
-pub(crate) use causes::describe_io_error;
-pub use handshake::HandshakeError;
-pub(crate) use handshake::Handshaker;
+pub use self::handshake::{HandshakeError, Identity};
+pub(crate) use self::handshake::{Handshaker, describe_io_error};
+pub(crate) use self::hello::{CompletedHellos, ConnectionRoute};
+pub use self::tls::{
+    ALL as SIGNATURES, ALPN, CertificateRefused, Clock, ShownCertificate, TlsError, TlsIdentity, judge_certificate,
+    spki_digest,
+};
 pub use hello::{
     AuthenticatedPeer, EXPORTER_BYTES, EXPORTER_LABEL, Hello, HelloAgreed, HelloBody, HelloError, HelloProof, Role,
     RosterRelation,
 };
-pub(crate) use idle::IDLE_TIMEOUT;
 pub use membership::{
     CARRIER_ROLE, Member, Membership, MembershipError, MembershipReader, SUPPORTED_VERSIONS, key_of_peer, peer_id,
 };
 pub use profile::ProfileError;
 pub use revocation::{ListError, RevocationList, Revocations, Serial};
-pub(crate) use sessions::{CompletedHellos, ConnectionRoute};
-pub use tls::{ALPN, Clock, ShownCertificate, TlsError, TlsIdentity, spki_digest};
 pub(crate) use tunnel::{Tunnel, TunnelStream, TunnelTransport};
-pub use verifier::{ALL as SIGNATURES, CertificateRefused, judge_certificate};
-
-pub use self::identity::Identity;
 
 /// Without a timeout, the kernel retries a filtered port for two minutes, with pauses of up to a minute.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -84,7 +83,7 @@ pub(crate) fn build(
     let own_key = handshaker.credentials().own_key;
 
     // Handshakes are costly, so only a limited number run at once.
-    let slots = connection_limit::HandshakeSlots::new();
+    let slots = handshake::HandshakeSlots::new();
 
     // Without a timeout, the kernel would retry a filtered port for two minutes.
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
@@ -95,7 +94,7 @@ pub(crate) fn build(
         .or_transport(tcp)
         .and_then(move |stream, endpoint| {
             upgrade_connection(shared_handshaker.clone(), slots.clone(), sessions.clone(), stream, endpoint)
-                .map_err(|error| io::Error::other(causes::describe_handshake_error(&error)))
+                .map_err(|error| io::Error::other(handshake::describe_handshake_error(&error)))
         })
         .boxed();
 
@@ -116,7 +115,7 @@ fn explain_connect_error(error: TransportTimeoutError<io::Error>) -> io::Error {
 /// the peer's id and that multiplexer.
 async fn upgrade_connection<S: handshake::Socket + 'static>(
     handshaker: Arc<Handshaker>,
-    slots: connection_limit::HandshakeSlots,
+    slots: handshake::HandshakeSlots,
     sessions: CompletedHellos,
     stream: S,
     endpoint: ConnectedPoint,
@@ -124,7 +123,7 @@ async fn upgrade_connection<S: handshake::Socket + 'static>(
     let role = if endpoint.is_dialer() { Role::Dialer } else { Role::Listener };
 
     // Buffer reads to save system calls, and give up on a connection that goes silent.
-    let stream = idle::IdleTimeout::new(BufReader::with_capacity(BUFFER_BYTES, stream), IDLE_TIMEOUT);
+    let stream = IdleTimeout::new(BufReader::with_capacity(BUFFER_BYTES, stream), IDLE_TIMEOUT);
 
     // Only a few handshakes run at once. Waiting for one of the `slots` counts towards the time limit, so that a
     // flood drains.
@@ -134,7 +133,7 @@ async fn upgrade_connection<S: handshake::Socket + 'static>(
         outcome.unwrap_or(Err(HandshakeError::TimedOut)).inspect_err(|error| log_handshake_failure(role, error))?;
 
     // Combine yamux's many small writes.
-    let tls = coalesce::CoalescingStream::new(tls, BUFFER_BYTES);
+    let tls = CoalescingStream::new(tls, BUFFER_BYTES);
     let mut config = yamux::Config::default();
     config.set_max_num_streams(STREAMS_PER_CONNECTION_MAX);
 
@@ -159,7 +158,7 @@ fn log_handshake_failure(role: Role, error: &HandshakeError) {
 /// Waiting for a slot counts towards the timeout, so that a flood of half-open connections drains in time.
 async fn authenticate<S: handshake::Socket>(
     handshaker: &Handshaker,
-    slots: &connection_limit::HandshakeSlots,
+    slots: &handshake::HandshakeSlots,
     stream: S,
     endpoint: &ConnectedPoint,
 ) -> handshake::HandshakeResult<S> {
@@ -178,11 +177,109 @@ async fn authenticate<S: handshake::Socket>(
     handshaker.finish_handshake_as_listener(client).await
 }
 
-#[cfg(any(test, feature = "test-util"))]
-#[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
-pub mod fixture;
-#[cfg(test)]
-mod limbo_tests;
-#[cfg(test)]
-#[path = "transport_tests.rs"]
-mod tests;
+/// A buffered stream that flushes only when nothing was written since the last attempt. No timer is involved: the task is woken at once.
+///
+/// Yamux flushes after every frame of 16 KiB, which would cost a system call and a wake-up of the peer each. It also takes the
+/// next frame while a flush is pending, so a flush can wait until no frame is left.
+struct CoalescingStream<S> {
+    stream: BufWriter<S>,
+    is_written: bool,
+}
+
+impl<S: AsyncWrite> CoalescingStream<S> {
+    fn new(stream: S, buffer_bytes: usize) -> Self {
+        Self { stream: BufWriter::with_capacity(buffer_bytes, stream), is_written: false }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
+        // A write that waits for the peer must not make the task spin.
+        self.is_written = poll.is_ready();
+        poll
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if std::mem::take(&mut self.is_written) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_close(context)
+    }
+}
+
+/// A connection is dead after this long without a byte from the peer.
+///
+/// Pings keep a live connection from being silent. Watching bytes rather than missed pings tolerates slow links, where a ping
+/// can queue behind a large envelope. An error ends the connection at once; a graceful close would wait for the dead socket.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A stream whose reads and writes fail instead of waiting once the peer has been silent for too long.
+struct IdleTimeout<S> {
+    stream: S,
+    timeout: Duration,
+    deadline: Pin<Box<Sleep>>,
+}
+
+impl<S> IdleTimeout<S> {
+    fn new(stream: S, timeout: Duration) -> Self {
+        Self { stream, timeout, deadline: Box::pin(tokio::time::sleep(timeout)) }
+    }
+
+    fn fail_if_expired<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+        if poll.is_ready() {
+            return poll;
+        }
+        ready!(self.deadline.as_mut().poll(context));
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "no data from the peer within the idle timeout")))
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for IdleTimeout<S> {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if matches!(poll, Poll::Ready(Ok(1..))) {
+            let deadline = Instant::now() + self.timeout;
+            self.deadline.as_mut().reset(deadline);
+        }
+        self.fail_if_expired(poll, context)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.fail_if_expired(poll, context)
+    }
+
+    /// Lets TLS write several records in one system call.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        self.fail_if_expired(poll, context)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_flush(context);
+        self.fail_if_expired(poll, context)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_close(context);
+        self.fail_if_expired(poll, context)
+    }
+}

@@ -7,7 +7,7 @@ use cresset_protocol::ids::{RosterVersion, UnixSeconds};
 use cresset_protocol::limits::HELLO_FRAME_BYTES_MAX;
 use cresset_protocol::membership::root_handover::CaCertificates;
 use cresset_protocol::membership::roster::HubStatus;
-use futures::AsyncWriteExt;
+use futures::{AsyncWriteExt, FutureExt};
 use futures_rustls::{TlsConnector, TlsStream};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, date_time_ymd};
 use rustls::ClientConfig;
@@ -19,8 +19,7 @@ use tokio::io::{DuplexStream, duplex};
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt};
 
 use super::fixture::{Consortium, NOW, hub_params, name};
-use super::signer::TokenKey;
-use super::verifier::PeerVerifier;
+use super::tls::{PeerVerifier, TokenKey};
 use super::*;
 
 type Wire = Compat<DuplexStream>;
@@ -371,7 +370,7 @@ async fn a_stale_roster_gives_a_limited_session_on_both_sides() {
 async fn a_silent_connection_takes_no_place_and_ends_soon() {
     let consortium = Consortium::found(2);
     let listener = consortium.handshaker(1, consortium.membership());
-    let places = connection_limit::HandshakeSlots::new();
+    let places = handshake::HandshakeSlots::new();
     let endpoint = ConnectedPoint::Listener {
         local_addr: "/ip4/192.0.2.1/tcp/1".parse().unwrap(),
         send_back_addr: "/ip4/192.0.2.2/tcp/2".parse().unwrap(),
@@ -473,4 +472,17 @@ async fn only_the_hybrid_group_is_offered_and_no_session_is_resumed_or_logged() 
         let (_, tls) = dialled.unwrap();
         assert_eq!(tls.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
     }
+}
+
+#[tokio::test]
+async fn frames_wait_for_each_other_and_the_last_one_is_sent() {
+    let mut stream = CoalescingStream::new(Vec::new(), 16);
+    for frame in [b"one", b"two"] {
+        stream.write_all(frame).await.unwrap();
+        assert!(stream.flush().now_or_never().is_none());
+    }
+    assert!(stream.stream.get_ref().is_empty());
+    stream.write_all(b"three").await.unwrap();
+    stream.flush().await.unwrap();
+    assert_eq!(stream.stream.get_ref(), b"onetwothree");
 }
