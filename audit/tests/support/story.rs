@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cresset_audit::source::InMemoryBundle;
 use cresset_federation::OriginProof;
 use cresset_policy::plan::{Recipient, ReleaseOrigin};
-use cresset_policy::{Addressing, DeliveryMode, Engine, Lane, PolicyBundle, ReleasePlan, plan_release};
+use cresset_policy::{Addressing, DeliveryMode, Engine, Lane, PolicyBundle, ReleasePlan, plan_release_in};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{self, KeyGrantShare, RelayScope, StanzaParams};
 use cresset_protocol::ids::{
@@ -23,6 +23,7 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
 
@@ -355,5 +356,5 @@ pub fn plan_event(engine: &Engine, roster: &VerifiedRoster, event: &Event<'_>) -
         now: UnixSeconds(event.time),
         lane: Lane::Normal,
     };
-    plan_release(engine, &object, &recipients, &addressing, &origin).unwrap()
+    plan_release_in(&MispSchema, engine, &object, &recipients, &addressing, &origin).unwrap()
 }

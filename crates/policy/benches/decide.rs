@@ -5,12 +5,13 @@ use std::hint::black_box;
 
 use cresset_policy::{
     Addressing, BundleSet, DecisionContext, DecisionInput, Engine, HubPrincipal, Lane, MarkingClass, Recipient, plan,
-    plan_release, replay,
+    plan_release_in, replay,
 };
 use cresset_protocol::ids::{Country, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
+use cresset_protocol::object::schema::MispSchema;
 use criterion::{Criterion, criterion_group, criterion_main};
 
 const NOW: UnixSeconds = UnixSeconds(1_790_000_000);
@@ -103,7 +104,9 @@ fn plans(c: &mut Criterion) {
     let object = object();
     let recipients = recipients();
     let origin = plan::ReleaseOrigin { hub: HubId([99; 16]), country: country("AT"), now: NOW, lane: Lane::Normal };
-    let planned = || plan_release(&engine, &object, &recipients, &Addressing::default(), &origin).expect("plannable");
+    let planned = || {
+        plan_release_in(&MispSchema, &engine, &object, &recipients, &Addressing::default(), &origin).expect("plannable")
+    };
     c.bench_function("policy/plan_100_classes_30_hubs", |b| b.iter(planned));
     let audit = planned().audit;
     let bundles = BundleSet::with_baseline();

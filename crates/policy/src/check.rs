@@ -9,8 +9,8 @@ use cedar_policy::ffi::DetailedError;
 use cedar_policy::{Policy, PolicySet, ValidationMode, ValidationResult};
 use serde::Serialize;
 
-use self::dead::ParsedPolicy;
 use self::finding::UnlocatedFinding;
+use self::ineffective::ParsedPolicy;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::decision::Rule;
 use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, bounds, is_impossible_policy_warning};
@@ -20,8 +20,7 @@ use crate::statement::{Statement, split_statements};
 pub use self::finding::{PolicyFinding, Severity, SourceLocation};
 mod finding;
 
-mod dead;
-mod one_sided;
+mod ineffective;
 
 /// The result of checking a policy layer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -143,8 +142,8 @@ impl<'a> PolicyChecker<'a> {
     /// Compares the rules that loaded with each other and with the baseline, and locates all findings in `source`.
     fn into_report(self, source: &PolicySourceText, below: &[PolicyBundle]) -> PolicyCheckReport {
         let Self { layer, builder, policies, mut findings } = self;
-        findings.extend(dead::find_dead_rules(&policies, &parse_baseline_policies(below)));
-        findings.extend(one_sided::find_one_sided_rules(&policies));
+        findings.extend(ineffective::find_dead_rules(&policies, &parse_baseline_policies(below)));
+        findings.extend(ineffective::find_one_sided_rules(&policies));
         findings.sort_by_key(|finding| finding.range.start);
 
         let ids = policies.iter().filter_map(|parsed| parsed.policy.annotation("id"));

@@ -1,13 +1,18 @@
 //! Policy decisions: the outcome, the deciding rules and the obligations.
+//!
+//! An obligation is a redaction or an approval that policy requires before content is released.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_protocol::object::coarser::CoarserForm;
+use cresset_protocol::object::cti::{Attribute, Unit};
+use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use minicbor::{Decode, Encode};
 use serde::Serialize;
 
 use crate::bundle::Layer;
-use crate::obligation::Obligation;
 
 /// Permit or forbid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize)]
@@ -101,5 +106,131 @@ impl Decision {
     /// The reason shown to users: the `@words` of the first deciding rule.
     pub fn words(&self) -> &str {
         self.rule().map_or("", |rule| rule.words.as_str())
+    }
+}
+
+cresset_protocol::states! {
+    /// A condition attached to a permit. Obligations change content only by removing attributes, so the rest still verifies.
+    ///
+    /// A bundle that names an unknown obligation is rejected, because ignoring the obligation would leak data.
+    /// Policies refer to one by its name, in `@obligation`.
+    #[derive(PartialOrd, Ord, Hash, Encode, Decode)]
+    #[cbor(index_only)]
+    Obligation {
+        /// Attributes that say whom the object comes from are dropped.
+        #[n(0)]
+        StripAttribution = "strip-attribution",
+        /// A second person must approve the plan before anything is released.
+        #[n(1)]
+        SecondPerson = "second-person",
+        /// Non-attacker identifiers are reduced to networks and mail domains, and their times to the hour.
+        #[n(2)]
+        GeneraliseToNetwork = "generalise-to-network",
+        /// Non-attacker identifiers are reduced to autonomous systems and mail domains, and their times to the day.
+        #[n(3)]
+        GeneraliseToAutonomousSystem = "generalise-to-as",
+        /// Non-attacker identifiers are reduced to countries, and their times to the day.
+        #[n(4)]
+        GeneraliseToCountry = "generalise-to-country",
+        /// Free-text attributes are dropped.
+        #[n(5)]
+        DropFreeText = "drop-free-text",
+        /// Attributes that say when something was seen are dropped.
+        #[n(6)]
+        DropTimes = "drop-times",
+        /// Non-attacker identifiers are replaced by pseudonyms, and their times reduced to the hour.
+        #[n(7)]
+        Pseudonymise = "pseudonymise",
+    }
+}
+
+impl Obligation {
+    /// Every obligation.
+    pub const ALL: [Self; 8] = [
+        Self::StripAttribution,
+        Self::SecondPerson,
+        Self::GeneraliseToNetwork,
+        Self::GeneraliseToAutonomousSystem,
+        Self::GeneraliseToCountry,
+        Self::DropFreeText,
+        Self::DropTimes,
+        Self::Pseudonymise,
+    ];
+
+    /// A past-tense description for display.
+    pub const fn done(self) -> &'static str {
+        match self {
+            Self::StripAttribution => "attribution removed",
+            Self::SecondPerson => "approved by a second person",
+            Self::GeneraliseToNetwork => "generalised to the network",
+            Self::GeneraliseToAutonomousSystem => "generalised to the autonomous system",
+            Self::GeneraliseToCountry => "generalised to the country",
+            Self::DropFreeText => "free text removed",
+            Self::DropTimes => "times removed",
+            Self::Pseudonymise => "pseudonymised",
+        }
+    }
+
+    /// Looks a name up.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|obligation| obligation.name() == name)
+    }
+
+    /// Whether the obligation redacts the released content, as opposed to requiring an approval.
+    pub const fn changes_content(self) -> bool {
+        !matches!(self, Self::SecondPerson)
+    }
+
+    /// The less precise values (network, country...) that may replace an identifier. `None` if this obligation does not generalise.
+    pub const fn forms(self) -> Option<&'static [CoarserForm]> {
+        use CoarserForm::{AutonomousSystem, Country, Day, Hour, MailDomain, Network, Pseudonym};
+        match self {
+            Self::GeneraliseToNetwork => Some(&[Network, AutonomousSystem, Country, MailDomain, Hour, Day]),
+            Self::GeneraliseToAutonomousSystem => Some(&[AutonomousSystem, Country, MailDomain, Day]),
+            Self::GeneraliseToCountry => Some(&[Country, Day]),
+            Self::Pseudonymise => Some(&[Pseudonym, Hour, Day]),
+            Self::StripAttribution | Self::SecondPerson | Self::DropFreeText | Self::DropTimes => None,
+        }
+    }
+
+    /// Whether applying this obligation would remove or generalise any field of the unit.
+    pub fn concerns_in(self, schema: &dyn Schema, unit: &Unit) -> bool {
+        self.generalises(unit) || unit.attributes.iter().any(|field| self.drops_in(schema, unit, field))
+    }
+
+    /// Whether this obligation blurs the unit's value. Attackers' identifiers always stay exact.
+    fn generalises(self, unit: &Unit) -> bool {
+        self.forms().is_some() && unit.marking.identifier_role > Some(IdentifierRole::Attacker)
+    }
+
+    /// Whether `duties` require generalising, and one of the available forms (network, country...) satisfies all of them.
+    pub fn leave_a_form(duties: &BTreeSet<Self>, coarser: &BTreeSet<CoarserForm>) -> bool {
+        let allowed: Vec<&[CoarserForm]> = duties.iter().filter_map(|duty| duty.forms()).collect();
+        !allowed.is_empty() && coarser.iter().any(|form| allowed.iter().all(|forms| forms.contains(form)))
+    }
+
+    /// Whether this obligation removes the field. Any redaction also removes unknown fields, which could hold anything.
+    pub fn drops_in(self, schema: &dyn Schema, unit: &Unit, field: &Attribute) -> bool {
+        let roles = schema.roles(unit, field);
+        match self {
+            Self::SecondPerson => false,
+            _ if roles.is_empty() => true,
+            Self::StripAttribution => {
+                roles.has(FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID)
+            }
+            Self::DropFreeText => roles.has(FieldRoles::FREE_TEXT),
+            Self::DropTimes => roles.has(FieldRoles::TIME | FieldRoles::FIRST_SEEN | FieldRoles::LAST_SEEN),
+            Self::GeneraliseToNetwork
+            | Self::GeneraliseToAutonomousSystem
+            | Self::GeneraliseToCountry
+            | Self::Pseudonymise => self.generalises(unit) && !self.survives_generalising(field, roles),
+        }
+    }
+
+    fn survives_generalising(self, field: &Attribute, roles: FieldRoles) -> bool {
+        match field.coarser_of() {
+            Some((_, form)) => self.forms().is_some_and(|forms| forms.contains(&form)),
+            None => roles.has(FieldRoles::STRUCTURE),
+        }
     }
 }

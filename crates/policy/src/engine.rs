@@ -7,18 +7,15 @@ use cedar_policy::{Authorizer, Decision as CedarDecision, EntityUid, Policy, Pol
 use cresset_protocol::codec;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::PolicyDigest;
-use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::marking::Tlp;
 
 use crate::bundle::PolicyBundle;
 use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, is_embargoed, is_expired};
-use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Outcome, Rule};
+use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Obligation, Outcome, Rule};
 use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, MarkingClass};
-use crate::obligation::Obligation;
 
 pub(crate) mod bounds;
-mod literals;
 mod load;
-mod unlabelled;
 
 pub use crate::error::{EngineError, RuleAnnotationError};
 pub(crate) use load::{EngineBuilder, includes_action, is_impossible_policy_warning};
@@ -174,11 +171,6 @@ impl Engine {
             (true, false) => CarrierScope::Eea,
             (true, true) => CarrierScope::All,
         }
-    }
-
-    /// [`Engine::relay`] for a marking.
-    pub fn relay_of(&self, marking: &Marking, situation: &DecisionContext) -> CarrierScope {
-        self.relay(&MarkingClass::from(marking), situation)
     }
 
     fn evaluate_or_deny(&self, input: &DecisionInput, schema: Option<&Schema>) -> Decision {

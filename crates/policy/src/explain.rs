@@ -8,10 +8,9 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::condition::CedarRequest;
-use crate::decision::{Outcome, Rule};
+use crate::decision::{Obligation, Outcome, Rule};
 use crate::engine::Engine;
 use crate::input::DecisionInput;
-use crate::obligation::Obligation;
 use crate::plan::CONTAINER_HELD;
 use crate::release::{RecordedDecision, ReleaseAudit};
 

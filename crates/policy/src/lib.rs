@@ -59,9 +59,7 @@ mod error;
 pub mod explain;
 pub mod history;
 pub mod input;
-mod misp_defaults;
-pub mod obligation;
-pub mod overrides;
+
 pub mod plan;
 pub mod release;
 pub mod render;
@@ -70,16 +68,14 @@ pub mod source;
 mod statement;
 pub mod why_not;
 
+pub use self::decision::{Decision, Obligation, Outcome, Rule};
+pub use self::release::{Interventions, Overrides, ReleaseAudit};
 pub use bundle::{Layer, PolicyBundle};
-pub use decision::{Decision, Outcome, Rule};
 pub use engine::{Engine, EngineError};
 pub use input::{
-    CarrierScope, Client, ClientKind, DecisionContext, DecisionInput, DetectorFindings, ExportSurface, HubPrincipal,
-    Lane, MarkingClass, ObjectFacts, PolicyAction, Principal,
+    Client, ClientKind, DecisionContext, DecisionInput, DetectorFindings, ExportSurface, HubPrincipal, Lane,
+    MarkingClass, ObjectFacts, PolicyAction, Principal,
 };
-pub use obligation::Obligation;
-pub use overrides::{Interventions, Overrides};
-pub use plan::{Addressing, DeliveryMode, Recipient, ReleasePlan, plan_release, plan_release_in};
-pub use release::ReleaseAudit;
+pub use plan::{Addressing, DeliveryMode, Recipient, ReleasePlan, plan_release_in};
 pub use replay::{BundleSet, ReplayResult, replay};
 pub use source::{PolicySourceText, SourceError};

@@ -1,5 +1,11 @@
 //! Release plans: which parts (units) of an object go to which hub, and which rules withheld the rest.
 
+pub mod approval;
+mod build;
+pub mod file;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -12,24 +18,12 @@ use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 use thiserror::Error;
 
-use crate::decision::Rule;
+use crate::decision::{EVALUATION_FAILED, Obligation, Rule};
 use crate::input::{CarrierScope, Lane};
-use crate::obligation::Obligation;
 use crate::release::{ReleaseAudit, ReleaseError};
 
-pub mod approval;
-mod build;
-pub mod file;
-mod history;
-mod hubs;
-mod table;
-mod unclear;
-
-pub use crate::decision::CONTAINER_HELD;
-pub use crate::misp_defaults::plan_release;
-pub use unclear::UnitsAwaitingReview;
-
 pub use self::build::plan_release_in;
+pub use crate::decision::CONTAINER_HELD;
 
 /// A possible recipient: one row of a roster snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,6 +204,53 @@ impl ReleasePlan {
     pub fn releases_nothing(&self) -> bool {
         self.views.is_empty()
     }
+
+    /// The units that a review could release, listed under each rule that holds them. Excludes units that some hub already gets,
+    /// and units that other rules deny to every hub.
+    pub fn unclear(&self) -> Vec<UnitsAwaitingReview> {
+        let mut by_rule: BTreeMap<(u32, &str), UnitsAwaitingReview> = BTreeMap::new();
+        for (unit, rule) in self.list_reviewable_holds() {
+            let new_group = || UnitsAwaitingReview { rule: rule.clone(), units: Vec::new() };
+            by_rule.entry((rule.rank, &rule.id)).or_insert_with(new_group).units.push(unit);
+        }
+
+        for group in by_rule.values_mut() {
+            group.units.sort_unstable();
+        }
+        by_rule.into_values().collect()
+    }
+
+    /// Pairs each unit that a review could release with each rule that holds it.
+    fn list_reviewable_holds(&self) -> Vec<(u32, &Arc<Rule>)> {
+        // Each unit is listed for one hub at most, and not at all if any hub receives it.
+        let mut skip = self.build_released_unit_mask();
+
+        let mut holds = Vec::new();
+        for held in self.hubs.iter().flat_map(|hub| hub.held.iter()) {
+            let Some(unit) = self.units.get(held.unit as usize) else { continue };
+            let Some(is_skipped) = skip.get_mut(held.unit as usize) else { continue };
+
+            // An unreadable label is treated as TLP:RED only pending review, so the TLP:RED rule is not a final denial here.
+            let is_pending_review = unit.marking.held.is_some();
+            let rules = held.rules.iter().filter(|rule| !(is_pending_review && rule.id == RED));
+            if !*is_skipped && rules.clone().all(|rule| holds_for_review(rule)) {
+                *is_skipped = true;
+                holds.extend(rules.map(|rule| (held.unit, rule)));
+            }
+        }
+        holds
+    }
+
+    /// Returns, for each unit, whether any hub receives it.
+    fn build_released_unit_mask(&self) -> Vec<bool> {
+        let mut flags = vec![false; self.units.len()];
+        for unit in self.hubs.iter().flat_map(|hub| hub.released.iter()) {
+            if let Some(is_released) = flags.get_mut(*unit as usize) {
+                *is_released = true;
+            }
+        }
+        flags
+    }
 }
 
 /// An error from planning a release.
@@ -230,5 +271,18 @@ pub enum PlanError {
     Marking(#[source] MarkingError),
 }
 
-#[cfg(test)]
-mod tests;
+const UNLABELLED: &str = "unlabelled-not-addressed";
+const RED: &str = "red-not-named";
+
+/// Units that a rule holds for review.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnitsAwaitingReview {
+    pub rule: Arc<Rule>,
+    /// Indices of the units, ascending.
+    pub units: Vec<u32>,
+}
+
+/// Whether a rule holds content for review instead of denying it outright.
+fn holds_for_review(rule: &Rule) -> bool {
+    rule.id == UNLABELLED || (rule.review && rule.id != EVALUATION_FAILED)
+}

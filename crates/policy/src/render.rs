@@ -6,8 +6,7 @@ use std::fmt::Write as _;
 use cresset_protocol::object::cti::UnitKind;
 use serde::Serialize;
 
-use crate::decision::Rule;
-use crate::obligation::Obligation;
+use crate::decision::{Obligation, Rule};
 use crate::plan::{DeliveryMode, HubPlan, PlannedUnit, ReleasePlan};
 
 /// The JSON form of a release plan.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
-use cresset_policy::detectors::{Detectors, Victims, findings};
+use cresset_policy::detectors::{Detectors, Victims, findings_in};
 use cresset_protocol::object::cti::{CtiObject, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
+use cresset_protocol::object::schema::MispSchema;
 
 /// What detectors add to what the events' own types and categories say.
 #[test]
@@ -33,7 +34,7 @@ fn detectors_hold_back_little_of_real_events() {
             };
             before += object.units.len();
             let stated = told(&object);
-            Detectors::default().examine(&mut object).unwrap();
+            Detectors::default().examine_in(&MispSchema, &mut object).unwrap();
             for (what, count) in told(&object) {
                 let more = count - stated.get(&what).copied().unwrap_or_default().min(count);
                 if more > 0 {
@@ -41,7 +42,8 @@ fn detectors_hold_back_little_of_real_events() {
                 }
             }
             for class in object.units.iter().flat_map(|unit| {
-                findings(&unit, unit.marking.identifier_role.unwrap_or_default(), &Victims::default()).personal_data
+                findings_in(&MispSchema, &unit, unit.marking.identifier_role.unwrap_or_default(), &Victims::default())
+                    .personal_data
             }) {
                 *classes.entry(class).or_insert(0) += 1;
             }

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use cresset_interop::Format;
 use cresset_interop::misp::{Correction, MispFormat, correct};
 use cresset_policy::detectors::{Detectors, RepeatedValueReport, answering_element};
-use cresset_policy::plan::{Addressing, Recipient, ReleaseOrigin, ReleasePlan, plan_release};
+use cresset_policy::plan::{Addressing, Recipient, ReleaseOrigin, ReleasePlan, plan_release_in};
 use cresset_policy::replay::{BundleSet, ReplayResult, replay};
 use cresset_policy::{Engine, Lane};
 use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{CtiObject, PathStep};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
+use cresset_protocol::object::schema::MispSchema;
 use serde_json::{Value, json};
 
 const LU: HubId = HubId([2; 16]);
@@ -55,7 +56,7 @@ impl PlannedEvent {
     fn addressed(native: &[u8], to: &[HubId]) -> Self {
         static ENGINE: std::sync::LazyLock<Engine> = std::sync::LazyLock::new(|| Engine::baseline().unwrap());
         let mut object = MispFormat.parse(native).unwrap();
-        let repeats = Detectors::default().examine_with_report(&mut object).unwrap();
+        let repeats = Detectors::default().examine_in(&MispSchema, &mut object).unwrap();
         let country = |code| Country::parse(code).unwrap();
         let recipient = Recipient {
             hub: LU,
@@ -71,14 +72,14 @@ impl PlannedEvent {
         let origin =
             ReleaseOrigin { hub: HubId([1; 16]), country: country("AT"), now: UnixSeconds(9), lane: Lane::Normal };
         let addressing = Addressing { to: to.iter().copied().collect(), ..Addressing::default() };
-        let plan = plan_release(&ENGINE, &object, &[recipient], &addressing, &origin).unwrap();
+        let plan = plan_release_in(&MispSchema, &ENGINE, &object, &[recipient], &addressing, &origin).unwrap();
         Self { object, repeats, plan }
     }
 
     /// Paths and values of all that the hub gets, in lower case.
     fn sent(&self) -> String {
         let Some(view) = self.plan.views.first() else { return String::new() };
-        let is_sent = view.payload_filter(&self.object);
+        let is_sent = view.payload_filter_in(&MispSchema, &self.object);
         let mut sent = String::new();
         for (number, unit) in self.object.units.iter().enumerate() {
             for field in unit.attributes.iter().filter(|field| is_sent(number, &unit, Some(field))) {

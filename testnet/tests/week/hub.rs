@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use cresset_crypto::random_bytes;
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::plan::{DeliveryMode, Recipient, ReleaseOrigin};
-use cresset_policy::{Addressing, Engine, Lane, PolicyBundle, plan_release};
+use cresset_policy::{Addressing, Engine, Lane, PolicyBundle, plan_release_in};
 use cresset_protocol::codec::{self, Canonical};
 use cresset_protocol::envelope::{self, EnvelopeHeader, HeaderParams, KeyGrantShare, RelayScope, StanzaParams};
 use cresset_protocol::ids::{
@@ -31,6 +31,7 @@ use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry, HubStatus, LogEntry, PqCustody};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::signing::{EncryptionPublicKey, LogKeys, MlDsa65PublicKey};
 use cresset_protocol::suite::Suite;
 use cresset_provenance::erasure::DataKeys;
@@ -138,7 +139,7 @@ impl Hub {
     pub(crate) fn publish(&self, object: &CtiObject, addressing: &Addressing, lane: Lane, roster: &VerifiedRoster) {
         let recipients: Vec<Recipient> = roster.hubs().iter().map(recipient).collect();
         let origin = ReleaseOrigin { hub: self.entry.id, country: self.entry.country, now: self.now(), lane };
-        let plan = plan_release(&self.engine, object, &recipients, addressing, &origin).unwrap();
+        let plan = plan_release_in(&MispSchema, &self.engine, object, &recipients, addressing, &origin).unwrap();
         let table = plan.audit.to_bytes().unwrap();
         let share = ReleaseShare {
             kind: KindTag,

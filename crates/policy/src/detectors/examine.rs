@@ -1,23 +1,23 @@
-//! Runs the detectors over an object.
+//! Runs the detectors over an object, determines its kind, and adds generalised forms of its sensitive identifiers.
+//!
+//! Generalised forms must be added before the attribute tree commits to the object.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 
-use cresset_protocol::object::cti::{CtiObject, Unit};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::coarser::{CoarserForm, address_of};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
-use cresset_protocol::object::schema::{NoRoles, Schema};
+use cresset_protocol::object::schema::{NoRoles, Schema, UnitRole};
 use cresset_protocol::object::units::Units;
 
-use super::field::FileTexts;
+use super::field::{FileTexts, decode_text, find_indicator_or_proposal_value, iter_labels};
 use super::known_roles::KnownRoles;
-use super::repeats::RestrictedValues;
-use super::restriction::Restriction;
+use super::repeats::{RestrictedValues, Restriction};
 use super::role_detector::RoleDetector;
-use super::role_tags::RoleTags;
-use super::split::{MarkedUnit, UnitSplitter};
-use super::{
-    DetectorError, Detectors, RepeatedValue, RepeatedValueReport, coarser, object_kind, refuse_classified,
-    refuse_classified_file,
-};
+use super::split::{MarkedUnit, RoleTags, UnitSplitter};
+use super::{DetectorError, Detectors, RepeatedValue, RepeatedValueReport, refuse_classified, refuse_classified_file};
 
 impl Detectors {
     /// Scans a newly parsed object for sensitive content, and tightens the restrictions (markings) of its units, the
@@ -48,7 +48,7 @@ impl Detectors {
         // Officially classified material must not be shared at all.
         refuse_classified(&object.units)?;
         files.values().try_for_each(|text| refuse_classified_file(text))?;
-        object.kind = object_kind::classify_object(schema, object, &self.sources);
+        object.kind = classify_object(schema, object, &self.sources);
 
         // A unit can depend on any other, so first gather what the whole object says about its values:
         // which are restricted, and whose they are (their role: an attacker's or a victim's, say).
@@ -139,7 +139,7 @@ impl Detectors {
 
         // Add less precise forms that can be shared instead, such as the network of a victim's address.
         if needs_coarser_forms(&unit) {
-            coarser::add_coarser_forms(schema, &mut unit, &object.uuid, self);
+            add_coarser_forms(schema, &mut unit, &object.uuid, self);
         }
         object.units.push(unit);
     }
@@ -167,3 +167,112 @@ fn needs_coarser_forms(unit: &Unit) -> bool {
 }
 
 const REPEATS_LISTED_MAX: usize = 20;
+
+/// Adds generalised values to a unit: a network, mail domain or pseudonym for its main value, and the hour and day of each time.
+fn add_coarser_forms(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
+    let subject = find_indicator_or_proposal_value(schema, unit).map(|attribute| attribute.path.clone());
+    let is_proposal = schema.unit_role(unit) == UnitRole::Proposal;
+
+    for attribute in take(&mut unit.attributes) {
+        let is_subject = subject.as_ref() == Some(&attribute.path);
+        let mut forms = Vec::new();
+        for form in CoarserForm::ALL {
+            if is_form_suited_to_field(form, is_subject)
+                // Proposals get no pseudonym: anyone could propose guesses and see which one matches the victim's.
+                && !(form == CoarserForm::Pseudonym && is_proposal)
+                && let Some(value) = generalise_value(form, &attribute, object, detectors)
+            {
+                forms.push(build_coarser_attribute(&attribute, form, value));
+            }
+        }
+
+        unit.attributes.push(attribute);
+        unit.attributes.extend(forms);
+    }
+}
+
+/// Whether `form` suits a unit's main value (its subject), or one of its other fields.
+fn is_form_suited_to_field(form: CoarserForm, is_subject: bool) -> bool {
+    match form {
+        // A date that is a unit's main value is a date of birth, which rounding to the hour or day would not hide.
+        CoarserForm::Hour | CoarserForm::Day => !is_subject,
+        _ => is_subject,
+    }
+}
+
+fn generalise_value(
+    form: CoarserForm,
+    attribute: &Attribute,
+    object: &ObjectUuid,
+    detectors: &Detectors,
+) -> Option<String> {
+    let holder = || detectors.networks.holder(address_of(&attribute.value)?);
+    match form {
+        CoarserForm::AutonomousSystem => Some(format!("\"AS{}\"", holder()?.autonomous_system)),
+        CoarserForm::Country => Some(format!("\"{}\"", holder()?.country)),
+        CoarserForm::Pseudonym => {
+            let identifier = decode_text(attribute).filter(|text| !text.is_empty())?;
+            Some(format!("\"{}\"", detectors.pseudonyms.as_ref()?.derive_pseudonym(object, &identifier)))
+        }
+        _ => form.of(&attribute.value),
+    }
+}
+
+fn build_coarser_attribute(attribute: &Attribute, form: CoarserForm, value: String) -> Attribute {
+    Attribute { path: [attribute.path.as_slice(), &[PathStep::Coarser(form)]].concat(), value }
+}
+
+/// Sources whose objects are all of one kind, by their format-specific id (for MISP, the organisation's UUID).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NationalSources {
+    /// Sensors, log collectors.
+    pub telemetry: BTreeSet<String>,
+    /// Services to which victims report incidents.
+    pub notifications: BTreeSet<String>,
+}
+
+/// Tags that set the kind of the whole object, wherever they appear. In lower case, without quotes or spaces.
+const TAGS: [(&str, ObjectKind); 2] = [
+    ("cresset:information=telemetry", ObjectKind::Telemetry),
+    ("cresset:information=victim-notification", ObjectKind::VictimNotification),
+];
+
+impl NationalSources {
+    /// Whether no source is listed.
+    pub fn is_empty(&self) -> bool {
+        self.telemetry.is_empty() && self.notifications.is_empty()
+    }
+
+    /// Whether objects from this source count as telemetry, victim notifications or ordinary intelligence.
+    pub fn kind_of(&self, source: Option<&str>) -> ObjectKind {
+        let is_in = |list: &BTreeSet<String>| {
+            source.is_some_and(|source| list.iter().any(|listed| listed.eq_ignore_ascii_case(source)))
+        };
+        match (is_in(&self.notifications), is_in(&self.telemetry)) {
+            (true, _) => ObjectKind::VictimNotification,
+            (false, true) => ObjectKind::Telemetry,
+            (false, false) => ObjectKind::Intelligence,
+        }
+    }
+}
+
+/// The most sensitive of the kinds that the parser, the source and the tags state.
+fn classify_object(schema: &dyn Schema, object: &CtiObject, sources: &NationalSources) -> ObjectKind {
+    stated_kind_in(schema, &object.units).max(object.kind).max(sources.kind_of(object.source.as_deref()))
+}
+
+/// The kind that an object's tags state. A receiving hub has no other way to know the kind.
+pub fn stated_kind_in(schema: &dyn Schema, units: &Units) -> ObjectKind {
+    let mut kind = None;
+    for tag in units.of_kind(UnitKind::Tag) {
+        for (_, text) in iter_labels(schema, &tag) {
+            kind = kind.max(parse_kind_tag(&text));
+        }
+    }
+    kind.unwrap_or_default()
+}
+
+fn parse_kind_tag(tag: &str) -> Option<ObjectKind> {
+    let normalised = tag.to_lowercase().replace(|c: char| c == '"' || c.is_whitespace(), "");
+    TAGS.into_iter().find(|(known, _)| *known == normalised).map(|(_, kind)| kind)
+}

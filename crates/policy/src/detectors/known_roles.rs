@@ -8,7 +8,7 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
 use super::field::{decode_text, find_indicator_or_proposal_value};
-use super::names::list_spellings;
+use super::text::list_spellings;
 
 /// Maximum identifier length, equal to that of a host name.
 const IDENTIFIER_BYTES_MAX: usize = 253;

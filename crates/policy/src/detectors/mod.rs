@@ -9,45 +9,33 @@
 //! Detectors are pure functions, and their cost depends only on the object's size.
 
 mod classified;
-mod coarser;
 mod examine;
 mod field;
 mod findings;
-mod impersonal;
-mod internal;
-mod ipv6;
 mod known_roles;
-mod mailbox;
-mod names;
 mod networks;
-mod object_kind;
 mod phrases;
 mod pseudonym;
 mod repeats;
-mod restriction;
 mod role_detector;
-mod role_tags;
 mod split;
 mod text;
 mod values;
-mod victims;
 
 use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
-pub use crate::misp_defaults::{findings, stated_kind};
-pub use classified::ClassificationAuthority;
-pub use field::FileTexts;
-pub use findings::findings_in;
-pub use internal::{InternalAssetError, InternalAssets};
-pub use networks::{NetworkTable, NetworkTableError};
-pub use object_kind::{NationalSources, stated_kind_in};
-pub use pseudonym::PseudonymKey;
-pub use role_tags::answering_element;
-pub use victims::Victims;
-
 use field::last_path_key;
 use repeats::VALUES_MAX;
+
+pub use self::examine::{NationalSources, stated_kind_in};
+pub use self::findings::{Victims, findings_in};
+pub use self::role_detector::{InternalAssetError, InternalAssets};
+pub use self::split::answering_element;
+pub use classified::ClassificationAuthority;
+pub use field::FileTexts;
+pub use networks::{NetworkTable, NetworkTableError};
+pub use pseudonym::PseudonymKey;
 
 /// The detector version recorded with each release. Findings can be reproduced only by someone who has the values.
 pub const DETECTORS_VERSION: &str = "cresset-detectors/3";

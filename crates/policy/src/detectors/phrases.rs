@@ -9,7 +9,7 @@ use std::iter::Peekable;
 use std::net::Ipv6Addr;
 
 /// Maximum number of words compared per phrase, and so of lookups per word of text.
-pub(super) const WORDS_MAX: usize = 32;
+const WORDS_MAX: usize = 32;
 
 /// The searchable form of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

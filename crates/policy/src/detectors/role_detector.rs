@@ -1,19 +1,21 @@
 //! Determines whether an attribute identifies an attacker, a victim or an unknown person.
+//!
+//! Role addresses, placeholders, algorithm names and published text are not personal data.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::str::FromStr;
 
 use cresset_protocol::object::cti::{Attribute, Unit};
-use cresset_protocol::object::marking::IdentifierRole;
-use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
+use ipnet::IpNet;
+use thiserror::Error;
 
 use super::field::{FileTexts, decode_text};
 use super::findings::infer_personal_data_from_type;
-use super::impersonal::{
-    follows_author_credit, is_impersonal_mailbox, is_toll_free_or_helpdesk, is_written_for_public,
-};
-use super::internal::{InternalAssets, is_private, is_range_bound};
 use super::known_roles::KnownRoles;
-use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
+use super::text::{IdentifierMatch, decode_variants, find_host_names, scan_identifiers, take_suffix, to_ascii_domain};
 
 pub(super) struct RoleDetector<'a> {
     pub(super) schema: &'a dyn Schema,
@@ -198,3 +200,289 @@ fn is_dotted_number(value: &str) -> bool {
 const TEXT_BYTES_MIN: usize = 4;
 /// Most fields are this short and contain no identifier, so their roles are looked up only after a match.
 const SHORT_TEXT_BYTES: usize = 64;
+
+/// Whether `name@domain` does not identify a person.
+fn is_impersonal_mailbox(mailbox: &str) -> bool {
+    let mailbox = mailbox.to_ascii_lowercase();
+    let Some((name, domain)) = mailbox.rsplit_once('@') else { return false };
+    is_role_address(name)
+        || is_mailing_list(name, domain)
+        || is_placeholder(name, domain)
+        || is_ssh_algorithm_or_extension(name, domain)
+}
+
+/// Whether a local part is a role address, from RFC 2142 or common among vendors and response teams.
+fn is_role_address(name: &str) -> bool {
+    /// Suffixes that indicate a role address, because no personal name ends in them.
+    const ENDINGS: [&str; 9] =
+        ["cert", "helpdesk", "hotline", "secure", "security", "sirt", "support", "vulnerabilities", "vulnerability"];
+    #[rustfmt::skip] // A table.
+    const WORDS: [&str; 44] = [
+        "abuse", "advisories", "bugs", "care", "central", "contact", "customer", "customercare", "customerservice", "cve", "cyber",
+        "desk", "disclosure", "git", "help", "hostmaster", "ics", "incident", "info", "it", "kontakt", "legal", "licensing", "media",
+        "no", "noc", "noreply", "postmaster", "pr", "press", "privacy", "product", "reply", "report", "response", "sales", "service",
+        "services", "soc", "team", "tech", "technical", "us", "webmaster",
+    ];
+
+    let is_role_word = |word: &str| WORDS.contains(&word) || ENDINGS.iter().any(|ending| word.ends_with(ending));
+    let words = || name.split(['.', '-', '_', '+']);
+    // Allow one non-role word, as in `acme-security`. Two, as in `jane.doe.security`, may be a person's name.
+    let others = words().filter(|word| !is_role_word(word)).count();
+    others == 0 || (others == 1 && words().any(|word| ENDINGS.iter().any(|ending| word.ends_with(ending))))
+}
+
+/// Whether an address is a mailing list's. Such addresses often appear in links to list archives.
+fn is_mailing_list(name: &str, domain: &str) -> bool {
+    domain.starts_with("lists.") || name.ends_with("announce")
+}
+
+/// Mailboxes of examples and templates: at the domains that RFC 2606 reserves or that manuals use, or with a name to be filled in.
+fn is_placeholder(name: &str, domain: &str) -> bool {
+    const DOMAINS: [&str; 6] =
+        ["example.com", "example.net", "example.org", "domain.com", "domain.tld", "yourdomain.com"];
+    const NAMES: [&str; 7] = ["email", "firstname.lastname", "name", "redacted", "user", "username", "yourname"];
+    DOMAINS.contains(&domain) || NAMES.contains(&name)
+}
+
+/// SSH names its algorithms and extensions `name@domain` (RFC 4251, section 6).
+fn is_ssh_algorithm_or_extension(name: &str, domain: &str) -> bool {
+    const DOMAINS: [&str; 5] = ["libssh.org", "lysator.liu.se", "openssh.com", "openssh.org", "ssh.com"];
+    const EXTENSIONS: [&str; 7] = ["eow", "fsync", "hardlink", "keepalive", "ping", "statvfs", "zlib"];
+    #[rustfmt::skip] // A table.
+    const ALGORITHMS: [&str; 14] = [
+        "aes128-", "aes192-", "aes256-", "chacha20-", "curve25519-", "diffie-hellman-", "ecdh-", "ecdsa-", "hmac-", "kex-", "mlkem768",
+        "rsa-sha2-", "sntrup761", "ssh-",
+    ];
+
+    ALGORITHMS.iter().any(|start| name.starts_with(start))
+        || (DOMAINS.contains(&domain) && (name.contains('-') || EXTENSIONS.contains(&name)))
+}
+
+/// Whether a telephone number is toll-free, or the preceding text describes it as a help desk.
+fn is_toll_free_or_helpdesk(phone: &str, before: &str) -> bool {
+    const FREE: [&str; 8] = ["800", "1800", "1833", "1844", "1855", "1866", "1877", "1888"];
+    const DESKS: [&str; 6] = ["customer service", "help desk", "helpdesk", "hotline", "service desk", "support"];
+    const CONTEXT_BYTES: usize = 48;
+
+    let digits: String = phone.chars().filter(char::is_ascii_digit).collect();
+    let context = take_suffix(before, CONTEXT_BYTES).to_ascii_lowercase();
+    FREE.iter().any(|prefix| digits.starts_with(prefix)) || DESKS.iter().any(|desk| context.contains(desk))
+}
+
+/// Whether the detection rule text before an email address credits it as the author's. Licences require keeping the credit.
+fn follows_author_credit(before: &str) -> bool {
+    const CONTEXT_BYTES: usize = 200;
+    let context = take_suffix(before, CONTEXT_BYTES).to_ascii_lowercase();
+    let line = context.rsplit('\n').next().unwrap_or_default();
+
+    let open_field = line.rsplit_once('=').filter(|(_, value)| value.matches('"').count() == 1);
+    match open_field.and_then(|(key, _)| key.split_whitespace().next_back()) {
+        Some("author" | "authors" | "contact" | "copyright" | "maintainer") => true,
+        Some("email") => context.contains("author"),
+        Some(_) => false,
+        None => line.starts_with("author:") || line.contains("contact us"),
+    }
+}
+
+/// Whether a field was written for the public: any field of MITRE's catalogues, and prose and credits under TLP:CLEAR. Titles,
+/// indicators and their comments count as an analyst's working notes, whatever their label.
+fn is_written_for_public(marking: &Marking, field: impl FnOnce() -> (UnitRole, FieldRoles)) -> bool {
+    let is_open = marking.tlp <= Tlp::Green || marking.tlp_is_default;
+    let is_catalogue = is_open && marking.licences.iter().any(|terms| terms.contains("The MITRE Corporation"));
+
+    let is_prose = || {
+        let (unit, roles) = field();
+        let is_credit = roles.has(FieldRoles::ATTRIBUTION) && roles.has(FieldRoles::DESCRIPTION);
+        (roles.has(FieldRoles::FREE_TEXT) || is_credit)
+            && !roles.has(FieldRoles::TITLE)
+            && !matches!(unit, UnitRole::Indicator | UnitRole::Proposal | UnitRole::Quotation)
+    };
+
+    is_catalogue || (marking.tlp == Tlp::Clear && is_prose())
+}
+
+/// The networks and domains that the operator configured as internal.
+#[derive(Clone, Debug, Default)]
+pub struct InternalAssets {
+    networks: Vec<IpNet>,
+    /// In lower-case ASCII (IDNA) form, without leading or trailing dots.
+    domains: BTreeSet<String>,
+}
+
+impl InternalAssets {
+    /// Parses networks (`193.0.2.0/24`) and domains (`ministry.example`, subdomains included).
+    pub fn new(networks: &[String], domains: &[String]) -> Result<Self, InternalAssetError> {
+        Ok(Self {
+            networks: networks.iter().map(|text| parse_network(text)).collect::<Result<_, _>>()?,
+            domains: domains.iter().map(|text| parse_domain(text)).collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn contains_address(&self, address: IpAddr) -> bool {
+        self.networks.iter().any(|network| network.contains(&address.to_canonical()))
+    }
+
+    /// Whether a text names a host or mailbox in an internal domain. `ministry.example.evil.example` does not match.
+    fn text_mentions_internal_domain(&self, text: &str) -> bool {
+        !self.domains.is_empty() && find_host_names(text).any(|name| self.contains_host(&name))
+    }
+
+    fn contains_host(&self, name: &str) -> bool {
+        let parents = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
+        std::iter::once(name).chain(parents).any(|domain| self.domains.contains(domain))
+    }
+}
+
+/// Parses a network in CIDR notation, or a single address.
+fn parse_network(text: &str) -> Result<IpNet, InternalAssetError> {
+    if let Ok(network) = text.parse() {
+        return Ok(network);
+    }
+    IpAddr::from_str(text).map(IpNet::from).map_err(|_| InternalAssetError::Network(text.to_owned()))
+}
+
+fn parse_domain(text: &str) -> Result<String, InternalAssetError> {
+    let name = to_ascii_domain(text.trim_matches('.'));
+    let is_name = name.contains('.') && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'.'));
+    if is_name { Ok(name) } else { Err(InternalAssetError::Domain(text.to_owned())) }
+}
+
+/// Whether an address may be a machine inside somebody's network: private (RFC 1918) or unique local (RFC 4193).
+fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => v4.is_private(),
+        IpAddr::V6(v6) => v6.is_unique_local(),
+    }
+}
+
+/// Whether a private address begins or ends a large range, as `10.0.0.0/8` does in the filter of a detection rule.
+fn is_range_bound(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(v4) => matches!(v4.octets(), [.., 0, 0] | [.., 255, 255]),
+        IpAddr::V6(v6) => matches!(v6.segments(), [_, 0, 0, 0, 0, 0, 0, 0]),
+    }
+}
+
+/// An invalid internal network or domain in the configuration.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum InternalAssetError {
+    /// An invalid network.
+    #[error("`{0}` is not a network; hint: write it like `192.0.2.0/24` or `2001:db8::/32`")]
+    Network(String),
+    /// An invalid domain.
+    #[error("`{0}` is not a domain; hint: write it like `ministry.example`, it covers its subdomains")]
+    Domain(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_may_give_its_authors_mailbox_and_no_other() {
+        let credits = [
+            "rule a { meta: author = \"Jane Doe <",
+            "  Contact = \"",
+            "author = \"Jane\"\n  email  = \"",
+            "// For questions contact us at: ",
+            "title: T\nauthor: Jane Doe, ",
+        ];
+        let others =
+            ["author = \"Jane\" // sent to ", "$author = \"", "email = \"", "note = \"contact us: ", "\n    Author: "];
+        assert_eq!((credits.map(follows_author_credit), others.map(follows_author_credit)), ([true; 5], [false; 5]));
+    }
+
+    #[test]
+    fn desks_lists_and_algorithms_are_told_from_people() {
+        for impersonal in [
+            "productcert@vendor.example",
+            "PSIRT@vendor.example",
+            "product.security@vendor.example",
+            "drives-support@vendor.example",
+            "customer_service@vendor.example",
+            "no-reply@vendor.example",
+            "package-announce@lists.project.example",
+            "chacha20-poly1305@openssh.com",
+            "-etm@openssh.com",
+            "zlib@openssh.com",
+            "curve25519-sha256@vendor.example",
+        ] {
+            assert!(is_impersonal_mailbox(impersonal), "{impersonal}");
+        }
+        for personal in [
+            "jane@vendor.example",
+            "jane.sales@vendor.example",
+            "jane.doe+support@vendor.example",
+            "jane@support.vendor.example",
+            "jane@openssh.com",
+            "jean-luc@vendor.example",
+        ] {
+            assert!(!is_impersonal_mailbox(personal), "{personal}");
+        }
+    }
+
+    fn own(networks: &[&str], domains: &[&str]) -> Result<InternalAssets, InternalAssetError> {
+        let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
+        InternalAssets::new(&owned(networks), &owned(domains))
+    }
+
+    #[test]
+    fn addresses_are_inside_by_configuration() {
+        let internal = own(&["193.0.2.0/24", "2001:db8::/32", "198.51.100.7"], &[]).unwrap();
+        let check = |address: &str, inside| {
+            assert_eq!(internal.contains_address(address.parse().unwrap()), inside, "{address}")
+        };
+        for inside in ["193.0.2.5", "::ffff:193.0.2.5", "2001:db8:5::1", "198.51.100.7"] {
+            check(inside, true);
+        }
+        for outside in ["193.0.3.5", "198.51.100.8", "10.1.2.3", "2001:db9::1"] {
+            check(outside, false);
+        }
+    }
+
+    #[test]
+    fn private_hosts_are_told_from_the_bounds_of_their_ranges() {
+        let is_private_host = |address| is_private(address) && !is_range_bound(address);
+        for host in ["10.1.2.3", "172.31.0.1", "192.168.0.1", "10.20.30.0", "::ffff:10.1.2.3", "fd00::5"] {
+            assert!(is_private_host(host.parse().unwrap()), "{host}");
+        }
+        for none in ["10.0.0.0", "172.16.0.0", "192.168.255.255", "fc00::", "172.32.0.1", "8.8.8.8", "fe80::1"] {
+            assert!(!is_private_host(none.parse().unwrap()), "{none}");
+        }
+    }
+
+    #[test]
+    fn a_domain_covers_its_hosts_and_mailboxes_and_no_look_alike() {
+        let internal = own(&[], &["Ministry.Example.", "bücher.example"]).unwrap();
+        for inside in [
+            "ministry.example",
+            "_dmarc.ministry.example",
+            "BÜCHER.example",
+            "www.xn--bcher-kva.example",
+            "jane@mail.MINISTRY.example.",
+            "https://ministry.example/x",
+            "at ministry.example, then",
+        ] {
+            assert!(internal.text_mentions_internal_domain(inside), "{inside}");
+        }
+        for outside in [
+            "my-ministry.example",
+            "ministry.example.evil.example",
+            "ministry.examples",
+            "xministry.example",
+            "ministry",
+        ] {
+            assert!(!internal.text_mentions_internal_domain(outside), "{outside}");
+        }
+    }
+
+    #[test]
+    fn what_is_neither_is_refused_with_a_hint() {
+        assert_eq!(own(&["193.0.2.0/33"], &[]).unwrap_err(), InternalAssetError::Network("193.0.2.0/33".into()));
+        assert_eq!(
+            own(&[], &["min istry.example"]).unwrap_err(),
+            InternalAssetError::Domain("min istry.example".into())
+        );
+        assert_eq!(own(&[], &["local"]).unwrap_err(), InternalAssetError::Domain("local".into()));
+    }
+}

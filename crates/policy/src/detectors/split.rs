@@ -1,17 +1,17 @@
 //! Marks each unit (a separately releasable part of an object) by content, and splits off more sensitive titles and comments.
 
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::ops::Range;
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
-use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::units::Units;
 
-use super::field::{common_prefix_len, find_indicator_or_proposal_value, split_into_fields};
-use super::repeats::RestrictedValues;
-use super::restriction::Restriction;
+use super::field::{common_prefix_len, find_indicator_or_proposal_value, iter_labels, split_into_fields};
+use super::repeats::{RestrictedValues, Restriction};
 use super::role_detector::RoleDetector;
-use super::role_tags::{RoleTags, resolve_unknown_role};
 
 /// Longest key that becomes the type of a unit.
 const FIELD_BYTES_MAX: usize = 64;
@@ -205,4 +205,64 @@ fn choose_type_name(field: &[Attribute], depth: usize) -> &str {
         Some(key) if key.len() <= FIELD_BYTES_MAX && key.is_ascii() => key,
         _ => "text",
     }
+}
+
+/// The role that each tagged element states, by element path.
+pub(super) struct RoleTags(BTreeMap<Vec<PathStep>, IdentifierRole>);
+
+impl RoleTags {
+    pub(super) fn from_units(schema: &dyn Schema, units: &Units) -> Self {
+        let mut roles: BTreeMap<Vec<PathStep>, IdentifierRole> = BTreeMap::new();
+        for unit in units.of_kind(UnitKind::Tag) {
+            for (tag, text) in iter_labels(schema, &unit) {
+                let role = IdentifierRole::of_tag(&text.replace(char::is_whitespace, "").to_ascii_lowercase());
+                if let (Some(role), Some(element)) = (role, find_tagged_element(&tag.path)) {
+                    let element_role = roles.entry(element.to_vec()).or_default();
+                    *element_role = role.max(*element_role);
+                }
+            }
+        }
+        Self(roles)
+    }
+
+    /// The role tagged on the unit's element, if any.
+    pub(super) fn find_role(&self, unit: &Unit) -> Option<IdentifierRole> {
+        if self.0.is_empty() {
+            return None;
+        }
+
+        let first = unit.attributes.first()?;
+        let element = answering_element(unit);
+        if let Some(role) = self.0.get(element) {
+            return Some(*role);
+        }
+        if !element.is_empty() {
+            return None;
+        }
+
+        // A wrapped event, such as `{"Event": ...}`, has the wrapper's key as its path.
+        let wrapper = first.path.get(..1)?;
+        self.0.get(wrapper).copied()
+    }
+}
+
+/// The path of the element, such as a MISP attribute, whose role tags apply to a unit. Empty if that is the whole object.
+pub fn answering_element(unit: &Unit) -> &[PathStep] {
+    let shared = unit.attributes.first().and_then(|first| first.path.get(..common_prefix_len(&unit.attributes)));
+    let shared = shared.unwrap_or_default();
+    // Data derived from an element is stored below a `PathStep::Tag` of that element.
+    let shared = shared.split(|step| matches!(step, PathStep::Tag(_))).next().unwrap_or_default();
+    let member = shared.iter().rposition(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)));
+    member.and_then(|member| shared.get(..=member)).unwrap_or_default()
+}
+
+/// Replaces an unknown role with the tagged one, if any.
+fn resolve_unknown_role(role: IdentifierRole, tagged_role: Option<IdentifierRole>) -> IdentifierRole {
+    if role == IdentifierRole::Unknown { tagged_role.unwrap_or(role) } else { role }
+}
+
+/// The path of the element that carries a tag: the parent of the tag's list.
+fn find_tagged_element(tag: &[PathStep]) -> Option<&[PathStep]> {
+    let member = tag.iter().rposition(|step| !matches!(step, PathStep::Key(_)))?;
+    tag.get(..member.checked_sub(1)?)
 }

@@ -1,15 +1,15 @@
-//! Finds personal identifiers in free text, validating each to exclude similar-looking numbers.
+//! Finds personal identifiers and host names in free text, validating each to exclude similar-looking numbers.
+//!
+//! An IPv6 address is also found next to a label, port or brackets: `src:fd00::1`, `[fd00::1]:443`. Email addresses may be in
+//! any script. Only a bounded window around each `@` is scanned, so the cost is linear.
 
 use std::borrow::Cow;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::LazyLock;
 
 use iban::Iban;
 use percent_encoding::percent_decode_str;
 use regex::Regex;
-
-use super::ipv6;
-use super::mailbox::find_mailboxes;
 
 /// An identifier found in text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -201,7 +201,7 @@ fn is_whole_token(text: &str, found: &regex::Match<'_>) -> bool {
 
 fn find_ip_addresses(text: &str) -> impl Iterator<Item = IdentifierMatch<'_>> {
     let v4 = IPV4.find_iter(text).filter_map(move |found| parse_ipv4_match(text, found));
-    v4.chain(ipv6::find_addresses(text).map(|address| IdentifierMatch::Address(address.into(), false)))
+    v4.chain(find_addresses(text).map(|address| IdentifierMatch::Address(address.into(), false)))
 }
 
 /// Parses four dotted numbers as an address, unless they are part of a longer word or number.
@@ -283,6 +283,167 @@ fn has_valid_luhn_checksum(digits: &[u32]) -> bool {
     digits.iter().rev().enumerate().map(doubled).sum::<u32>() % 10 == 0
 }
 
+/// Colon-separated groups in a full address. The shortest form, such as `fd00::1`, has `GROUPS_MIN`.
+const GROUPS: usize = 8;
+const GROUPS_MIN: usize = 3;
+
+/// Returns all assignable IPv6 addresses in a text.
+pub(super) fn find_addresses(text: &str) -> impl Iterator<Item = Ipv6Addr> {
+    let words = text.split(|c: char| !(c.is_alphanumeric() || c == ':'));
+    words.filter(|word| word.contains("::") || word.matches(':').count() + 1 >= GROUPS).flat_map(find_addresses_in_word)
+}
+
+/// Finds the leftmost-longest, non-overlapping addresses in a word.
+fn find_addresses_in_word(word: &str) -> Vec<Ipv6Addr> {
+    let ends: Vec<usize> = word.match_indices(':').map(|(colon, _)| colon).chain([word.len()]).collect();
+
+    let mut found = Vec::new();
+    let mut group = 0;
+    while group < ends.len() {
+        if let Some((address, last_group)) = parse_longest_address(word, &ends, group) {
+            found.push(address);
+            group = last_group;
+        }
+        group += 1;
+    }
+    found
+}
+
+/// The longest address that begins at `first_group`, and its last group. `ends` holds the end of each group in `word`.
+fn parse_longest_address(word: &str, ends: &[usize], first_group: usize) -> Option<(Ipv6Addr, usize)> {
+    let start = if first_group == 0 { 0 } else { ends.get(first_group - 1)? + 1 };
+
+    // A leading or trailing `::` adds an empty group, so try one group more than a full address has.
+    for last_group in (first_group + GROUPS_MIN - 1..=first_group + GROUPS).rev() {
+        if let Some(end) = ends.get(last_group)
+            && let Some(candidate) = word.get(start..*end)
+            && let Ok(address) = candidate.parse()
+            && is_assignable(&address)
+        {
+            return Some((address, last_group));
+        }
+    }
+    None
+}
+
+/// Accepts global unicast, unique local and link-local. Anything else is likely a label (`add:fd00::1`), time or fingerprint.
+fn is_assignable(address: &Ipv6Addr) -> bool {
+    matches!(address.segments(), [0x2000..=0x3fff | 0xfc00..=0xfdff | 0xfe80..=0xfebf, ..])
+}
+
+/// Longest name of a mailbox (RFC 5321, section 4.5.3.1.1), and longest domain.
+const NAME_CHARS_MAX: usize = 64;
+const DOMAIN_CHARS_MAX: usize = 253;
+
+fn find_mailboxes(text: &str) -> impl Iterator<Item = &str> {
+    text.match_indices('@').filter_map(move |(at, _)| parse_mailbox_at(text, at))
+}
+
+/// The email address around the `@` at byte `at`, if it is one.
+fn parse_mailbox_at(text: &str, at: usize) -> Option<&str> {
+    let name = take_suffix_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
+    // A leading apostrophe is a quotation mark, as in a STIX pattern.
+    let name = name.trim_start_matches('\'');
+
+    let domain =
+        take_prefix_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
+    let domain = trim_to_domain(domain).filter(|domain| !has_known_file_extension(domain))?;
+
+    let start = at - name.len();
+    let before = text.get(..start)?;
+    // `https://host/@name@home` is a link to a Fediverse account.
+    if name.is_empty() || ends_in_userinfo(before) || before.ends_with("/@") {
+        return None;
+    }
+    text.get(start..=at + domain.len())
+}
+
+/// The longest prefix that ends in a top-level domain. Versions such as `left-pad@1.3.0` have none.
+fn trim_to_domain(text: &str) -> Option<&str> {
+    let mut domain = text.split("..").next()?.trim_end_matches(['.', '-']);
+    while let Some((parents, last)) = domain.rsplit_once('.') {
+        if last.chars().take(2).filter(|c| c.is_alphabetic()).count() == 2 {
+            return (!parents.is_empty()).then_some(domain);
+        }
+        domain = parents;
+    }
+    None
+}
+
+/// Whether `before` ends inside a URL's userinfo: `https://name:password@host` is not an email address.
+fn ends_in_userinfo(before: &str) -> bool {
+    let login = take_suffix_while(before, LOGIN_CHARS_MAX, |c| !c.is_whitespace() && !matches!(c, '/' | '?' | '#'));
+    before.strip_suffix(login).is_some_and(|scheme| scheme.ends_with("://"))
+}
+
+/// Maximum userinfo length, which bounds the backward scan from each `@`.
+const LOGIN_CHARS_MAX: usize = 256;
+
+/// The longest suffix of at most `max` characters that all satisfy the predicate.
+fn take_suffix_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
+    let start = text.char_indices().rev().take(max).take_while(|(_, c)| is_of_kind(*c)).last();
+    start.and_then(|(start, _)| text.get(start..)).unwrap_or_default()
+}
+
+/// The longest prefix of at most `max` characters that all satisfy the predicate.
+fn take_prefix_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
+    let end = text.char_indices().take(max).find(|(_, c)| !is_of_kind(*c)).map(|(end, _)| end);
+    let end = end.or_else(|| text.char_indices().nth(max).map(|(end, _)| end));
+    text.get(..end.unwrap_or(text.len())).unwrap_or_default()
+}
+
+/// Longest host name (RFC 1035).
+const NAME_BYTES_MAX: usize = 253;
+
+/// Returns every host name in a text, in lower-case ASCII (IDNA) form.
+pub(super) fn find_host_names(text: &str) -> impl Iterator<Item = String> {
+    let words = text.split(is_name_delimiter);
+    let names = words.flat_map(|word| word.split("..")).map(|word| word.trim_matches('.'));
+    names.filter(|name| name.contains('.')).map(|name| to_ascii_domain(take_last_bytes(name, NAME_BYTES_MAX)))
+}
+
+/// Whether a name ends in a file extension that is not a top-level domain: `banner@2x.png` is not an email address.
+pub(super) fn has_known_file_extension(name: &str) -> bool {
+    #[rustfmt::skip] // A table.
+    const EXTENSIONS: [&str; 58] = [
+        "apk", "asp", "aspx", "avif", "bat", "bin", "bmp", "cfg", "cmd", "conf", "css", "csv", "dat", "dll", "doc", "docm", "docx",
+        "elf", "exe", "gif", "gz", "hta", "htm", "html", "ico", "img", "ini", "iso", "jar", "jpeg", "jpg", "js", "json", "jsp", "lnk",
+        "log", "msi", "pdb", "pdf", "php", "png", "rar", "rtf", "scr", "svg", "sys", "tar", "tif", "tiff", "tmp", "txt", "vbs", "webp",
+        "xls", "xlsm", "xlsx", "xml", "yml",
+    ];
+    name.rsplit_once('.').is_some_and(|(_, last)| EXTENSIONS.iter().any(|known| last.eq_ignore_ascii_case(known)))
+}
+
+fn is_name_delimiter(c: char) -> bool {
+    !c.is_alphanumeric() && !matches!(c, '-' | '.')
+}
+
+/// The last `bytes` bytes of a text, extended to a character boundary.
+fn take_last_bytes(text: &str, bytes: usize) -> &str {
+    text.get(text.floor_char_boundary(text.len().saturating_sub(bytes))..).unwrap_or_default()
+}
+
+/// Converts `ministère.example` to `xn--ministre-60a.example`. An invalid name is only lower-cased.
+pub(super) fn to_ascii_domain(name: &str) -> String {
+    let ascii = if name.is_ascii() { None } else { idna::domain_to_ascii(name).ok() };
+    ascii.unwrap_or_else(|| name.to_lowercase())
+}
+
+/// The distinct spellings of an identifier, with its domain as given, in Punycode and in Unicode.
+pub(super) fn list_spellings(identifier: &str) -> Vec<String> {
+    let is_international = !identifier.is_ascii() || identifier.contains("xn--");
+    let (mailbox, domain) = identifier.split_at(identifier.rfind('@').map_or(0, |at| at + 1));
+    if !is_international || !domain.contains('.') || domain.contains(is_name_delimiter) {
+        return vec![identifier.to_owned()];
+    }
+
+    let forms = [Cow::Borrowed(domain), to_ascii_domain(domain).into(), idna::domain_to_unicode(domain).0.into()];
+    let mut spellings = forms.map(|form| format!("{mailbox}{form}")).to_vec();
+    spellings.sort();
+    spellings.dedup();
+    spellings
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -348,5 +509,74 @@ mod tests {
         ] {
             assert_eq!(found(text), [""; 0], "{text}");
         }
+    }
+
+    #[test]
+    fn addresses_are_found_beside_anything() {
+        let check = |text: &str, expected: &[&str]| {
+            let expected: Vec<Ipv6Addr> = expected.iter().map(|address| address.parse().unwrap()).collect();
+            assert_eq!(find_addresses(text).collect::<Vec<_>>(), expected, "{text}");
+        };
+        for text in [
+            "fd00::1",
+            "[fd00::1]:443",
+            "src:fd00::1",
+            "ip6:fd00::1.",
+            "add:fd00::1",
+            "fd00::1%eth0",
+            "fd00::1/64",
+            "x=fd00::1",
+        ] {
+            check(text, &["fd00::1"]);
+        }
+        check("fd00:0:0:0:0:0:0:1:443", &["fd00::1"]);
+        check("host:fd00:0:0:0:0:0:0:1", &["fd00::1"]);
+        check("2001:db8::1,fd00::2", &["2001:db8::1", "fd00::2"]);
+        check("2001:db8:fd00::1", &["2001:db8:fd00::1"]);
+        check("fd00::", &["fd00::"]);
+        for none in ["10:11:12", "std::fade::add", "00:11:22:33:44:55:66:77", "::", "::1", "a::b", ":::::::::::"] {
+            check(none, &[]);
+        }
+    }
+
+    #[test]
+    fn mailboxes_are_found_in_any_script() {
+        let check =
+            |text: &str, expected: &[&str]| assert_eq!(find_mailboxes(text).collect::<Vec<_>>(), expected, "{text}");
+        check("to jane@agency.example, joe@x.example.", &["jane@agency.example", "joe@x.example"]);
+        check("[email-addr:value = 'o'neil@agency.example']", &["o'neil@agency.example"]);
+        check("jürgen@bücher.example", &["jürgen@bücher.example"]);
+        check("x@пример.рф", &["x@пример.рф"]);
+        check("x@a.xn--p1ai", &["x@a.xn--p1ai"]);
+        check("jane@agency.example.5", &["jane@agency.example"]);
+        check("jane@agency.example...", &["jane@agency.example"]);
+        check("https://x.example/?jane@agency.example", &["jane@agency.example"]);
+        check("https://social.example/@analyst@home.example/1111 by jane@agency.example", &["jane@agency.example"]);
+        check("https://social.example/@jane.doe/1111", &[]);
+        for none in ["left-pad@1.3.0", "@author", "jane@", "jane@localhost", "https://user:secret@evil.example/", "@@@"]
+        {
+            check(none, &[]);
+        }
+    }
+
+    #[test]
+    fn names_are_found_in_any_spelling() {
+        let check =
+            |text: &str, expected: &[&str]| assert_eq!(find_host_names(text).collect::<Vec<_>>(), expected, "{text}");
+        check("at Mail.Ministry.example.", &["mail.ministry.example"]);
+        check("https://user@a.example:443/x.html?y", &["a.example", "x.html"]);
+        check("bücher.example", &["xn--bcher-kva.example"]);
+        check("BÜCHER.example...and so on", &["xn--bcher-kva.example"]);
+        check("no name", &[]);
+        assert_eq!(find_host_names(&"a.".repeat(100_000)).next().unwrap().len(), NAME_BYTES_MAX);
+    }
+
+    #[test]
+    fn an_identifier_is_known_in_both_spellings_of_its_domain() {
+        let both = ["jane@bücher.example".to_owned(), "jane@xn--bcher-kva.example".to_owned()];
+        assert_eq!(list_spellings("jane@bücher.example"), both);
+        assert_eq!(list_spellings("jane@xn--bcher-kva.example"), both);
+        assert_eq!(list_spellings("jane@books.example"), ["jane@books.example"]);
+        assert_eq!(list_spellings("jürgen müller, dr."), ["jürgen müller, dr."]);
     }
 }

@@ -7,9 +7,10 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, 
 use data_encoding::BASE64;
 
 use super::field::{decode_scalar_text, decode_text};
-use super::names::{find_host_names, has_known_file_extension, list_spellings};
 use super::phrases::Phrase;
-use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
+use super::text::{
+    IdentifierMatch, decode_variants, find_host_names, has_known_file_extension, list_spellings, scan_identifiers,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueOccurrence {

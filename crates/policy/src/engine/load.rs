@@ -1,4 +1,7 @@
 //! Loads bundles into an engine. Rejects invalid policies, and upper layers that could permit more than the baseline.
+//!
+//! It also rejects comparisons that can never hold, such as `resource.tlp == "AMBR"` or `principal == Hub::"LU"`. Cedar checks
+//! types, not string values, so a `forbid` with a misspelt value would load and silently protect nothing.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, RwLock};
@@ -7,24 +10,25 @@ use cedar_policy::{
     ActionConstraint, Effect, EntityUid, Policy, PolicyId, PolicySet, Schema, ValidationMode, ValidationWarning,
     Validator,
 };
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid};
+use cresset_protocol::membership::roster::{HubStatus, PqCustody};
+use cresset_protocol::object::cti::{CtiObject, ObjectKind};
+use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 use serde_json::Value;
 
-use super::literals::{self, ImpossibleComparison};
-use super::unlabelled::LABEL;
-use super::{ActionPolicies, Engine, EngineError, OBLIGE, RuleAnnotationError, bounds};
+use super::{ActionPolicies, Engine, EngineError, OBLIGE, RuleAnnotationError, bounds, collect_deciding_rule_ids};
 use crate::bundle::{Layer, PolicyBundle};
-use crate::cedar::EntityBuilder;
-use crate::decision::Rule;
-use crate::input::PolicyAction;
-use crate::obligation::Obligation;
+use crate::cedar::{CLASS, CONTENT, EntityBuilder};
+use crate::decision::{Obligation, Rule};
+use crate::input::words::PolicyEnum;
+use crate::input::{Anchoring, CarrierScope, ClientKind, ExportDestination, Lane, PersonalData, PolicyAction, Sector};
 
 const RELAY: &str = PolicyAction::Relay.action();
 const WITHDRAW: &str = PolicyAction::Withdraw.action();
 /// Rules without `@rank` are reported after ranked ones.
 const RANK_DEFAULT: u32 = 1_000;
 
-pub(super) fn build_engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
+fn build_engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
     let mut builder = EngineBuilder::new(validate_layers_and_get_baseline(bundles)?)?;
     bundles.iter().try_for_each(|bundle| builder.add_bundle(bundle))?;
     Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..builder.engine })
@@ -134,7 +138,7 @@ impl EngineBuilder {
 
         // Cedar checks types but not values, so a `forbid` with a misspelt value would protect nothing.
         let json = policy.to_json().map_err(|e| build_policy_text_error(bundle, e))?;
-        if let Some(ImpossibleComparison { attribute, word, known }) = literals::find_impossible_comparison(&json) {
+        if let Some(ImpossibleComparison { attribute, word, known }) = find_impossible_comparison(&json) {
             return Err(EngineError::Word { bundle: bundle.name.clone(), policy: id, attribute, word, known });
         }
         self.record_used_attributes(&json);
@@ -328,4 +332,185 @@ impl Engine {
     pub fn with_bundles(bundles: &[PolicyBundle]) -> Result<Self, EngineError> {
         bounds::run_with_large_stack(|| build_engine(bundles))
     }
+
+    /// The default TLP for a source's unlabelled content: the strictest among the matching rules. It is AMBER+STRICT if no rule
+    /// matches or the source is empty, and RED if a rule fails to evaluate.
+    pub fn default_tlp(&self, source: &str) -> Tlp {
+        let source = normalise_source(source);
+        if source.is_empty() {
+            return Tlp::AmberStrict;
+        }
+        let Some(answer) = self.run_authorizer(&self.entity_builder.build_unlabelled_input(&source), LABEL, None)
+        else {
+            return Tlp::Red;
+        };
+        collect_deciding_rule_ids(&answer)
+            .into_iter()
+            .filter_map(|id| self.defaults.get(id).copied())
+            .max()
+            .unwrap_or(Tlp::AmberStrict)
+    }
+
+    /// Applies the source's default TLP to unlabelled units. Call this before planning or committing to the object.
+    pub fn label(&self, object: &mut CtiObject) {
+        if let Some(source) = &object.source {
+            object.default_tlp(self.default_tlp(source));
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct ImpossibleComparison {
+    attribute: String,
+    word: String,
+    known: String,
+}
+
+/// The first impossible comparison of a policy in Cedar's JSON form.
+fn find_impossible_comparison(policy: &Value) -> Option<ImpossibleComparison> {
+    match policy {
+        Value::Object(map) => {
+            if let Some(found) = find_impossible_entity_id(policy) {
+                return Some(found);
+            }
+            map.iter().find_map(|(operator, operand)| find_impossible_comparison_in_operation(operator, operand))
+        }
+        Value::Array(items) => items.iter().find_map(find_impossible_comparison),
+        _ => None,
+    }
+}
+
+fn find_impossible_comparison_in_operation(operator: &str, operand: &Value) -> Option<ImpossibleComparison> {
+    if COMPARISONS.contains(&operator)
+        && let Some(found) = find_impossible_operand(operand)
+    {
+        return Some(found);
+    }
+    find_impossible_comparison(operand)
+}
+
+/// Finds an entity id that no input can have. Cedar checks action ids itself.
+fn find_impossible_entity_id(uid: &Value) -> Option<ImpossibleComparison> {
+    let kind = uid.get("type")?.as_str()?;
+    let id = uid.get("id")?.as_str()?;
+    let ids = match kind {
+        "Hub" => ValidValues::Hubs,
+        "Carrier" => ValidValues::Words(CarrierScope::WORDS),
+        "Client" => ValidValues::Words(ClientKind::WORDS),
+        "CtiObject" => ValidValues::Words(&[CLASS]),
+        "Unlabelled" => ValidValues::Words(&[CONTENT]),
+        "Source" => ValidValues::Sources,
+        _ => return None,
+    };
+
+    if ids.contains(id) {
+        return None;
+    }
+    Some(ImpossibleComparison { attribute: kind.to_owned(), word: id.to_owned(), known: ids.to_string() })
+}
+
+const COMPARISONS: [&str; 5] = ["==", "!=", "contains", "containsAll", "containsAny"];
+
+fn find_impossible_operand(sides: &Value) -> Option<ImpossibleComparison> {
+    let left = sides.get("left")?;
+    let right = sides.get("right")?;
+    find_impossible_attribute_value(left, right).or_else(|| find_impossible_attribute_value(right, left))
+}
+
+fn find_impossible_attribute_value(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> {
+    let access = attribute.get(".")?;
+    let variable = access.get("left")?.get("Var")?.as_str()?;
+    let name = access.get("attr")?.as_str()?;
+    let values = ValidValues::from_attribute(variable, name)?;
+    let word = extract_strings(literal).find(|word| !values.contains(word))?;
+    Some(ImpossibleComparison {
+        attribute: format!("{variable}.{name}"),
+        word: word.to_owned(),
+        known: values.to_string(),
+    })
+}
+
+/// The texts of a literal: itself, or the members of a set.
+fn extract_strings(json: &Value) -> impl Iterator<Item = &str> {
+    let members = json.get("Set").and_then(Value::as_array);
+    let each = members.map_or(std::slice::from_ref(json), Vec::as_slice);
+    each.iter().filter_map(|value| value.get("Value")?.as_str())
+}
+
+/// The valid values of a schema attribute.
+enum ValidValues {
+    Words(&'static [&'static str]),
+    /// One of these, or the empty text for none.
+    WordsOrNone(&'static [&'static str]),
+    Countries,
+    Groups,
+    Hubs,
+    Sources,
+}
+
+impl ValidValues {
+    /// Returns the values that `variable.attribute` can have in a Cedar rule, or `None` if they are not restricted.
+    /// Cedar checks only types, so without this table a misspelt `resource.tlp == "AMBR"` would load and never
+    /// match. `principal` is who would get the data, `resource` the data, and `context` the circumstances.
+    fn from_attribute(variable: &str, attribute: &str) -> Option<Self> {
+        Some(match (variable, attribute) {
+            // These are enumerations, with a fixed list of words.
+            ("principal", "status") => Self::Words(HubStatus::WORDS),
+            ("principal", "pqCustody") => Self::Words(PqCustody::WORDS),
+            ("principal", "scope") => Self::Words(CarrierScope::WORDS),
+            ("principal", "kind") => Self::Words(ClientKind::WORDS),
+            ("principal", "sector") | ("resource", "victimSectors") => Self::Words(Sector::WORDS),
+            ("resource", "kind") => Self::Words(ObjectKind::WORDS),
+            ("resource", "anchoring") => Self::Words(Anchoring::WORDS),
+            ("resource", "tlp") => Self::Words(Tlp::WORDS),
+            ("resource", "pap") => Self::Words(Pap::WORDS),
+            ("resource", "role") => Self::Words(IdentifierRole::WORDS),
+            ("resource", "personalData") => Self::Words(PersonalData::WORDS),
+
+            // The reason why data is held for review, which is empty if it is not held.
+            ("resource", "held") => Self::WordsOrNone(HeldReason::WORDS),
+            ("context", "lane") => Self::Words(Lane::WORDS),
+            ("context", "surface") => Self::Words(ExportDestination::WORDS),
+
+            // These have no fixed list, so only their form is checked.
+            ("principal", "country" | "jurisdiction")
+            | ("resource", "originCountry" | "releasableTo" | "notReleasableTo" | "victimCountries")
+            | ("context", "ownCountry") => Self::Countries,
+            (_, "groups" | "refusedBy" | "addressedGroups" | "ownGroups") => Self::Groups,
+            _ => return None,
+        })
+    }
+
+    fn contains(&self, word: &str) -> bool {
+        match self {
+            Self::Words(words) => words.contains(&word),
+            Self::WordsOrNone(words) => word.is_empty() || words.contains(&word),
+            Self::Countries => Country::parse(word).is_ok(),
+            Self::Groups => GroupId::from_hex(word).is_ok(),
+            Self::Hubs => HubId::from_hex(word).is_ok(),
+            Self::Sources => !word.is_empty() && normalise_source(word) == word,
+        }
+    }
+}
+
+impl std::fmt::Display for ValidValues {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Words(words) | Self::WordsOrNone(words) => write!(f, "one of {}", words.join(", ")),
+            Self::Countries => f.write_str("a two-letter upper-case country code"),
+            Self::Groups => f.write_str("a sharing group's id, 32 hexadecimal digits"),
+            Self::Hubs => f.write_str("a hub's id, 32 hexadecimal digits"),
+            Self::Sources => f.write_str("a source name without surrounding spaces, or a lower-case UUID"),
+        }
+    }
+}
+
+/// The Cedar action whose rules assign a default TLP to unlabelled content.
+pub(super) const LABEL: &str = "label";
+
+/// Normalises a source name: trims it, and lower-cases it if it is a UUID.
+fn normalise_source(source: &str) -> String {
+    let source = source.trim();
+    let lowercase = source.to_ascii_lowercase();
+    if ObjectUuid::parse_hyphenated(&lowercase).is_ok() { lowercase } else { source.to_owned() }
 }

@@ -1,7 +1,7 @@
 use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::ObjectKind;
-use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, Pap, Tlp};
 
 use super::*;
 use crate::bundle::Layer;

@@ -5,10 +5,11 @@ use cresset_protocol::ids::{Country, GroupId, HubId, ObjectUuid, ObjectVersion, 
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::schema::MispSchema;
 
 use super::*;
 use crate::input::Lane;
-use crate::plan::{Addressing, Recipient, ReleaseOrigin, plan_release};
+use crate::plan::{Addressing, Recipient, ReleaseOrigin, plan_release_in};
 use crate::why_not::{SuggestedChange, SuggestionBudget, why_not};
 
 const GROUP: GroupId = GroupId([7; 16]);
@@ -58,7 +59,7 @@ fn table(engine: &Engine, object: &CtiObject, addressing: &Addressing) -> Releas
     };
     let origin =
         ReleaseOrigin { hub: HubId([1; 16]), country: Country::parse("AT").unwrap(), now: NOW, lane: Lane::Normal };
-    plan_release(engine, object, &[recipient], addressing, &origin).unwrap().audit
+    plan_release_in(&MispSchema, engine, object, &[recipient], addressing, &origin).unwrap().audit
 }
 
 #[test]

@@ -10,12 +10,12 @@ use cresset_protocol::ids::{PlanDigest, RosterDigest, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use thiserror::Error;
 
-use crate::decision::Rule;
+use crate::decision::{Obligation, Rule};
 use crate::engine::Engine;
 use crate::input::DecisionContext;
-use crate::obligation::Obligation;
-pub use crate::release::{Approval, Approver};
 use crate::release::{RecordedDecision, ReleaseAudit};
+
+pub use crate::release::{Approval, Approver};
 
 impl ReleaseAudit {
     /// The time-independent digest of these decisions, bound to a roster and a document.

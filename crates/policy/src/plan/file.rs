@@ -14,11 +14,10 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::approval::{Approval, Approver};
-use super::table::{deduplicate_with_indices, encode_runs};
+use super::build::{deduplicate_with_indices, encode_runs};
 use super::{PlannedUnit, ReleasePlan};
 use crate::input::HubPrincipal;
-use crate::overrides::Overrides;
-use crate::release::{ReleaseAudit, ReleaseError, UnitRun};
+use crate::release::{Overrides, ReleaseAudit, ReleaseError, UnitRun};
 
 /// Maximum size of an encoded plan file.
 pub const PLAN_FILE_BYTES_MAX: usize = 16 << 20;

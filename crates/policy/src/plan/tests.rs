@@ -1,5 +1,6 @@
 use cresset_protocol::object::cti::{ObjectKind, PathStep, Unit};
 use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Tlp};
+use cresset_protocol::object::schema::MispSchema;
 
 use super::*;
 use crate::bundle::{Layer, PolicyBundle};
@@ -93,7 +94,7 @@ pub(super) fn object(container: Marking, units: Vec<Unit>) -> CtiObject {
 }
 
 pub(super) fn plan(object: &CtiObject, addressing: &Addressing) -> ReleasePlan {
-    plan_release(&Engine::baseline().unwrap(), object, &recipients(), addressing, &origin()).unwrap()
+    plan_release_in(&MispSchema, &Engine::baseline().unwrap(), object, &recipients(), addressing, &origin()).unwrap()
 }
 
 pub(super) fn to_lu_and_group() -> Addressing {
@@ -203,7 +204,7 @@ fn attribution_goes_where_the_marking_says_so() {
     let key = |key: &str| PathStep::Key(key.into());
     let source = Attribute { path: vec![key("Event"), key("Orgc"), key("name")], value: "\"x\"".into() };
     let info = Attribute { path: vec![key("Event"), key("info")], value: "\"x\"".into() };
-    let shown = |number, attribute| plan.views[0].discloses(number, &container(), Some(attribute));
+    let shown = |number, attribute| plan.views[0].discloses_in(&MispSchema, number, &container(), Some(attribute));
     assert!(!shown(0, &source) && shown(0, &info));
     assert!(!shown(1, &info), "a unit outside the view discloses nothing");
 }
@@ -214,7 +215,7 @@ fn one_unit_that_is_not_attributed_hides_the_source_of_the_whole_view() {
     let event = object(Marking::new(Tlp::Green), vec![attribute(quiet)]);
     let plan = plan(&event, &Addressing { to: BTreeSet::from([LU]), ..Addressing::default() });
     let source = Attribute { path: vec![PathStep::Key("Orgc".into())], value: "\"x\"".into() };
-    let shown = |id| plan.views[hub(&plan, id).view.unwrap()].discloses(0, &container(), Some(&source));
+    let shown = |id| plan.views[hub(&plan, id).view.unwrap()].discloses_in(&MispSchema, 0, &container(), Some(&source));
     assert!(shown(FI) && !shown(LU), "only who gets the unit is not told the source");
 }
 
@@ -222,7 +223,9 @@ fn one_unit_that_is_not_attributed_hides_the_source_of_the_whole_view() {
 fn a_foreign_group_is_nobodys_business() {
     let mut all = recipients();
     all[1].groups.insert(GroupId([8; 16]));
-    let plan = plan_release(&Engine::baseline().unwrap(), &event(), &all, &to_lu_and_group(), &origin()).unwrap();
+    let plan =
+        plan_release_in(&MispSchema, &Engine::baseline().unwrap(), &event(), &all, &to_lu_and_group(), &origin())
+            .unwrap();
     assert_eq!(plan.audit.recipients[0].groups, BTreeSet::from([GROUP]));
 }
 
@@ -230,7 +233,7 @@ fn a_foreign_group_is_nobodys_business() {
 fn what_cannot_be_planned_is_refused() {
     let ask = |object: &CtiObject, to| {
         let addressing = Addressing { to: BTreeSet::from([to]), ..Addressing::default() };
-        plan_release(&Engine::baseline().unwrap(), object, &recipients(), &addressing, &origin())
+        plan_release_in(&MispSchema, &Engine::baseline().unwrap(), object, &recipients(), &addressing, &origin())
     };
     assert_eq!(ask(&event(), AT).unwrap_err(), PlanError::UnknownHub(AT));
     assert_eq!(ask(&event(), HubId([99; 16])).unwrap_err(), PlanError::UnknownHub(HubId([99; 16])));
@@ -268,7 +271,7 @@ fn the_same_plan_twice_has_the_same_bytes() {
     let mut backwards = recipients();
     backwards.reverse();
     let engine = Engine::baseline().unwrap();
-    let other = plan_release(&engine, &event(), &backwards, &to_lu_and_group(), &origin()).unwrap();
+    let other = plan_release_in(&MispSchema, &engine, &event(), &backwards, &to_lu_and_group(), &origin()).unwrap();
     let first = plan(&event(), &to_lu_and_group());
     assert_eq!(first.audit.to_bytes(), other.audit.to_bytes());
     assert_eq!(first, other);
@@ -333,7 +336,8 @@ fn a_record_names_the_bundles_it_needs() {
         r#"@id("not-to-fi") @words("not to FI") forbid (principal, action == Action::"release", resource) when { principal.country == "FI" };"#,
     );
     let engine = Engine::with_bundles(&[PolicyBundle::baseline(), national.clone()]).unwrap();
-    let plan = plan_release(&engine, &event(), &recipients(), &Addressing::default(), &origin()).unwrap();
+    let plan =
+        plan_release_in(&MispSchema, &engine, &event(), &recipients(), &Addressing::default(), &origin()).unwrap();
     assert_eq!(hub(&plan, FI).view, None);
     let mut at_hand = BundleSet::with_baseline();
     assert!(matches!(replay(&plan.audit, &at_hand), ReplayResult::NotReplayed { .. }));
@@ -365,4 +369,11 @@ fn flip(outcome: crate::Outcome) -> crate::Outcome {
         crate::Outcome::Permit => crate::Outcome::Forbid,
         crate::Outcome::Forbid => crate::Outcome::Permit,
     }
+}
+
+#[test]
+fn the_baseline_has_the_rule_for_what_nobody_labelled() {
+    let engine = Engine::baseline().unwrap();
+    assert!(engine.rule(UNLABELLED).is_some_and(|rule| holds_for_review(rule)));
+    assert!(engine.rule(RED).is_some_and(|rule| !holds_for_review(rule)));
 }

@@ -1,13 +1,15 @@
 //! Detectors on whole objects: which fields are split off, and which roles they get.
 
 use cresset_policy::detectors::{
-    ClassificationAuthority, DetectorError, Detectors, InternalAssets, NationalSources, NetworkTable, Victims, findings,
+    ClassificationAuthority, DetectorError, Detectors, InternalAssets, NationalSources, NetworkTable, Victims,
+    findings_in,
 };
 use cresset_policy::input::PersonalData;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::schema::MispSchema;
 use proptest::prelude::*;
 
 const ATTACKER: IdentifierRole = IdentifierRole::Attacker;
@@ -70,7 +72,7 @@ fn detectors() -> Detectors {
 
 fn examined(units: Vec<Unit>) -> Vec<Unit> {
     let mut object = object(units);
-    detectors().examine(&mut object).unwrap();
+    detectors().examine_in(&MispSchema, &mut object).unwrap();
     object.units.into_iter().collect()
 }
 
@@ -131,7 +133,7 @@ fn published_text_and_role_addresses_are_not_personal_data() {
         let container = Unit { marking: marking.clone(), ..event("x y z") };
         let listed = Unit { marking: marking.clone(), ..indicator(1, ATTACKER, "ip-dst", "198.51.100.7", text) };
         let mut object = CtiObject { marking: marking.clone(), ..object(vec![container, report, listed]) };
-        detectors().examine(&mut object).unwrap();
+        detectors().examine_in(&MispSchema, &mut object).unwrap();
         let units = Vec::from_iter(object.units);
         let of = |name| roles(&units).into_iter().find(|(known, _)| *known == name).map_or(ATTACKER, |(_, role)| role);
         [of("EventReport"), of("comment")]
@@ -288,18 +290,18 @@ fn whoever_is_no_attacker_gets_coarser_forms() {
     ];
     assert_eq!(forms(&units[1]), expected.map(|(form, value)| (form, value.to_owned())));
     assert_eq!(forms(&units[2]), []);
-    let victims = Victims::of(&units.clone().into());
+    let victims = Victims::of_in(&MispSchema, &units.clone().into());
     assert_eq!(victims.countries.iter().map(|country| country.as_str()).collect::<Vec<_>>(), ["AT"]);
-    let found = findings(&units[1], VICTIM, &victims);
+    let found = findings_in(&MispSchema, &units[1], VICTIM, &victims);
     assert_eq!(found.personal_data, [PersonalData::IpAddress].into());
     assert_eq!(found.coarser, [CoarserForm::Network, CoarserForm::AutonomousSystem, CoarserForm::Country].into());
-    assert!(findings(&units[2], ATTACKER, &Victims::default()).is_empty());
+    assert!(findings_in(&MispSchema, &units[2], ATTACKER, &Victims::default()).is_empty());
 }
 
 #[test]
 fn a_classification_mark_refuses_the_object_and_is_not_repeated() {
     let mut object = object(vec![event("x y z"), indicator(1, ATTACKER, "text", "VS-NfD: Lage am Montag", "")]);
-    let error = detectors().examine(&mut object).unwrap_err();
+    let error = detectors().examine_in(&MispSchema, &mut object).unwrap_err();
     assert!(matches!(error, DetectorError::Classified { authority: ClassificationAuthority::Germany, .. }));
     assert!(!error.to_string().contains("Lage") && error.to_string().contains("`value`"), "{error}");
 }
@@ -309,7 +311,7 @@ fn a_label_of_classified_content_refuses_the_object_whatever_its_code() {
     let handling = HandlingRules { classifications: ["nato".to_owned()].into(), ..HandlingRules::new(Tlp::Green) };
     let labelled =
         Unit { marking: Marking::stated(handling).unwrap(), ..indicator(1, ATTACKER, "ip-src", "192.0.2.1", "") };
-    let error = detectors().examine(&mut object(vec![event("x"), labelled])).unwrap_err();
+    let error = detectors().examine_in(&MispSchema, &mut object(vec![event("x"), labelled])).unwrap_err();
     assert!(matches!(error, DetectorError::Classified { authority: ClassificationAuthority::Nato, .. }));
 }
 
@@ -325,7 +327,7 @@ fn telemetry_and_notifications_are_known_by_tag_and_by_source() {
     let check = |source: &str, tags: &[&str], expected| {
         let units = [vec![event("x y z")], tags.iter().map(|name| tag(name)).collect()].concat();
         let mut object = CtiObject { source: Some(source.into()), ..object(units) };
-        Detectors { sources: sources.clone(), ..Detectors::default() }.examine(&mut object).unwrap();
+        Detectors { sources: sources.clone(), ..Detectors::default() }.examine_in(&MispSchema, &mut object).unwrap();
         assert_eq!(object.kind, expected, "{source} {tags:?}");
     };
     check("somebody", &["tlp:green"], ObjectKind::Intelligence);
@@ -363,7 +365,7 @@ proptest! {
         let mut expected: Vec<Attribute> = before.iter().flat_map(|unit| unit.attributes.clone()).collect();
         let mut object = object(before);
         // A random text may carry a mark by chance.
-        let Ok(()) = detectors().examine(&mut object) else { return Ok(()) };
+        let Ok(_) = detectors().examine_in(&MispSchema, &mut object) else { return Ok(()) };
         for unit in object.units.iter().filter(|unit| unit.marking.identifier_role.unwrap_or_default() < VICTIM) {
             prop_assert!(unit.attributes.iter().all(|attribute| !attribute.value.contains(&victim)));
         }

@@ -1,12 +1,13 @@
 //! Obligations carried out: what a view then holds, byte by byte.
 
 use cresset_policy::Obligation;
-use cresset_policy::detectors::{Detectors, NetworkTable, PseudonymKey, Victims, findings};
+use cresset_policy::detectors::{Detectors, NetworkTable, PseudonymKey, Victims, findings_in};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
+use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::verify;
 use cresset_protocol::suite::Suite;
@@ -65,7 +66,7 @@ fn object(indicators: Vec<Unit>) -> CtiObject {
     };
     let networks = NetworkTable::parse("192.0.2.0/24,AS64500,AT").unwrap();
     let pseudonyms = Some(PseudonymKey::new(&[5; 32]));
-    Detectors { networks, pseudonyms, ..Detectors::default() }.examine(&mut object).unwrap();
+    Detectors { networks, pseudonyms, ..Detectors::default() }.examine_in(&MispSchema, &mut object).unwrap();
     object
 }
 
@@ -74,14 +75,14 @@ fn released(object: &CtiObject, obligation: Obligation) -> Vec<u8> {
     let tree = AttributeTree::build(object, AttributeSeed::new([3; 32])).unwrap();
     let leaves = |unit: &Unit| {
         let role = unit.marking.identifier_role.unwrap_or_default();
-        let coarser = findings(unit, role, &Victims::default()).coarser;
-        !obligation.concerns(unit)
+        let coarser = findings_in(&MispSchema, unit, role, &Victims::default()).coarser;
+        !obligation.concerns_in(&MispSchema, unit)
             || obligation.forms().is_none()
             || Obligation::leave_a_form(&[obligation].into(), &coarser)
     };
     let keep = |_: usize, unit: &Unit, attribute: Option<&Attribute>| match attribute {
         None => leaves(unit),
-        Some(attribute) => !obligation.drops(unit, attribute),
+        Some(attribute) => !obligation.drops_in(&MispSchema, unit, attribute),
     };
     let bytes = tree.view_attributes(&keep).unwrap().to_bytes();
     let published = PublishedObject::new(object, &tree);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_policy::bundle::{Layer, PolicyBundle};
 use cresset_policy::detectors::{Detectors, NetworkTable};
-use cresset_policy::plan::{Addressing, Recipient, ReleaseOrigin, ReleasePlan, plan_release};
+use cresset_policy::plan::{Addressing, Recipient, ReleaseOrigin, ReleasePlan, plan_release_in};
 use cresset_policy::replay::{BundleSet, ReplayResult, replay};
 use cresset_policy::{Engine, Lane};
 use cresset_protocol::ids::{Country, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
@@ -12,6 +12,7 @@ use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::schema::MispSchema;
 
 const AT: HubId = HubId([1; 16]);
 const LU: HubId = HubId([2; 16]);
@@ -51,7 +52,7 @@ fn event() -> CtiObject {
         native_digest: [9; 32],
     };
     let networks = NetworkTable::parse("192.0.2.0/24,AS64500,AT").unwrap();
-    Detectors { networks, ..Detectors::default() }.examine(&mut object).unwrap();
+    Detectors { networks, ..Detectors::default() }.examine_in(&MispSchema, &mut object).unwrap();
     object
 }
 
@@ -75,7 +76,8 @@ fn plan(object: &CtiObject, bundles: &[PolicyBundle], to: &[HubId]) -> ReleasePl
     };
     let origin = ReleaseOrigin { hub: AT, country: country("AT"), now: UnixSeconds(1_790_000_000), lane: Lane::Normal };
     let addressing = Addressing { to: to.iter().copied().collect(), ..Addressing::default() };
-    plan_release(&Engine::with_bundles(bundles).unwrap(), object, &[recipient], &addressing, &origin).unwrap()
+    plan_release_in(&MispSchema, &Engine::with_bundles(bundles).unwrap(), object, &[recipient], &addressing, &origin)
+        .unwrap()
 }
 
 fn held(plan: &ReleasePlan) -> Vec<(u32, &str)> {
@@ -100,7 +102,8 @@ fn a_national_rule_lets_them_leave_in_a_coarser_form() {
     assert_eq!(held(&plan), [(3, "victim-stays-national")]);
 
     let tree = AttributeTree::build(&object, AttributeSeed::new([3; 32])).unwrap();
-    let view = tree.view_attributes(&|number, unit, attribute| plan.views[0].discloses(number, unit, attribute));
+    let view = tree
+        .view_attributes(&|number, unit, attribute| plan.views[0].discloses_in(&MispSchema, number, unit, attribute));
     let bytes = view.unwrap().to_bytes();
     let holds = |text: &str| bytes.windows(text.len()).any(|window| window == text.as_bytes());
     assert!(holds("198.51.100.7") && holds("192.0.2.0/24"));

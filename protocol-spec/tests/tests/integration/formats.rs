@@ -6,22 +6,15 @@ use cresset_spec_tests::{text, workspace};
 
 const NEUTRAL_CRATES: [&str; 3] = ["crates/policy/src", "crates/hub/src", "crates/platform/gateway/src"];
 
-/// Keeps the released entry points of the policy crate, which take no schema.
-const MISP_DEFAULTS: &str = "crates/policy/src/misp_defaults.rs";
-
 /// Identifiers and strings that are specific to MISP.
-#[rustfmt::skip] // A table.
-const MISP_ITEMS: [&str; 16] = [
-    "misp::", "MispFormat", "MispSchema", "MISP_MEDIA_TYPE", "vnd.misp", "Formats::default", "plan_release(", "stated_kind(",
-    "Victims::of(", "of_unit(", " of_value(", ".drops(", ".concerns(", ".discloses(", ".payload_filter(", ".examine_with_report(",
-];
+const MISP_ITEMS: [&str; 6] = ["misp::", "MispFormat", "MispSchema", "MISP_MEDIA_TYPE", "vnd.misp", "Formats::default"];
 
 /// Words that are MISP keys, but have another meaning in these files.
 const HOMONYMS: [(&str, &[&str]); 4] = [
     // A column of the table of accounts, named after the option `--organisation-uuid`.
     ("crates/platform/gateway/src/accounts/columns.rs", &["organisation_uuid"]),
     ("crates/policy/src/cedar.rs", &["content", "sector"]),
-    ("crates/policy/src/detectors/role_detector.rs", &["info", "email", "name"]),
+    ("crates/policy/src/detectors/role_detector.rs", &["authors", "info", "email", "name"]),
     ("crates/policy/src/detectors/values.rs", &["default", "deleted"]),
 ];
 
@@ -76,8 +69,6 @@ fn no_misp_key_in_hub_gateway_or_policy() {
         assert!(files.len() > 10, "{directory} was not read");
         found.extend(files.iter().flat_map(|path| mentions(path, &text(path), &keys)));
     }
-    // The released entry points name MISP's schema and each other, but no key.
-    found.retain(|line| !MISP_ITEMS.iter().any(|item| *line == format!("{MISP_DEFAULTS}: {item}")));
     assert!(found.is_empty(), "ask the format's `Schema` for a role instead:\n{}", found.join("\n"));
 }
 

@@ -183,7 +183,7 @@ fn ciphertext_stays_in_the_eea_unless_the_consortium_agrees_otherwise() {
     let plain = Engine::baseline().unwrap();
     let wide = overlay(Layer::Consortium, widened).unwrap();
     let check = |engine: &Engine, tlp, expected| {
-        assert_eq!(engine.relay_of(&Marking::new(tlp), &situation()), expected, "{tlp}");
+        assert_eq!(engine.relay(&MarkingClass::from(&Marking::new(tlp)), &situation()), expected, "{tlp}");
     };
     for tlp in Tlp::ALL {
         check(&plain, tlp, if tlp == Tlp::Red { CarrierScope::Nobody } else { CarrierScope::Eea });

@@ -1,9 +1,11 @@
+use cresset_protocol::object::schema::MispSchema;
+
 use super::*;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::engine::Engine;
 use crate::plan::file::PlannedObject;
 use crate::plan::tests::{event, origin, recipients, to_lu_and_group};
-use crate::plan::{Addressing, ReleasePlan, plan_release};
+use crate::plan::{Addressing, ReleasePlan, plan_release_in};
 use crate::replay::{BundleSet, ReplayResult, replay};
 
 const ROSTER: RosterDigest = RosterDigest([5; 32]);
@@ -17,7 +19,7 @@ fn four_eyes() -> PolicyBundle {
 
 fn planned(addressing: &Addressing) -> ReleasePlan {
     let engine = Engine::with_bundles(&[PolicyBundle::baseline(), four_eyes()]).unwrap();
-    plan_release(&engine, &event(), &recipients(), addressing, &origin()).unwrap()
+    plan_release_in(&MispSchema, &engine, &event(), &recipients(), addressing, &origin()).unwrap()
 }
 
 fn approved(plan: &ReleasePlan, publisher: u32, approvers: &[u32]) -> ReleaseAudit {

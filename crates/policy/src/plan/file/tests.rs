@@ -1,11 +1,12 @@
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
+use cresset_protocol::object::schema::MispSchema;
 
 use super::*;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::engine::Engine;
 use crate::plan::tests::{EE, attribute, event, object, origin, plan, recipients, stated, to_lu_and_group};
-use crate::plan::{Addressing, ReleaseOrigin, plan_release};
+use crate::plan::{Addressing, ReleaseOrigin, plan_release_in};
 
 const NATIVE: [u8; 32] = [0; 32];
 
@@ -38,7 +39,7 @@ fn a_short_file_says_how_much_it_comes_to() {
 fn a_plan_holds_while_nothing_but_the_clock_changes() {
     let later = ReleaseOrigin { now: UnixSeconds(origin().now.0 + 3_600), ..origin() };
     let engine = Engine::baseline().unwrap();
-    let now = plan_release(&engine, &event(), &recipients(), &to_lu_and_group(), &later).unwrap();
+    let now = plan_release_in(&MispSchema, &engine, &event(), &recipients(), &to_lu_and_group(), &later).unwrap();
     assert_eq!(file().objects[0].compare(&now, &NATIVE), Ok(()));
 }
 
@@ -47,7 +48,7 @@ fn what_changed_is_named() {
     let then = &file().objects[0];
     let baseline = Engine::baseline().unwrap();
     let now = |engine: &Engine, hubs: &[crate::plan::Recipient], addressing: &Addressing| {
-        then.compare(&plan_release(engine, &event(), hubs, addressing, &origin()).unwrap(), &NATIVE)
+        then.compare(&plan_release_in(&MispSchema, engine, &event(), hubs, addressing, &origin()).unwrap(), &NATIVE)
     };
     assert_eq!(then.compare(&plan(&event(), &to_lu_and_group()), &[1; 32]), Err(StalePlanError::Document));
     let green = Marking::new(Tlp::Green);
@@ -79,7 +80,7 @@ fn the_end_of_an_embargo_widens_no_plan() {
     let then = PlannedObject::new(&plan(&embargoed, &Addressing::default()), &NATIVE, [6; 32]);
     let later = ReleaseOrigin { now: until, ..origin() };
     let engine = Engine::baseline().unwrap();
-    let now = plan_release(&engine, &embargoed, &recipients(), &Addressing::default(), &later).unwrap();
+    let now = plan_release_in(&MispSchema, &engine, &embargoed, &recipients(), &Addressing::default(), &later).unwrap();
     assert_eq!(then.compare(&now, &NATIVE), Err(StalePlanError::Decisions));
 }
 

@@ -5,6 +5,7 @@
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
+use cresset_protocol::object::schema::MispSchema;
 use data_encoding::BASE64;
 
 use super::*;
@@ -190,7 +191,7 @@ async fn a_canary_reaches_no_other_hub() {
             let tree = AttributeTree::build(object, AttributeSeed::new([7; 32])).unwrap();
             assert_eq!(views.iter().map(|view| view.hubs.len()).sum::<usize>(), 2, "{}", case.event);
             for view in views {
-                let payload = tree.view_attributes(&view.payload_filter(object)).unwrap().to_bytes();
+                let payload = tree.view_attributes(&view.payload_filter_in(&MispSchema, object)).unwrap().to_bytes();
                 let payload = String::from_utf8_lossy(&payload);
                 assert!(!has_canary(&payload) && payload.contains(&case.control()), "seed {}: {}", seed(), case.event);
             }
