@@ -1,43 +1,35 @@
 //! Sorted rows in column families, in RocksDB or PostgreSQL. Nothing above this module depends on which.
+//!
+//! RocksDB reads a range from one snapshot, PostgreSQL each page of it.
 
 mod batch;
-mod chunk_rows;
-mod counts;
 mod embedded;
 mod file_repair;
-mod lock;
 mod migration_marker;
-mod options;
 mod pieces;
-mod prefetch;
-mod problems;
-mod ranges;
+mod status;
 mod stored_bytes;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use cresset_protocol::codec;
+use parking_lot::{Mutex, MutexGuard};
+use rocksdb::{DBIterator, DBRawIterator};
 
+use self::embedded::{CommitMode, RocksBackend, classify_error};
+use self::status::{Counters, StorageProblemTracker};
 use crate::error::{PostgresError, Result, StoreError};
-use crate::postgres::Databases;
-use crate::schema::{Cf, parse_trailing_number};
-use options::CommitMode;
+use crate::postgres::{Databases, PagedRows, PrefetchedRows};
+use crate::schema::{Cf, parse_trailing_number, range_end};
 
+pub(crate) use self::embedded::StoreLock;
+pub use self::embedded::StoreOptions;
+pub(crate) use self::pieces::{ChunkUsage, ChunkedId, PIECE_BYTES, PieceWriter, PiecesGuard, PiecesId, PiecesRef};
+pub use self::status::{StorageProblem, StoreCounts};
 pub(crate) use batch::{Batch, ChangePosition, reserve_number, reserve_numbers};
-pub(crate) use chunk_rows::ChunkUsage;
-use counts::Counters;
-pub use counts::StoreCounts;
-use embedded::{RocksBackend, classify_error};
 pub(crate) use file_repair::{FileRepairOutcome, UnreadableRange, repair_db_files};
-pub(crate) use lock::StoreLock;
 pub(crate) use migration_marker::{MOVE_KEY, MigrationMarker};
-pub use options::StoreOptions;
-pub(crate) use pieces::{ChunkedId, PIECE_BYTES, PieceWriter, PiecesGuard, PiecesId, PiecesRef};
-pub use prefetch::Prefetch;
-pub use problems::StorageProblem;
-use problems::StorageProblemTracker;
-pub(crate) use ranges::{KeyRange, Rows};
 pub(crate) use stored_bytes::{StoredBytes, split_large_value_key};
 
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
@@ -256,7 +248,7 @@ impl Db {
             // PostgreSQL's client holds several copies of a batch, so each of these large rows is a batch of its own.
             return rows.try_for_each(|(key, value)| self.write_unsynced(|batch| batch.put(cf, key, value)));
         };
-        let _alone = self.separate_writes.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.separate_writes.lock();
         for (key, value) in rows {
             let mut batch = self.new_batch();
             batch.put(cf, key, value);
@@ -307,12 +299,86 @@ impl Db {
     }
 
     pub(crate) fn lock_commit(&self) -> MutexGuard<'_, ()> {
-        // Ignore poisoning: the mutex guards no data that a panic could leave inconsistent.
-        self.commit.lock().unwrap_or_else(PoisonError::into_inner)
+        self.commit.lock()
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
         self.postgres_databases().is_some_and(|databases| databases.main.is_read_only())
+    }
+
+    /// The first `limit` rows of each range, with shared iterators or in one round trip. For short rows.
+    pub(crate) fn read_ranges(&self, cf: Cf, ranges: &[KeyRange], limit: usize) -> Result<Vec<Vec<Row>>> {
+        self.counters.record_reads(ranges.len());
+        let rocks = match &self.backend {
+            _ if ranges.is_empty() => return Ok(Vec::new()),
+            Backend::Embedded(rocks) => rocks,
+            Backend::Postgres(databases) => return Ok(databases.main.read_ranges(cf.name(), ranges, limit)?),
+        };
+
+        // Iterators are costly to create, so all ranges share two: one that uses the prefix filter, and one that
+        // does not.
+        let mut filtered = None;
+        let mut unfiltered = None;
+        let mut found = Vec::with_capacity(ranges.len());
+        for (from, end) in ranges {
+            let is_prefix = cf.filtered_prefix_bytes() == Some(from.len()) && *end == range_end(from);
+            let cursor = if is_prefix { &mut filtered } else { &mut unfiltered };
+            let cursor = cursor.get_or_insert_with(|| rocks.raw_iterator(cf, is_prefix));
+
+            found.push(
+                read_range(cursor, from, end, limit).map_err(|error| self.classify_and_record_read_error(&error))?,
+            );
+        }
+        Ok(found)
+    }
+
+    /// [`Self::read_ranges`] for the keys with each prefix.
+    pub(crate) fn scan_prefixes(&self, cf: Cf, prefixes: &[impl AsRef<[u8]>], limit: usize) -> Result<Vec<Vec<Row>>> {
+        let ranges = prefixes.iter().map(|prefix| (prefix.as_ref().to_vec(), range_end(prefix.as_ref())));
+        self.read_ranges(cf, &Vec::from_iter(ranges), limit)
+    }
+
+    /// Rows whose key starts with `prefix`, from `from` (inclusive, itself with the prefix) on, in key order.
+    pub(crate) fn scan(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> Rows<'_> {
+        self.counters.record_reads(1);
+        match &self.backend {
+            Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan(cf, prefix, from)),
+            Backend::Postgres(databases) => {
+                Rows::Postgres(PagedRows::scan_forward(&databases.main, cf.name(), prefix, from))
+            }
+        }
+    }
+
+    /// The decoded values of [`Db::scan`].
+    pub(crate) fn scan_rows<T: CborRow>(
+        &self,
+        cf: Cf,
+        prefix: &[u8],
+        from: Option<&[u8]>,
+    ) -> impl Iterator<Item = Result<T>> + use<'_, T> {
+        self.scan(cf, prefix, from).map(move |row| decode_row(cf, &row?.1))
+    }
+
+    /// Rows whose key starts with `prefix`, from `from` (inclusive) or the last one down.
+    pub(crate) fn scan_back(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> Rows<'_> {
+        self.counters.record_reads(1);
+        match &self.backend {
+            Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan_back(cf, prefix, from)),
+            Backend::Postgres(databases) => {
+                Rows::Postgres(PagedRows::scan_backward(&databases.main, cf.name(), prefix, from))
+            }
+        }
+    }
+
+    pub(crate) fn last_key(&self, cf: Cf, prefix: &[u8]) -> Result<Option<Box<[u8]>>> {
+        Ok(self.scan_back(cf, prefix, None).next().transpose()?.map(|(key, _)| key))
+    }
+
+    pub(crate) fn prefetch(&self, cf: Cf, prefixes: impl Iterator<Item = impl AsRef<[u8]>>) -> Prefetch {
+        let prefixes = prefixes.map(|prefix| prefix.as_ref().to_vec());
+        Prefetch(Vec::from_iter(
+            self.postgres_databases().and_then(|databases| databases.main.prefetch(cf.name(), prefixes)),
+        ))
     }
 }
 
@@ -324,4 +390,60 @@ pub(crate) fn decode_row<T: CborRow>(cf: Cf, bytes: &[u8]) -> Result<T> {
 /// Decodes a row whose key ends with a number. `id` wraps that number, for example in a `LeafIndex`.
 pub(crate) fn decode_row_with_key_number<N, T: CborRow>(cf: Cf, (key, value): Row, id: fn(u64) -> N) -> Result<(N, T)> {
     Ok((id(parse_trailing_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
+}
+
+/// Start key (inclusive) and end key (exclusive).
+pub(crate) type KeyRange = (Vec<u8>, Vec<u8>);
+
+pub(crate) enum Rows<'a> {
+    Embedded(&'a Db, DBIterator<'a>),
+    Postgres(PagedRows<'a>),
+}
+
+impl Iterator for Rows<'_> {
+    type Item = Result<Row>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(match self {
+            Self::Embedded(db, rows) => rows.next()?.map_err(|e| db.classify_and_record_read_error(&e)),
+            Self::Postgres(pages) => pages.next()?.map(|(key, value)| (key.into(), value.into())).map_err(Into::into),
+        })
+    }
+}
+
+/// Reads up to `limit` rows with keys in `from..end`.
+fn read_range(
+    cursor: &mut DBRawIterator<'_>,
+    from: &[u8],
+    end: &[u8],
+    limit: usize,
+) -> Result<Vec<Row>, rocksdb::Error> {
+    cursor.seek(from);
+    let mut rows: Vec<Row> = Vec::new();
+    while rows.len() < limit
+        && let Some((key, value)) = cursor.item()
+        && key < end
+    {
+        rows.push((key.into(), value.into()));
+        // Moving on reads the next value, which may be a large blob.
+        if rows.len() < limit {
+            cursor.next();
+        }
+    }
+
+    cursor.status()?;
+    Ok(rows)
+}
+
+/// Keeps prefetched rows in memory until it is dropped.
+#[must_use]
+#[derive(Clone, Default)]
+pub struct Prefetch(pub(crate) Vec<Arc<PrefetchedRows>>);
+
+impl Prefetch {
+    /// Combines two sets of prefetched rows.
+    pub fn and(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self
+    }
 }

@@ -1,37 +1,32 @@
-//! The data keys of stored objects, in `erase/`. Destroying a key makes its payload unreadable in the database at once, and in all
-//! backups of a directory after the next backup to it.
+//! The data keys of stored objects, in `erase/`. Destroying a key makes its payload unreadable in the database at once, and in
+//! all backups of a directory after the next backup to it.
 //!
 //! `erase/kek` holds the key-encryption key, wrapped by the hub's token. `erase/<segment>` holds 4,096 fixed slots of one
 //! data key each, encrypted under it; a segment has its full length from the start, so that adding a key costs one data
 //! sync. Destroying a key rewrites its segment without it; the old file's blocks are freed.
 
+mod context;
+mod piece_cipher;
+pub(crate) mod segments;
+
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hmac;
 use cresset_crypto::random_bytes;
 use cresset_protocol::domain::AT_REST;
 use cresset_token::keystore::{KeyName, KeyStore};
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::files::{create_private_folder, read_if_present, sync_folder, write_atomically};
-use crate::postgres::KeySlots;
-use crate::schema::SLOTS_PER_SEGMENT;
+use crate::postgres::{KeySlots, Snapshot};
+use crate::schema::{SLOTS_PER_SEGMENT, parse_trailing_number};
 use segments::{ERASED, KEY_BYTES, SLOT_BYTES, TAG_BYTES, data_keys_error, slot_offset};
 
-mod attached;
-mod compression;
-mod context;
-mod dictionary;
-mod in_postgres;
-mod piece_cipher;
-pub(crate) mod segments;
-
+pub(crate) use self::piece_cipher::{DICTIONARY, PieceCipher};
 pub(crate) use context::EncryptionContext;
-pub(crate) use dictionary::DICTIONARY;
-pub(crate) use piece_cipher::PieceCipher;
 pub use segments::DataKeyId;
 
 /// Keys derived from the key-encryption key. They are not stored, so backups and token changes need not handle them.
@@ -125,13 +120,13 @@ impl DataKeys {
 
     /// Runs `work` on the directory while no key is added or destroyed.
     pub(crate) fn run_while_locked<T>(&self, work: impl FnOnce(&Path) -> T) -> T {
-        let _next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let _next = self.next_slot.lock();
         work(&self.dir)
     }
 
     /// Prevents reuse of a slot that the database refers to, even if its segment was lost.
     pub(crate) fn reserve_slots_through(&self, id: DataKeyId) {
-        let mut next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next_slot.lock();
         *next = (*next).max(id.0.saturating_add(1));
     }
 
@@ -165,7 +160,7 @@ impl DataKeys {
     }
 
     /// Encrypts a payload under a new key, which the caller must persist.
-    pub(crate) fn encrypt_under_new_key(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
+    fn encrypt_under_new_key(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
         let key = self.generate_key()?;
         let cipher = self.create_cipher(&key)?;
         // The key encrypts this one payload, so its nonce may be constant.
@@ -214,7 +209,7 @@ impl DataKeys {
     /// I/O errors. Some keys may then remain, and the call can be retried.
     pub fn destroy(&self, ids: &[DataKeyId]) -> Result<()> {
         // No slot may be added to a segment while it is being rewritten, and no key destroyed while a backup begins.
-        let _next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let _next = self.next_slot.lock();
         if let Some(rows) = &self.rows {
             return Ok(rows.erase(ids.iter().map(|id| id.0), &[ERASED; SLOT_BYTES])?);
         }
@@ -273,7 +268,7 @@ impl DataKeys {
     }
 
     fn allocate_ids(&self, count: u64) -> std::ops::Range<u64> {
-        let mut next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next_slot.lock();
         let first = *next;
         *next += count;
         first..*next
@@ -285,7 +280,7 @@ impl DataKeys {
             return Ok(rows.put(slots)?);
         }
         // Held so that a concurrent rewrite of the segment cannot lose these slots.
-        let _next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let _next = self.next_slot.lock();
         segments::write_slots(&self.dir, &slots.collect::<Vec<_>>())
     }
 
@@ -294,6 +289,85 @@ impl DataKeys {
         let Some(rows) = &self.rows else { return segments::read_slot(&self.dir, id) };
         let slot = rows.get(id.0)?.and_then(|slot| slot.try_into().ok());
         segments::require_key_in_slot(&self.dir, slot.ok_or_else(|| data_keys_error(&self.dir))?)
+    }
+
+    pub(crate) fn load_key(&self, id: DataKeyId) -> Result<DataKey> {
+        self.decrypt_key_from_slot(id, &self.read_slot(id)?)
+    }
+
+    /// Loads several keys in one round trip to PostgreSQL. `None` for an erased or damaged key.
+    pub(crate) fn load_keys(&self, ids: &[DataKeyId]) -> Result<Vec<Option<DataKey>>> {
+        if let Some(rows) = &self.rows
+            && !ids.is_empty()
+        {
+            let slots = rows.get_many(&Vec::from_iter(ids.iter().map(|id| id.0)))?;
+            return Ok(ids.iter().zip(slots).map(|(id, slot)| self.decrypt_key_from_slot(*id, &slot?).ok()).collect());
+        }
+
+        let slots = segments::read_slots(&self.dir, ids);
+        Ok(ids.iter().zip(slots).map(|(id, slot)| self.decrypt_key_from_slot(*id, &slot?).ok()).collect())
+    }
+
+    /// For each slot of a segment, whether it holds a key that decrypts. A segment that cannot be read has none.
+    pub(crate) fn find_intact_slots(&self, segment: u64) -> Vec<bool> {
+        let slots = match &self.rows {
+            Some(rows) => rows.read_segment(segment).ok(),
+            None => segments::read_used_slots(segment, &segments::path(&self.dir, segment)).ok(),
+        };
+        let mut intact = vec![false; SLOTS_PER_SEGMENT as usize];
+        for (id, slot) in slots.iter().flatten().filter_map(|(id, slot)| Some((parse_trailing_number(id)?, slot))) {
+            if let Some(is_intact) = intact.get_mut((id % SLOTS_PER_SEGMENT) as usize) {
+                *is_intact = self.decrypt_key_from_slot(DataKeyId(id), slot).is_ok();
+            }
+        }
+        intact
+    }
+
+    fn decrypt_key_from_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
+        let key = self.decrypt_nonce_prefixed(&self.kek, &slot_associated_data(id.0), slot)?;
+        Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| data_keys_error(&self.dir))?)))
+    }
+
+    /// Encrypts a secret that is erased together with a payload. The nonce is random, because the secret can be replaced.
+    pub(crate) fn encrypt_attached_secret(
+        &self,
+        key: &DataKey,
+        context: &EncryptionContext,
+        secret: &[u8],
+    ) -> Result<Vec<u8>> {
+        self.encrypt_with_random_nonce(&self.create_cipher(key)?, &context.plain_associated_data(), secret)
+    }
+
+    /// Undoes [`DataKeys::encrypt_attached_secret`].
+    pub(crate) fn decrypt_attached_secret(
+        &self,
+        key: &DataKey,
+        context: &EncryptionContext,
+        sealed: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>> {
+        self.decrypt_nonce_prefixed(&self.create_cipher(key)?, &context.plain_associated_data(), sealed)
+    }
+
+    /// As [`DataKeys::open`]. `dir` only appears in messages.
+    pub(crate) fn open_in_postgres(rows: KeySlots, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<Self> {
+        let kek = match rows.read_wrapped_kek()? {
+            Some(wrapped) => keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?,
+            None => {
+                rows.ensure_never_had_keys()?;
+                let kek = Zeroizing::new(random_byte_array::<KEY_BYTES>(dir)?.to_vec());
+                rows.set_kek(&keys.wrap(name, AT_REST.as_bytes(), &kek)?)?;
+                kek
+            }
+        };
+        let next = rows.find_next_unused_id()?;
+        Self::with_kek(&kek, dir, Some(rows), next)
+    }
+
+    /// As [`DataKeys::rewrap`].
+    pub(crate) fn rewrap_in_postgres(rows: &KeySlots, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
+        let Some(wrapped) = rows.read_wrapped_kek()? else { return Ok(()) };
+        let kek = keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?;
+        Ok(rows.set_kek(&keys.wrap(name, AT_REST.as_bytes(), &kek)?)?)
     }
 }
 
@@ -339,4 +413,27 @@ fn aead_decrypt(key: &LessSafeKey, nonce: [u8; NONCE_LEN], aad: &[u8], sealed: V
     let len = key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut buffer).ok()?.len();
     buffer.truncate(len);
     Some(buffer)
+}
+
+impl Snapshot<'_> {
+    /// Writes the data keys as the files of `erase/`.
+    pub(crate) fn write_data_keys(&self, dir: &Path) -> Result<()> {
+        create_private_folder(dir)?;
+        for rows in self.key_slots() {
+            let mut rows = rows.peekable();
+            while rows.peek().is_some() {
+                let page: Vec<_> = rows.by_ref().take(SLOTS_PER_SEGMENT as usize).collect::<Result<_, _>>()?;
+                let mut slots = Vec::with_capacity(page.len());
+                for (id, slot) in &page {
+                    match parse_trailing_number(id) {
+                        Some(id) => slots.push((id, slot.as_slice())),
+                        None if id.is_empty() => write_atomically(&dir.join(KEK), slot)?,
+                        None => return Err(StoreError::Inconsistent { what: "data key" }),
+                    }
+                }
+                segments::write_slots(dir, &slots)?;
+            }
+        }
+        Ok(())
+    }
 }

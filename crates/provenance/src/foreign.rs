@@ -6,6 +6,7 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::record::Opening;
 
 use crate::db::{Batch, decode_row};
+use crate::envelopes::delete_envelope;
 use crate::envelopes::{EnvelopeRetention, StatusRow};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
@@ -54,8 +55,8 @@ impl Store {
         for row in self.scan_foreign_objects(me) {
             *counts.objects.entry(row?.1.origin).or_default() += 1;
         }
-        for row in self.db.scan(Cf::EnvelopeMeta, &[], None) {
-            let status: StatusRow = decode_row(Cf::EnvelopeMeta, &row?.1)?;
+        for status in self.db.scan_rows::<StatusRow>(Cf::EnvelopeMeta, &[], None) {
+            let status = status?;
             match status.holding {
                 EnvelopeRetention::Foreign => counts.envelopes += 1,
                 EnvelopeRetention::Kept => counts.backups += 1,
@@ -191,8 +192,8 @@ impl Store {
         let inbox = Key::from_log(self.logs.log_number(log)?);
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
-        batch.delete_prefixed_rows_from(Cf::AudienceKey, log.as_bytes(), log.as_bytes());
-        batch.delete_prefixed_rows_from(Cf::Inbox, inbox.as_ref(), inbox.as_ref());
+        batch.delete_prefix(Cf::AudienceKey, log);
+        batch.delete_prefix(Cf::Inbox, &inbox);
         batch.commit()
     }
 
@@ -245,11 +246,7 @@ impl Store {
 fn delete_envelope_if_foreign(batch: &mut Batch<'_>, key: &[u8], status_row: &[u8]) -> Result<()> {
     let status: StatusRow = decode_row(Cf::EnvelopeMeta, status_row)?;
     if matches!(status.holding, EnvelopeRetention::Foreign | EnvelopeRetention::Kept) {
-        batch.delete_stored_bytes(Cf::Envelope, key)?;
-        batch.delete(Cf::EnvelopeMeta, key);
-        if let Some(expires) = status.expires {
-            batch.delete(Cf::EnvelopeExpiry, Key::from_number(expires.0).append(key));
-        }
+        delete_envelope(batch, key, status.expires)?;
     }
     Ok(())
 }

@@ -49,8 +49,7 @@ pub mod log_writer;
 pub mod logs;
 pub mod objects;
 pub mod own_log;
-#[doc(hidden)]
-pub mod pinning;
+
 pub mod policies;
 pub mod postgres;
 pub mod queues;
@@ -91,12 +90,3 @@ pub use reception::ProcessedLeaf;
 pub use rot::CorrectedByte;
 pub use schema::SCHEMA_VERSION;
 pub use store::{Store, StoreOptions};
-
-// Paths of earlier releases.
-#[doc(hidden)]
-pub use {logs::gaps, logs::heads, logs::openings, logs::peers, logs::tree, policies as approvals, queues::deferred};
-
-#[doc(hidden)]
-pub mod desk {
-    pub use crate::queues::{HeldObjectDecision as Ruling, NewQueueEntry as NewEntry, Queue as Desk};
-}

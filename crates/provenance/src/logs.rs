@@ -1,28 +1,29 @@
 //! Stores this hub's log and its mirrors of other hubs' logs.
+//!
+//! Leaves commit to openings and to auditor-only parts. Both are erasable; the tree verifies without them.
 
-pub(crate) mod bundles;
-pub mod gaps;
-pub mod heads;
+pub mod bundles;
 pub(crate) mod inbox;
-pub(crate) mod leaf_index;
-pub mod openings;
 pub mod peers;
 pub mod tree;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, TreeSize, UnixSeconds};
+use cresset_protocol::log::backup::BackedUpLeaf;
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::Frontier;
+use cresset_protocol::log::record::{AuditPart, Opening};
 use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
+use parking_lot::{Mutex, RwLock};
 
-use crate::db::{Batch, Db};
+use self::tree::{BUNDLE_LEAVES, EdgeTiles, LogTree};
+use crate::db::{Batch, CborRow, Db, decode_row_with_key_number};
 use crate::error::{Result, StoreError};
-use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, LogTree};
 use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
@@ -80,7 +81,7 @@ impl Logs {
             return if same { Ok(()) } else { Err(StoreError::Foreign { what: "log of this id" }) };
         }
 
-        let mut numbers = self.numbers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut numbers = self.numbers.write();
         let number = numbers.values().map(|log| log.0 + 1).max().unwrap_or(0);
         let record = LogRecord { number, id: *id, origin: origin.to_owned(), manifest: manifest.to_vec() };
         self.db.write(|batch| batch.put_row(Cf::Log, id, &record))?;
@@ -199,8 +200,7 @@ impl Logs {
     pub fn checkpoints(&self, id: &LogId, from: TreeSize, limit: usize) -> Result<Vec<StoredHead>> {
         let prefix = Key::from_log(self.log_number(id)?);
         let start = Key::from_log(self.log_number(id)?).append_number(from.0);
-        let rows = self.db.scan(Cf::Checkpoint, prefix.as_ref(), Some(start.as_ref()));
-        rows.take(limit).map(|row| crate::db::decode_row(Cf::Checkpoint, &row?.1)).collect()
+        self.db.scan_rows(Cf::Checkpoint, prefix.as_ref(), Some(start.as_ref())).take(limit).collect()
     }
 
     /// Entries of a range, with public openings. Ends early at the end of the log.
@@ -267,6 +267,65 @@ impl Logs {
         let size = self.log_size(id)?;
         self.entries_at(id, &[index])?.pop().ok_or(StoreError::OutOfRange { index, size })
     }
+
+    /// Stores private log records recovered from a backup, in one batch. The caller has checked each against its leaf.
+    pub fn put_backed_up(&self, log: &LogId, leaves: &[BackedUpLeaf]) -> Result<()> {
+        let number = self.log_number(log)?;
+        let mut batch = self.db.new_batch();
+        for leaf in leaves {
+            batch.put_row(Cf::Opening, Key::from_leaf(number, leaf.index), &leaf.opening);
+            if let Some(audit) = &leaf.audit {
+                batch.put_row(Cf::Audit, Key::from_leaf(number, leaf.index), audit);
+            }
+        }
+        batch.commit()
+    }
+
+    /// A leaf's commitment opening (the record that it commits to), if stored.
+    pub fn opening(&self, log: &LogId, index: LeafIndex) -> Result<Option<Opening>> {
+        self.db.get_row(Cf::Opening, Key::from_leaf(self.log_number(log)?, index))
+    }
+
+    /// The auditor-only data of one of this hub's leaves, if stored.
+    pub fn audit_part(&self, log: &LogId, index: LeafIndex) -> Result<Option<AuditPart>> {
+        self.db.get_row(Cf::Audit, Key::from_leaf(self.log_number(log)?, index))
+    }
+
+    /// Up to `limit` commitment openings, in leaf order, starting at `from`.
+    pub fn openings(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, Opening)>> {
+        self.read_rows_by_leaf(Cf::Opening, log, from, limit)
+    }
+
+    /// The auditor-only data of up to `limit` leaves, in order, starting at `from`.
+    pub fn audit_parts(&self, log: &LogId, from: LeafIndex, limit: usize) -> Result<Vec<(LeafIndex, AuditPart)>> {
+        self.read_rows_by_leaf(Cf::Audit, log, from, limit)
+    }
+
+    /// Erases a leaf's opening and audit part, and compacts their files. The caller first checks that the leaf's kind may be
+    /// erased, and appends the ERASE leaf.
+    pub fn erase_opening(&self, log: &LogId, index: LeafIndex) -> Result<()> {
+        let number = self.log_number(log)?;
+        let mut batch = self.db.new_batch();
+        batch.delete(Cf::Opening, Key::from_leaf(number, index));
+        batch.delete(Cf::Audit, Key::from_leaf(number, index));
+        batch.commit()?;
+        self.db.compact(Cf::Opening, Key::from_leaf(number, index).as_ref());
+        self.db.compact(Cf::Audit, Key::from_leaf(number, index).as_ref());
+        Ok(())
+    }
+
+    fn read_rows_by_leaf<T: CborRow>(
+        &self,
+        cf: Cf,
+        log: &LogId,
+        from: LeafIndex,
+        limit: usize,
+    ) -> Result<Vec<(LeafIndex, T)>> {
+        let number = self.log_number(log)?;
+        let start = Key::from_leaf(number, from);
+        let rows = self.db.scan(cf, Key::from_log(number).as_ref(), Some(start.as_ref())).take(limit);
+        rows.map(|row| decode_row_with_key_number(cf, row?, LeafIndex)).collect()
+    }
 }
 
 /// Shared by mirrors and this hub's log.
@@ -287,13 +346,13 @@ impl Logs {
 
     /// A replica reloads the logs on a miss, because the writer may have registered a new one.
     fn look_up_log_numbers<T>(&self, find: impl Fn(&BTreeMap<LogId, LogNumber>) -> Option<T>) -> Result<Option<T>> {
-        let found = find(&self.numbers.read().unwrap_or_else(PoisonError::into_inner));
+        let found = find(&self.numbers.read());
         if found.is_some() || !self.db.is_read_only() {
             return Ok(found);
         }
         let numbers = load_log_numbers(&self.db)?;
         let found = find(&numbers);
-        *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = numbers;
+        *self.numbers.write() = numbers;
         Ok(found)
     }
 
@@ -302,7 +361,7 @@ impl Logs {
         if self.db.is_read_only() {
             return EdgeTiles::load(&self.db, number);
         }
-        let mut cache = self.edges.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.edges.lock();
         if let Some(edges) = cache.get(&number) {
             return Ok(edges.clone());
         }
@@ -313,12 +372,12 @@ impl Logs {
 
     /// The tree size, read without cloning the edges.
     fn load_tree_size(&self, number: LogNumber) -> Result<TreeSize> {
-        let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(EdgeTiles::size);
+        let cached = self.edges.lock().get(&number).map(EdgeTiles::size);
         cached.map_or_else(|| Ok(self.load_edges(number)?.size()), Ok)
     }
 
     pub(crate) fn cache_edge_tiles(&self, number: LogNumber, edges: EdgeTiles) {
-        self.edges.lock().unwrap_or_else(PoisonError::into_inner).insert(number, edges);
+        self.edges.lock().insert(number, edges);
     }
 
     /// Adds log entries with their Merkle tiles and index rows to the batch, and returns the new right-edge tiles.
@@ -404,7 +463,7 @@ impl Logs {
 
     /// Reads the numbers of the logs again, after a repair has added one.
     pub(crate) fn reload_log_numbers(&self) -> Result<()> {
-        *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = load_log_numbers(&self.db)?;
+        *self.numbers.write() = load_log_numbers(&self.db)?;
         Ok(())
     }
 }
@@ -414,7 +473,7 @@ pub(crate) fn load_log_numbers(db: &Db) -> Result<BTreeMap<LogId, LogNumber>> {
 }
 
 fn load_records(db: &Db) -> Result<Vec<LogRecord>> {
-    db.scan(Cf::Log, &[], None).map(|row| crate::db::decode_row(Cf::Log, &row?.1)).collect()
+    db.scan_rows(Cf::Log, &[], None).collect()
 }
 
 #[cfg(test)]

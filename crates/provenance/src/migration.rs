@@ -7,7 +7,7 @@ use crate::catalog::entry::{StoredEntry, put_details};
 use crate::catalog::{VersionDetails, rebuild};
 use crate::db::{Batch, Db, decode_row};
 use crate::error::{Result, StoreError, none_if_payload_unreadable};
-use crate::keys::private_rows::{PRIVATE_ROWS, is_sealed};
+use crate::keys::{PRIVATE_ROWS, is_sealed};
 use crate::own_log::DurableAppend;
 use crate::progress::ProgressLogger;
 use crate::record::ObjectRecord;
@@ -19,7 +19,6 @@ const SCHEMA_KEY: &str = "schema";
 const PLAINTEXT_KEY: &str = "plaintext";
 /// The index of schema 5, whose keys were values in the clear.
 pub(crate) const PLAINTEXT_INDEX: &str = "observable";
-const BATCH_BYTES: usize = 1 << 20;
 
 /// Reads the stored schema version, which is 0 for an empty database.
 pub(crate) fn read_schema_version(db: &Db) -> Result<u32> {
@@ -50,9 +49,9 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
 fn upgrade_one_version(db: &Db, version: u32, found: u32) -> Result<()> {
     let mut batch = db.new_batch();
     match version {
-        1 => crate::logs::leaf_index::shorten_index_keys(db)?,
+        1 => crate::logs::bundles::shorten_index_keys(db)?,
         // Review entries of schema 2 cannot be acted on. Their objects stay held until their next version.
-        2 if found > 0 => batch.delete_prefixed_rows_from(Cf::Review, &[], &[]),
+        2 if found > 0 => batch.delete_prefix(Cf::Review, []),
         // Version 6 adds the catalog. The marker has titles and values encrypted once the keys are attached.
         5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
             rebuild::rebuild_indexes(db)?;
@@ -124,8 +123,8 @@ impl Store {
     /// returns.
     fn has_lost_every_data_key(&self) -> Result<bool> {
         let mut is_lost = false;
-        for row in self.db.scan(Cf::Object, &[], None) {
-            let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
+        for record in self.db.scan_rows::<ObjectRecord>(Cf::Object, &[], None) {
+            let record = record?;
             let Some(id) = record.data_key else { continue };
             if none_if_payload_unreadable(self.keys.data_keys().and_then(|keys| keys.load_key(id)))?.is_some() {
                 return Ok(false);
@@ -147,9 +146,7 @@ impl Store {
             let (key, value) = row?;
             change(&mut batch, &key, &value)?;
             progress.count_row_and_log_periodically();
-            if batch.size_in_bytes() >= BATCH_BYTES {
-                std::mem::replace(&mut batch, self.db.new_batch()).commit_unsynced()?;
-            }
+            batch.commit_if_full()?;
         }
         batch.commit()
     }

@@ -1,10 +1,8 @@
 //! CTI objects that were published here or admitted from others: records, and payloads encrypted at rest.
 
 mod handle;
-mod lost_copies;
 mod payload;
 mod payload_reader;
-mod view_writer;
 
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
 use minicbor::{Decode, Encode};
@@ -12,19 +10,18 @@ use zeroize::Zeroizing;
 
 use crate::catalog::entry::{self, StoredEntry};
 use crate::catalog::{ChangeKind, VersionDetails, extracts, feed};
-use crate::db::{Batch, StoredBytes, decode_row};
+use crate::db::{Batch, StoredBytes};
 use crate::erasure::DataKeyId;
 use crate::error::{Result, StoreError};
-use crate::record::object_time_index_key;
+use crate::record::{EncryptedItem, object_time_index_key};
 use crate::schema::{Cf, Key, LogNumber};
 
+pub use self::payload::{NewPayload, PayloadWriter, ViewWriter};
 pub use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
 pub use handle::Objects;
 pub(crate) use handle::payload_encryption_context;
 pub(crate) use payload::EnvelopeKey;
-pub use payload::{NewPayload, PayloadWriter};
 pub use payload_reader::PayloadReader;
-pub use view_writer::ViewWriter;
 
 /// An object to be stored.
 #[derive(Debug)]
@@ -52,8 +49,10 @@ impl Objects {
 
     /// All records of a uuid, by version, then origin log.
     pub fn object_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
-        let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.add_details_and_fork_status(decode_row(Cf::Object, &row?.1)?)).collect()
+        self.db
+            .scan_rows(Cf::Object, uuid.as_bytes(), None)
+            .map(|record| self.add_details_and_fork_status(record?))
+            .collect()
     }
 
     /// Records in the order of storing, from a time on, at most `limit`.
@@ -70,8 +69,9 @@ impl Objects {
 
     /// Records by uuid, version and log, from a uuid on.
     pub fn objects_from(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectRecord>> {
-        let rows = self.db.scan(Cf::Object, &[], Some(from.as_bytes()));
-        rows.map(move |row| self.add_details_and_fork_status(decode_row(Cf::Object, &row?.1)?))
+        self.db
+            .scan_rows(Cf::Object, &[], Some(from.as_bytes()))
+            .map(move |record| self.add_details_and_fork_status(record?))
     }
 
     /// Decrypts an object's whole payload. [`Objects::read_payload`] streams it instead.
@@ -86,8 +86,7 @@ impl Objects {
     /// Changes an object's status.
     pub fn set_status(&self, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let key = self.logs.object_key(object)?;
-        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+        let Some((key, record)) = self.catalog.read_stored_record(object)? else { return Ok(()) };
         let mut batch = self.db.new_batch();
         put_status(&mut batch, &key, record, standing)?;
         batch.commit()
@@ -103,8 +102,7 @@ impl Objects {
 
     pub(crate) fn destroy_object(&self, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let key = self.logs.object_key(object)?;
-        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+        let Some((key, record)) = self.catalog.read_stored_record(object)? else { return Ok(()) };
         if record.data_key.is_some() {
             self.keys.data_keys()?.destroy(self.find_data_key_to_destroy(key.as_ref(), &record)?.as_slice())?;
         }
@@ -128,8 +126,7 @@ impl Objects {
         object: &ObjectRef,
         standing: ObjectStatus,
     ) -> Result<()> {
-        let key = self.logs.object_key(object)?;
-        let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
+        let Some((key, mut record)) = self.catalog.read_stored_record(object)? else { return Ok(()) };
 
         // The status `Withdrawn` hides all versions of the object, and `Dropped` only this copy. A copy that was already
         // replaced, or one that is held back and claims another hub's UUID, must not hide the genuine object.
@@ -179,8 +176,7 @@ impl Objects {
 
     /// Removes and returns a stored object, so that it can be stored under a new leaf index.
     pub(crate) fn take_object(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<Option<EncryptedObject>> {
-        let key = self.logs.object_key(object)?;
-        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
+        let Some((key, record)) = self.catalog.read_stored_record(object)? else { return Ok(None) };
         let Some(ciphertext) = batch.take_stored_bytes(Cf::Payload, &key)? else { return Ok(None) };
         let entry = StoredEntry::read(&self.db, &key)?;
         delete_record_and_derived_rows(batch, &key, &record)?;
@@ -207,6 +203,39 @@ impl Objects {
             return Ok(record.data_key);
         };
         Ok(self.can_decrypt_with(id, &payload_encryption_context(&record.object), ciphertext)?.then_some(id))
+    }
+
+    /// Whether an object's payload or data key was lost to damage. `false` for an erased object.
+    pub fn has_lost_payload(&self, record: &ObjectRecord) -> Result<bool> {
+        if record.data_key.is_none() {
+            return Ok(false);
+        }
+        let has_lost_key = || {
+            self.keys.data_keys().is_ok()
+                && matches!(self.read_payload(&record.object), Err(StoreError::DataKeys { .. }))
+        };
+        Ok(!self.db.has_stored_bytes(Cf::Payload, self.logs.object_key(&record.object)?)? || has_lost_key())
+    }
+
+    /// Deletes the records that a new copy replaces: one from the same leaf, and those whose payload is lost.
+    pub(crate) fn delete_replaced_records(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
+        for record in self.catalog.object_records(&object.uuid)? {
+            let is_same_version = record.object.log == object.log && record.object.version == object.version;
+            let is_same_leaf = record.object.index == object.index;
+            let is_replaced = is_same_version && (is_same_leaf || self.has_lost_payload(&record)?);
+            if !is_replaced {
+                continue;
+            }
+
+            // A payload outlasts its lost key, and the new copy overwrites only the one at its own leaf.
+            let key = self.logs.object_key(&record.object)?;
+            if !is_same_leaf {
+                batch.delete_stored_bytes(Cf::Payload, &key)?;
+            }
+            delete_record_and_derived_rows(batch, &key, &record)?;
+            self.keys.record_read_outcome(EncryptedItem::Object(record.object), &Ok(()));
+        }
+        Ok(())
     }
 }
 
@@ -275,6 +304,130 @@ pub(crate) fn delete_record_and_derived_rows(batch: &mut Batch<'_>, key: &Key, r
     entry::delete_version_entry(batch, key)
 }
 
-pub(crate) fn truncate_observable(value: &str) -> &str {
+fn truncate_observable(value: &str) -> &str {
     value.get(..value.floor_char_boundary(OBSERVABLE_BYTES_MAX)).unwrap_or(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{
+        Binding, Commitment, ConsortiumId, HubId, LeafIndex, LogId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSeconds,
+    };
+    use cresset_protocol::log::entry::Entry;
+    use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
+    use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
+    use cresset_token::{FileKeyStore, KeyName, KeyStore};
+    use zeroize::Zeroizing;
+
+    use super::*;
+    use crate::fsck::{FsckOptions, RepairAction, StorePart};
+    use crate::objects::{NewObject, ObjectStatus};
+    use crate::reception::ProcessedLeaf;
+    use crate::store::Store;
+
+    const OWN: LogId = LogId([2; 32]);
+
+    fn leaf(kind: LeafKind) -> Entry {
+        let flags = LeafFlags { header_follows: kind.has_header(), ..LeafFlags::default() };
+        let audit = empty_audit(Blinding::new([9; 32]));
+        let opening = Opening { r: Blinding::new([1; 32]), share: vec![1], inner_mac: audit.inner_mac() };
+        Entry {
+            leaf: Leaf {
+                kind,
+                flags,
+                time: UnixSeconds(1),
+                commitment: Commitment([3; 32]),
+                binding: Binding([kind.code(); 32]),
+            },
+            header: kind.has_header().then(|| vec![kind.code(); 150]),
+            opening: kind.opening_is_public().then_some(opening),
+        }
+    }
+
+    fn own_object(index: u64) -> ProcessedLeaf {
+        let object =
+            ObjectRef { uuid: ObjectUuid([5; 16]), version: ObjectVersion(1), log: OWN, index: LeafIndex(index) };
+        let record = ObjectRecord {
+            object,
+            origin: HubId([6; 16]),
+            standing: ObjectStatus::Own,
+            stored: UnixSeconds(1),
+            object_root: ObjectRoot([7; 32]),
+            header: None,
+            format: "misp".into(),
+            title: "title".into(),
+            marking: Vec::new(),
+            units: 1,
+            data_key: None,
+            observables: Vec::new(),
+            retain_until: None,
+        };
+        let object =
+            NewObject { record, payload: Zeroizing::new(vec![8; 100]).into(), observables: vec!["192.0.2.1".into()] };
+        ProcessedLeaf { object: Some(object), ..ProcessedLeaf::nothing(OWN, LeafIndex(index)) }
+    }
+
+    /// The remedy that `fsck` reports for this hub's object with a lost payload, if `behind` follows its RELEASE leaf.
+    fn remedy(behind: &[LeafKind]) -> (tempfile::TempDir, Store, RepairAction) {
+        let dir = tempfile::tempdir().unwrap();
+        let store = crate::test_backend::open(&dir.path().join("db"));
+        let keys = FileKeyStore::open(dir.path().join("keys")).unwrap();
+        let wrap = KeyName::new("wrap").unwrap();
+        keys.generate_wrapping(&wrap).unwrap();
+        store.attach_data_keys(store.open_data_keys(&dir.path().join("erase"), &keys, &wrap).unwrap());
+        store.logs.register_log(&OWN, "at.example/prov/1", b"manifest").unwrap();
+        let leaves: Vec<Entry> = [LeafKind::Private].iter().chain(behind).map(|kind| leaf(*kind)).collect();
+        store.logs.commit_mirror(&OWN, LeafIndex(0), &leaves, None, &[]).unwrap();
+        store.receive(vec![own_object(0)]).unwrap();
+        let mut batch = store.db.new_batch();
+        batch.delete_prefix(Cf::Payload, []);
+        batch.commit().unwrap();
+        let plan =
+            FsckOptions { consortium: ConsortiumId([1; 32]), own: OWN, is_signed: &|_, _| true, progress: &|_| {} };
+        let findings = store.fsck(&plan).unwrap().findings;
+        let remedy = findings.iter().find(|finding| finding.part == StorePart::Objects).unwrap().remedy;
+        (dir, store, remedy)
+    }
+
+    #[test]
+    fn an_own_object_comes_back_if_others_got_a_view_of_it() {
+        assert_eq!(remedy(&[LeafKind::KeyGrant, LeafKind::Publish]).2, RepairAction::Receive);
+        assert_eq!(remedy(&[LeafKind::Publish, LeafKind::Heads]).2, RepairAction::Receive);
+        assert_eq!(remedy(&[LeafKind::Private, LeafKind::Publish]).2, RepairAction::Backup);
+        assert_eq!(remedy(&[]).2, RepairAction::Backup);
+    }
+
+    #[test]
+    fn a_payload_that_no_key_opens_is_deleted_with_its_record() {
+        let (_dir, store, _) = remedy(&[LeafKind::Publish]);
+        let lost = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap().remove(0);
+        let key = store.logs.object_key(&lost.object).unwrap();
+        let mut batch = store.db.new_batch();
+        batch.put(Cf::Payload, &key, [0; 40]);
+        batch.commit().unwrap();
+
+        store.receive(vec![own_object(1)]).unwrap();
+        assert!(store.objects.object(&lost.object).unwrap().is_none());
+        assert!(!store.db.has_stored_bytes(Cf::Payload, &key).unwrap());
+    }
+
+    #[test]
+    fn another_copy_takes_the_place_of_one_without_payload() {
+        let (_dir, store, _) = remedy(&[LeafKind::Publish]);
+        let only_copy = || {
+            let copies = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap();
+            assert_eq!((copies.len(), store.objects.objects_since(UnixSeconds(0), 9).unwrap().len()), (1, 1));
+            copies[0].clone()
+        };
+        let lost = only_copy();
+        assert!(store.objects.has_lost_payload(&lost).unwrap());
+        assert!(matches!(store.objects.payload(&lost.object), Err(StoreError::PayloadLost)));
+        store.receive(vec![own_object(1)]).unwrap();
+        let found = only_copy();
+        assert_eq!((found.object.index, store.objects.has_lost_payload(&found).unwrap()), (LeafIndex(1), false));
+        // An erased object does not count as lost.
+        store.objects.erase_object(&found.object).unwrap();
+        let erased = store.objects.object(&found.object).unwrap().unwrap();
+        assert!(!store.objects.has_lost_payload(&erased).unwrap());
+    }
 }

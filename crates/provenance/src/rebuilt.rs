@@ -3,7 +3,6 @@
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, ObjectVersion, UnixSeconds};
 
 use crate::catalog::{ChangeKind, feed};
-use crate::db::decode_row;
 use crate::error::{Result, StoreError};
 use crate::objects::{delete_record_and_derived_rows, put_objects};
 use crate::own_log::{PublishKey, PublishState};
@@ -15,8 +14,7 @@ impl Store {
     /// The records of one version as they are stored, by log and leaf. They have no titles.
     pub fn version_records(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<Vec<ObjectRecord>> {
         let prefix = Key::from_bytes(uuid.as_bytes()).append_number(version.0);
-        let rows = self.db.scan(Cf::Object, prefix.as_ref(), None);
-        rows.map(|row| decode_row(Cf::Object, &row?.1)).collect()
+        self.db.scan_rows(Cf::Object, prefix.as_ref(), None).collect()
     }
 
     /// Stores a record for which [`ObjectRecord::is_content_lost`] holds, unless its leaf has a record already.

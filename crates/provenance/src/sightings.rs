@@ -1,18 +1,15 @@
 //! Sightings of attributes. They are stored apart from their events, so adding one does not change the event.
 
-mod recent;
-
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key, SIGHTING_ROW};
-
-pub(crate) use recent::RecentChanges;
 
 /// Maximum sightings per event and reporter. The newest are kept.
 pub const SIGHTINGS_PER_REPORTER_MAX: usize = 1_000;
@@ -202,7 +199,7 @@ impl Sightings {
 
     /// Deletes all sightings.
     pub fn remove_sightings(&self) -> Result<()> {
-        self.db.write(|batch| batch.delete_prefixed_rows_from(Cf::Sighting, &[], &[]))?;
+        self.db.write(|batch| batch.delete_prefix(Cf::Sighting, []))?;
         self.lock_recent_changes().mark_all_events_changed();
         self.db.compact(Cf::Sighting, &[]);
         Ok(())
@@ -237,7 +234,7 @@ impl Sightings {
     }
 
     fn lock_recent_changes(&self) -> MutexGuard<'_, RecentChanges> {
-        self.sighting_changes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sighting_changes.lock()
     }
 }
 
@@ -279,6 +276,45 @@ fn delete_sighting_rows(batch: &mut Batch<'_>, row_key: &[u8]) {
 /// Extracts the event UUID from the start of a row key, and the sighting UUID from its end.
 fn parse_event_and_sighting_uuids(key: &[u8]) -> Option<SightingName> {
     Some(SightingName { event: ObjectUuid(*key.first_chunk()?), uuid: ObjectUuid(*key.last_chunk()?) })
+}
+
+/// Changes that are remembered: 1 MiB.
+const CHANGES_MAX: usize = 1 << 16;
+
+/// The events of the latest changes. In memory only: positions mean nothing after a restart.
+///
+/// With them, a poll need not read all sightings.
+#[derive(Debug, Default)]
+pub(crate) struct RecentChanges {
+    events: VecDeque<ObjectUuid>,
+    /// The position after the latest change.
+    end: u64,
+}
+
+impl RecentChanges {
+    fn position(&self) -> u64 {
+        self.end
+    }
+
+    pub(crate) fn record_event_change(&mut self, event: ObjectUuid) {
+        if self.events.len() == CHANGES_MAX {
+            self.events.pop_front();
+        }
+        self.events.push_back(event);
+        self.end += 1;
+    }
+
+    /// Records a change that may affect any event.
+    pub(crate) fn mark_all_events_changed(&mut self) {
+        self.events.clear();
+        self.end += 1;
+    }
+
+    /// `None` if some of the changes after the position are not known.
+    fn events_changed_since(&self, position: u64) -> Option<Vec<ObjectUuid>> {
+        let count = usize::try_from(self.end.checked_sub(position)?).ok()?;
+        Some(self.events.range(self.events.len().checked_sub(count)?..).copied().collect())
+    }
 }
 
 #[cfg(test)]
@@ -345,5 +381,28 @@ mod tests {
             ObjectUuid(3u128.to_be_bytes())
         );
         assert_eq!(store.sightings.sightings_due(usize::MAX).unwrap().len(), SIGHTINGS_PER_REPORTER_MAX + 1);
+    }
+
+    #[test]
+    fn changes_are_complete_or_unknown() {
+        let mut changes = RecentChanges::default();
+        let [one, other] = [1, 2].map(|byte| ObjectUuid([byte; 16]));
+        changes.record_event_change(one);
+        changes.record_event_change(other);
+        assert_eq!(
+            [0, 2].map(|position| changes.events_changed_since(position)),
+            [Some(vec![one, other]), Some(Vec::new())]
+        );
+        (1..CHANGES_MAX).for_each(|_| changes.record_event_change(one));
+        assert_eq!(
+            [0, 1].map(|position| changes.events_changed_since(position).map(|all| all.len())),
+            [None, Some(CHANGES_MAX)]
+        );
+        let before = changes.position();
+        changes.mark_all_events_changed();
+        assert_eq!(
+            (changes.events_changed_since(before), changes.events_changed_since(changes.position())),
+            (None, Some(Vec::new()))
+        );
     }
 }

@@ -3,10 +3,11 @@
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_token::keystore::{KeyName, KeyStore};
+use parking_lot::Mutex;
 
 use crate::catalog::Catalog;
 use crate::cursors::Cursors;

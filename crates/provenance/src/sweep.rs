@@ -43,8 +43,8 @@ impl Store {
         for row in self.db.scan(Cf::Large, &[], None) {
             referenced.insert(decode_row::<PiecesRef>(Cf::Large, &row?.1)?.id);
         }
-        for row in self.db.scan(Cf::Intake, &[], None) {
-            let intake: DurableAppend = decode_row(Cf::Intake, &row?.1)?;
+        for intake in self.db.scan_rows::<DurableAppend>(Cf::Intake, &[], None) {
+            let intake = intake?;
             referenced.extend(intake.leaves.iter().flat_map(PreparedLeaf::pieces).map(|pieces| pieces.id));
         }
         Ok(referenced)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_policy::input::Anchoring;
 use cresset_protocol::ids::{Country, LeafIndex, LogId};
 use cresset_protocol::log::writer::Head;
-use cresset_provenance::tree::LogTree;
+use cresset_provenance::logs::tree::LogTree;
 use cresset_provenance::{Store, StoreError};
 
 use crate::membership::MembershipSnapshot;

@@ -6,8 +6,8 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, TreeSize};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::record::{AuditPart, Opening};
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::peers::HeadObservation;
-use cresset_provenance::tree::LogTree;
+use cresset_provenance::logs::peers::HeadObservation;
+use cresset_provenance::logs::tree::LogTree;
 use cresset_provenance::{Store, StoreError};
 
 use super::anchoring::LogConfirmations;

@@ -7,7 +7,7 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::public::PublicShare;
-use cresset_provenance::tree::LogTree;
+use cresset_provenance::logs::tree::LogTree;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 

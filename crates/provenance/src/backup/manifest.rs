@@ -1,15 +1,19 @@
-//! The backup manifest: a checksummed list of the backup's files and their digests.
+//! The backups of a directory: the checksummed manifest that lists each one's files, and the order in which they were made.
+//!
+//! Names are times, and a clock can be wrong. A new backup therefore marks those whose names sort after its own.
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
 
 use crate::error::{Result, StoreError};
-use crate::files::{CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, list_entries, read_checksummed, write_checksummed};
+use crate::files::{
+    CHECKSUMMED_BYTES_MAX, DIGEST_BYTES, list_entries, read_checksummed, sync_folder, write_checksummed, write_synced,
+};
 use crate::store::StoreIdentity;
 
 pub(super) const FILE: &str = "manifest.cbor";
@@ -139,4 +143,26 @@ pub(super) fn list_backup_names(directory: &Path) -> Result<Vec<String>> {
 /// Whether a hub has chosen this name for a backup, such as `2027-01-31T023000Z`.
 pub(super) fn is_generated_name(name: &str) -> bool {
     name.replace(|character: char| character.is_ascii_digit(), "0") == "0000-00-00T000000Z"
+}
+
+/// An empty file in the folder of a backup that is older than its name suggests.
+const SUPERSEDED: &str = "superseded";
+
+/// Marks the backups that would otherwise be taken for newer than `newest`.
+pub(super) fn mark_later_names_superseded(directory: &Path, newest: &str) -> Result<()> {
+    for name in list_backup_names(directory)? {
+        let folder = directory.join(&name);
+        if name.as_str() > newest && !folder.join(SUPERSEDED).exists() {
+            write_synced(&folder.join(SUPERSEDED), b"")?;
+            sync_folder(&folder)?;
+        }
+    }
+    Ok(())
+}
+
+/// The names of the backups in `directory`: first the superseded ones, then the others, each in the order of names.
+pub(super) fn list_backups_newest_last(directory: &Path) -> Result<Vec<String>> {
+    let mut names = list_backup_names(directory)?;
+    names.sort_by_cached_key(|name| !directory.join(name).join(SUPERSEDED).exists());
+    Ok(names)
 }

@@ -11,15 +11,12 @@
 
 mod data_keys;
 mod manifest;
-mod order;
 mod prune;
 mod restore;
 mod rows;
-mod verify;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 
 use cresset_protocol::ids::UnixSeconds;
 
@@ -33,11 +30,13 @@ use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
 use manifest::{ONE_AT_A_TIME, POOL};
 
+pub use self::restore::{
+    BackupCheck, DecryptionCounts, RestoreError, RestoreOutcome, StagedRestore, latest, restore, verify_all_backups,
+    verify_backup,
+};
 pub use data_keys::other_key_copies;
 pub use manifest::{BackedUpFile, BackupFileLocation, BackupManifest};
 pub use prune::{PruneOutcome, discard_unfinished_backups, prune_backups};
-pub use restore::{RestoreError, RestoreOutcome, StagedRestore, latest, restore};
-pub use verify::{BackupCheck, DecryptionCounts, verify_all_backups, verify_backup};
 
 /// The backup format version. Version 1 did not include data keys.
 const LAYOUT: u16 = 2;
@@ -88,7 +87,7 @@ impl Store {
         created: UnixSeconds,
     ) -> Result<BackupOutcome> {
         // Backups share a pool of immutable files, so only one may run at a time.
-        let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = ONE_AT_A_TIME.lock();
 
         // Note whose database this is, and how far its own log has come.
         let identity = self.identity()?.ok_or(StoreError::Inconsistent { what: "identity" })?;
@@ -111,7 +110,7 @@ impl Store {
         sync_folder(directory)?;
 
         // An old folder that is read-only must not prevent new backups.
-        if let Err(error) = order::mark_later_names_superseded(directory, name) {
+        if let Err(error) = manifest::mark_later_names_superseded(directory, name) {
             tracing::warn!(%error, "an older backup with a later name may be taken for the newest");
         }
         Ok(BackupOutcome { manifest, new_bytes: writer.new_bytes })

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::UnixSeconds;
@@ -16,13 +15,12 @@ use super::data_keys::read_key_copy_name;
 use super::manifest::{
     self, BackupManifest, ONE_AT_A_TIME, POOL, StoredManifest, is_generated_name, list_backup_names,
 };
-use super::verify::BackupCheck;
+use super::restore::BackupCheck;
 use crate::error::{Result, StoreError};
 use crate::files::{DIGEST_BYTES, list_entries, remove_folder, sync_folder};
 
 /// What [`prune_backups`] did.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct PruneOutcome {
     /// The names of the deleted backups.
     pub deleted: Vec<String>,
@@ -39,7 +37,7 @@ pub struct PruneOutcome {
 /// # Errors
 /// Nothing is deleted if the successor is not whole, a manifest cannot be read, or another hub uses the directory.
 pub fn prune_backups(directory: &Path, successor: &BackupCheck, cutoff: UnixSeconds) -> Result<PruneOutcome> {
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = ONE_AT_A_TIME.lock();
     let (Some(newest), []) = (&successor.manifest, successor.faults.as_slice()) else {
         return Err(StoreError::Unusable(Problem::new("the newest backup is not whole")));
     };
@@ -88,7 +86,7 @@ pub fn prune_backups(directory: &Path, successor: &BackupCheck, cutoff: UnixSeco
 /// # Errors
 /// I/O errors. Nothing is deleted if a manifest cannot be read.
 pub fn discard_unfinished_backups(directory: &Path, failed: Option<&str>) -> Result<()> {
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = ONE_AT_A_TIME.lock();
 
     let mut unfinished = Vec::new();
     let mut used_digests = BTreeSet::new();

@@ -1,20 +1,28 @@
-//! Restoring a backup. Every file is verified against the manifest before the database is moved into place.
+//! Restores a backup, or only checks that it is whole.
+//!
+//! A check changes nothing. In a restore, every file is verified against the manifest before the database is moved into place.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::ids::ConsortiumId;
 use thiserror::Error;
 
-use super::order::list_backups_newest_last;
-use super::{BackedUpFile, BackupManifest, LAYOUT_OF_ROWS, data_keys, rows};
+use super::data_keys::{self, list_needed_segments};
+use super::manifest::{self, BackedUpFile, BackupManifest, StoredManifest, list_backups_newest_last};
+use super::{LAYOUT_OF_ROWS, rows};
 use crate::erasure::RESTORED;
-use crate::error::StoreError;
+use crate::error::{Result, StoreError};
 use crate::files::{
-    copy_synced, create_private_folder, hash_file, list_files, remove_folder, sync_folder, write_synced,
+    DIGEST_BYTES, copy_synced, create_private_folder, hash_file, list_files, read_checksummed, remove_folder,
+    sync_folder, write_synced,
 };
-use crate::schema::SCHEMA_VERSION;
+use crate::record::ObjectRecord;
+use crate::schema::{Cf, SCHEMA_VERSION};
+use crate::store::Store;
 
 /// Directories allowed in a backup. Without this list, a crafted backup could overwrite the anti-rollback fence file.
 const FOLDERS: [&str; 8] =
@@ -93,7 +101,6 @@ pub struct StagedRestore {
 
 /// The result of a restore.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RestoreOutcome {
     pub manifest: BackupManifest,
     /// Directories and files of the data directory that differ from the backup and stayed as they were.
@@ -303,7 +310,192 @@ fn rename_as_replaced(folder: &Path) -> Result<PathBuf, StoreError> {
     Ok(unused_path)
 }
 
-pub(super) fn is_valid_backup_file_path(name: &str) -> bool {
+fn is_valid_backup_file_path(name: &str) -> bool {
     let is_file = |file: &str| !file.is_empty() && !file.contains('/') && file != "." && file != "..";
     name.split_once('/').is_some_and(|(folder, file)| FOLDERS.contains(&folder) && is_file(file))
+}
+
+/// The result of checking one backup against its digests.
+#[derive(Clone, Debug, Default)]
+pub struct BackupCheck {
+    /// The name of its folder.
+    pub name: String,
+    /// `None` if the manifest is missing or damaged.
+    pub manifest: Option<BackupManifest>,
+    /// The number of intact files, including those that it shares with other backups.
+    pub files: u64,
+    /// The total size of those files.
+    pub bytes: u64,
+    /// What is wrong; empty if the backup is whole.
+    pub faults: Vec<String>,
+}
+
+/// How much of a store could be decrypted. Erased items are not counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DecryptionCounts {
+    /// Versions of objects that were decrypted and authenticated to their end.
+    pub opened: u64,
+    /// Versions of objects, and waiting documents, that could not be.
+    pub unreadable: u64,
+}
+
+/// Checks every backup in `directory`, the newest last. A file that they share is read once.
+///
+/// # Errors
+/// If the directory cannot be listed, has no backup, or would be refused by a restore.
+pub fn verify_all_backups(directory: &Path) -> Result<Vec<BackupCheck>, RestoreError> {
+    if directory.join("fence").exists() {
+        return Err(RestoreError::Fence { directory: directory.to_owned() });
+    }
+    let names = list_backups_newest_last(directory)?;
+    if names.is_empty() {
+        return Err(RestoreError::Absent { directory: directory.to_owned() });
+    }
+
+    let mut verifier = BackupVerifier { directory, checked: BTreeMap::new() };
+    Ok(names.iter().map(|name| verifier.verify(name)).collect())
+}
+
+/// Checks the backup called `name` in `directory`.
+pub fn verify_backup(directory: &Path, name: &str) -> BackupCheck {
+    BackupVerifier { directory, checked: BTreeMap::new() }.verify(name)
+}
+
+/// The size of an intact file, or what is wrong with it.
+type FileVerdict = Result<u64, String>;
+
+/// Where the digest of a file is recorded.
+#[derive(Clone, Copy)]
+enum ExpectedDigest {
+    InManifest([u8; DIGEST_BYTES]),
+    AtStartOfFile,
+}
+
+struct BackupVerifier<'a> {
+    directory: &'a Path,
+    checked: BTreeMap<PathBuf, FileVerdict>,
+}
+
+impl BackupVerifier<'_> {
+    fn verify(&mut self, name: &str) -> BackupCheck {
+        let mut check = BackupCheck { name: name.to_owned(), ..BackupCheck::default() };
+        match StoredManifest::read(&self.directory.join(name)) {
+            Ok(StoredManifest::Intact(intact)) => {
+                self.verify_content(&intact, &mut check);
+                check.manifest = Some(*intact);
+            }
+            Ok(StoredManifest::Damaged) => check.faults.push(format!("{name}/{} is damaged", manifest::FILE)),
+            Ok(StoredManifest::Missing) => {
+                check.faults.push("it has no manifest: it is still being written, or was interrupted".to_owned());
+            }
+            Err(error) => check.faults.push(error.with_causes()),
+        }
+        check
+    }
+
+    fn verify_content(&mut self, manifest: &BackupManifest, check: &mut BackupCheck) {
+        if manifest.schema > SCHEMA_VERSION {
+            check.faults.push("a later release wrote it, and only such a release can check or restore it".to_owned());
+            return;
+        }
+        if !manifest.has_data_keys() {
+            check.faults.push("it has no data keys, so none of its objects can be read".to_owned());
+        }
+
+        for file in &manifest.files {
+            self.verify_listed_file(file, check);
+        }
+
+        match list_needed_segments(self.directory, &check.name) {
+            Ok(segments) => {
+                for segment in &segments {
+                    self.verify_file(segment, ExpectedDigest::AtStartOfFile, check);
+                }
+            }
+            Err(error) => check.faults.push(error.with_causes()),
+        }
+    }
+
+    fn verify_listed_file(&mut self, file: &BackedUpFile, check: &mut BackupCheck) {
+        if !is_valid_backup_file_path(&file.name) {
+            check.faults.push(format!("its manifest lists `{}`, which no backup may contain", file.name));
+            return;
+        }
+        let path = file.path(self.directory, &self.directory.join(&check.name));
+        self.verify_file(&path, ExpectedDigest::InManifest(file.digest), check);
+    }
+
+    fn verify_file(&mut self, path: &Path, expected: ExpectedDigest, check: &mut BackupCheck) {
+        let relative = path.strip_prefix(self.directory).unwrap_or(path);
+        match self.checked.entry(path.to_owned()).or_insert_with(|| compare_with_digest(path, expected)) {
+            Ok(bytes) => {
+                check.files += 1;
+                check.bytes += *bytes;
+            }
+            Err(fault) => check.faults.push(format!("{} {fault}", relative.display())),
+        }
+    }
+}
+
+fn compare_with_digest(path: &Path, expected: ExpectedDigest) -> FileVerdict {
+    let bytes = match fs::metadata(path) {
+        Ok(metadata) if metadata.is_file() => metadata.len(),
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(format!("cannot be read: {error}")),
+        _ => return Err("is missing".to_owned()),
+    };
+
+    let is_intact = match expected {
+        ExpectedDigest::InManifest(digest) => hash_file(path).map(|found| found == digest),
+        ExpectedDigest::AtStartOfFile => read_checksummed(path).map(|file| file.is_some_and(|file| file.is_intact)),
+    };
+    match is_intact {
+        Ok(true) => Ok(bytes),
+        Ok(false) => Err("is damaged".to_owned()),
+        Err(error) => Err(format!("cannot be read: {}", error.with_causes())),
+    }
+}
+
+impl Store {
+    /// Reads every row, so that the database checks its own checksums. A backup's digests cannot reveal that a file
+    /// was damaged before it was copied.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`], or another error of the database.
+    pub fn read_every_row(&self) -> Result<()> {
+        for cf in Cf::ALL {
+            for row in self.db.scan(*cf, &[], None) {
+                row?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Decrypts every object and waiting document.
+    ///
+    /// # Errors
+    /// [`StoreError::DataKeys`] if no data keys are attached, or an error of the database.
+    pub fn decrypt_every_object(&self) -> Result<DecryptionCounts> {
+        self.keys.data_keys()?;
+        self.record_unreadable_documents()?;
+        let mut counts = DecryptionCounts { opened: 0, unreadable: self.unreadable().documents };
+
+        for record in self.db.scan_rows::<ObjectRecord>(Cf::Object, &[], None) {
+            let record = record?;
+            if record.data_key.is_none() {
+                continue;
+            }
+
+            let decrypted = match self.objects.read_payload(&record.object) {
+                Ok(Some(payload)) => payload.authenticate(),
+                Ok(None) => continue,
+                Err(error) => Err(error),
+            };
+            match decrypted {
+                Ok(()) => counts.opened += 1,
+                Err(StoreError::Erased) => {}
+                Err(_) => counts.unreadable += 1,
+            }
+        }
+        Ok(counts)
+    }
 }

@@ -2,11 +2,13 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
+use super::VersionFilter;
 use crate::catalog::Catalog;
-use crate::catalog::filter::VersionFilter;
 use crate::db::{Row, decode_row};
 use crate::error::Result;
+use crate::record::ObjectRef;
 use crate::record::{ObjectRecord, ObjectStatus};
+use crate::schema::Key;
 use crate::schema::{Cf, range_end};
 
 /// Number of records per object that [`Catalog::currents`] reads in its batch, oldest first.
@@ -177,15 +179,23 @@ impl Catalog {
 
     /// Every record of an object, by version and log. Cheaper than [`Objects::object_versions`](crate::objects::Objects::object_versions), which decrypts the titles.
     pub fn object_records(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
-        let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.mark_held_if_after_fork(decode_row(Cf::Object, &row?.1)?)).collect()
+        self.db
+            .scan_rows(Cf::Object, uuid.as_bytes(), None)
+            .map(|record| self.mark_held_if_after_fork(record?))
+            .collect()
+    }
+
+    /// The row of one copy, with its key. Neither a fork nor the filter changes it.
+    pub(crate) fn read_stored_record(&self, object: &ObjectRef) -> Result<Option<(Key, ObjectRecord)>> {
+        let key = self.logs.object_key(object)?;
+        Ok(self.db.get_row(Cf::Object, &key)?.map(|record| (key, record)))
     }
 
     /// Returns `limit` records of any status starting at `from`, plus the remaining records of the last object.
     pub fn records_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectRecord>> {
         let mut records: Vec<ObjectRecord> = Vec::new();
-        for row in self.db.scan(Cf::Object, &[], Some(from.as_bytes())) {
-            let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
+        for record in self.db.scan_rows::<ObjectRecord>(Cf::Object, &[], Some(from.as_bytes())) {
+            let record = record?;
             if records.len() >= limit && records.last().is_none_or(|last| last.object.uuid != record.object.uuid) {
                 break;
             }

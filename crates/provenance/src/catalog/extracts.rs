@@ -75,8 +75,8 @@ pub(crate) fn delete_version_extracts(batch: &mut Batch<'_>, record: &ObjectReco
 
 /// Deletes all extracts, so that the hub writes them again.
 pub(crate) fn delete_all_extracts(batch: &mut Batch<'_>) {
-    batch.delete_prefixed_rows_from(Cf::Extract, &[], &[]);
-    batch.delete_prefixed_rows_from(Cf::Cursor, EXTRACT_CURSORS.as_bytes(), EXTRACT_CURSORS.as_bytes());
+    batch.delete_prefix(Cf::Extract, []);
+    batch.delete_prefix(Cf::Cursor, EXTRACT_CURSORS);
 }
 
 impl Catalog {

@@ -1,19 +1,28 @@
-//! Reading the index: for each term the uuids of the objects that have it.
+//! The index: for each term the uuids of the objects that have it.
 //!
 //! A term's single postings are in uuid order, so a scan reads them lazily. Runs, and postings for a range of terms or times, are
 //! unordered and must be read completely before they can be used.
+//!
+//! A *run* is one row of the index for all objects of a batch that share a term, such as their origin or a tag.
+//!
+//! A run's key is the term, the nil uuid and the batch id; the value lists the uuids. Each object stores the batch id after its
+//! terms, so that an erasure can find the rows. Indicator values are never stored in runs.
+//!
+//! A *term* is one byte that names its kind, and seven bytes of keyed hash.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::sync::atomic::Ordering;
 
+use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::hmac;
 use cresset_protocol::ids::ObjectUuid;
+use minicbor::{Decode, Encode};
 
-use super::term::{OVERFLOW, Term, UNINDEXED};
 use crate::catalog::Catalog;
-use crate::db::KeyRange;
+use crate::db::{Batch, KeyRange};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, range_end};
+use crate::schema::{Cf, Key, range_end};
 
 /// Index rows per term in the first read, which covers all terms of a query, and in each later read.
 const FIRST_ROWS: usize = 16;
@@ -361,5 +370,151 @@ impl Catalog {
             found.push(Postings { uuids, rows: rows.len(), rest });
         }
         Ok(found)
+    }
+
+    /// The hasher for this store's index.
+    ///
+    /// # Errors
+    /// [`crate::StoreError::DataKeys`] if no data keys are attached.
+    pub fn term_hasher(&self) -> Result<TermHasher<'_>> {
+        Ok(TermHasher(&self.keys.data_keys()?.derived.index))
+    }
+}
+
+/// Maximum objects per shared index row (run). Keeps the row below the 2 kB at which PostgreSQL moves a value out of line.
+pub(super) const OBJECTS_MAX: usize = 120;
+/// Objects with more terms stay out of runs: erasing one looks up a row for each of its terms.
+pub(super) const TERMS_MAX: usize = 512;
+/// Smaller sets are stored as single postings, which can be read in uuid order.
+const POSTINGS_MIN: usize = 4;
+
+/// Identifies a batch. Terms have 8 bytes and this has 12, so the length of a row of terms shows whether an id is appended.
+pub(super) type RunId = [u8; 12];
+
+/// The runs of up to [`OBJECTS_MAX`] objects.
+pub(super) struct PostingRuns {
+    pub(super) id: RunId,
+    uuids: BTreeMap<u64, Vec<u8>>,
+}
+
+impl PostingRuns {
+    /// Builds runs from each object's key and common terms. The id is a digest of the keys, so a repeated batch writes the same
+    /// rows.
+    pub(super) fn new<'k>(objects: impl Iterator<Item = (&'k Key, impl Iterator<Item = u64>)>) -> Self {
+        let mut hash = Context::new(&SHA256);
+        let mut uuids = BTreeMap::<u64, Vec<u8>>::new();
+        for (key, terms) in objects {
+            hash.update(key.as_ref());
+            terms.for_each(|term| uuids.entry(term).or_default().extend(object_key_uuid_bytes(key)));
+        }
+        uuids.retain(|_, uuids| uuids.len() >= POSTINGS_MIN * 16);
+        Self { id: hash.finish().as_ref().first_chunk().copied().unwrap_or_default(), uuids }
+    }
+
+    pub(super) fn has_term(&self, term: u64) -> bool {
+        self.uuids.contains_key(&term)
+    }
+
+    pub(super) fn put_index_rows(&self, batch: &mut Batch<'_>) {
+        self.uuids.iter().for_each(|(term, uuids)| batch.put(Cf::Index, run_key(*term, &self.id), uuids));
+    }
+}
+
+/// Takes one version out of the runs of its batch. Another version of the object in the same run has a posting of its own.
+pub(super) fn remove_version_from_runs(
+    batch: &mut Batch<'_>,
+    object: &Key,
+    id: &RunId,
+    terms: impl Iterator<Item = u64>,
+) -> Result<()> {
+    let keys: Vec<Vec<u8>> = terms.map(|term| run_key(term, id)).collect();
+    for (stored, key) in batch.db().get_many(Cf::Index, &keys)?.into_iter().zip(keys) {
+        let Some(mut uuids) = batch.rewritten_runs.remove(&key).or(stored) else { continue };
+        if let Some(at) = uuids.chunks(16).position(|uuid| uuid == object_key_uuid_bytes(object)) {
+            uuids.drain(16 * at..16 * (at + 1));
+        }
+        match uuids.is_empty() {
+            true => batch.delete(Cf::Index, &key),
+            false => batch.put(Cf::Index, &key, &uuids),
+        }
+        batch.rewritten_runs.insert(key, uuids);
+    }
+    Ok(())
+}
+
+fn run_key(term: u64, id: &RunId) -> Vec<u8> {
+    [posting_key(term, &[]).as_slice(), id].concat()
+}
+
+fn object_key_uuid_bytes(object: &Key) -> &[u8] {
+    object.as_ref().get(..16).unwrap_or_default()
+}
+
+/// Bytes of a term that follow its kind.
+pub const TERM_HASH_BYTES: usize = 7;
+const HASH_BITS: u32 = 8 * TERM_HASH_BYTES as u32;
+const HASH_MASK: u64 = (1 << HASH_BITS) - 1;
+/// The first term kind available to callers. Lower kinds are reserved for the store.
+const FIRST_CALLER_KIND: u8 = 2;
+
+/// The object has no catalog entry yet.
+pub(super) const UNINDEXED: u64 = 0;
+/// The object has more terms than an entry holds.
+pub(super) const OVERFLOW: u64 = 1;
+/// The other terms of the version are in its object's term table.
+pub(super) const IN_TABLE: u64 = 2;
+
+/// A key of the index, or all keys that start with the same bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct Term {
+    #[n(0)]
+    pub(super) first: u64,
+    #[n(1)]
+    pub(super) last: u64,
+}
+
+impl Term {
+    /// Objects whose terms are unknown, and which therefore match everything.
+    const WILDCARDS: Self = Self { first: UNINDEXED, last: OVERFLOW };
+
+    /// Objects modified at or after a time.
+    pub(super) fn modified_since(time: u64) -> Self {
+        let kind = 1 << HASH_BITS;
+        Self { first: kind | time.min(HASH_MASK), last: kind | HASH_MASK }
+    }
+
+    pub(super) fn contains(self, key: u64) -> bool {
+        (self.first..=self.last).contains(&key)
+    }
+}
+
+/// Makes terms under the index key, which is derived from the key-encryption key.
+#[derive(Clone, Copy, Debug)]
+pub struct TermHasher<'a>(&'a hmac::Key);
+
+impl TermHasher<'_> {
+    /// The term for a value. `kind` (below 250) keeps unrelated values apart, and is stored in the clear.
+    pub fn term(&self, kind: u8, value: &[u8]) -> Term {
+        self.nested(kind, &[(value, TERM_HASH_BYTES)])
+    }
+
+    /// The term for a value in a hierarchy, such as an address in its networks. Each level contributes the given number of bytes of
+    /// its hash. With fewer than [`TERM_HASH_BYTES`] in all, the term matches everything below the last level.
+    pub fn nested(&self, kind: u8, levels: &[(&[u8], usize)]) -> Term {
+        let mut key = u64::from(kind.saturating_add(FIRST_CALLER_KIND));
+        let mut filled = 0;
+        for (value, width) in levels {
+            let mut mac = hmac::Context::with_key(self.0);
+            mac.update(&[kind, filled]);
+            mac.update(value);
+            for byte in mac.sign().as_ref().iter().take((*width).min(TERM_HASH_BYTES - usize::from(filled))) {
+                key = key << 8 | u64::from(*byte);
+                filled += 1;
+            }
+        }
+
+        let open_bits = HASH_BITS - 8 * u32::from(filled);
+        let first = key << open_bits;
+        Term { first, last: first | ((1 << open_bits) - 1) }
     }
 }

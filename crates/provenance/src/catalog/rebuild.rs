@@ -11,8 +11,6 @@ use crate::schema::{Cf, Key};
 
 /// Key in `meta` that tracks a rebuild of the change feed. Its value is the last time index key that was processed.
 const FEED_PROGRESS: &str = "catalog/feed";
-/// Size at which a batch is written.
-const BATCH_BYTES: usize = 1 << 20;
 
 /// Whether a live version's catalog entry is missing or incomplete.
 pub(crate) fn lacks_complete_entry(db: &Db, key: &Key) -> Result<bool> {
@@ -39,9 +37,7 @@ pub(crate) fn rebuild_indexes(db: &Db) -> Result<()> {
         index_record(db, &mut batch, &key, &record)?;
 
         progress.count_row_and_log_periodically();
-        if batch.size_in_bytes() >= BATCH_BYTES {
-            std::mem::replace(&mut batch, db.new_batch()).commit_unsynced()?;
-        }
+        batch.commit_if_full()?;
     }
 
     delete_orphaned_time_rows(db, &mut batch)?;
@@ -73,7 +69,7 @@ fn delete_orphaned_time_rows(db: &Db, batch: &mut Batch<'_>) -> Result<()> {
 
 /// Empties the feed, and notes that [`resume_feed_rebuild`] has to fill it.
 pub(crate) fn clear_feed_for_rebuild(batch: &mut Batch<'_>) {
-    batch.delete_prefixed_rows_from(Cf::Change, &[], &[]);
+    batch.delete_prefix(Cf::Change, []);
     batch.put(Cf::Meta, FEED_PROGRESS, []);
 }
 
@@ -90,9 +86,9 @@ pub(crate) fn resume_feed_rebuild(db: &Db) -> Result<()> {
         append_state_to_feed(db, &mut batch, &Key::from_bytes(strip_time_prefix(&time_key)))?;
 
         progress.count_row_and_log_periodically();
-        if batch.size_in_bytes() >= BATCH_BYTES {
+        if batch.is_full() {
             batch.put(Cf::Meta, FEED_PROGRESS, time_key);
-            std::mem::replace(&mut batch, db.new_batch()).commit_unsynced()?;
+            batch.commit_and_restart()?;
         }
     }
 

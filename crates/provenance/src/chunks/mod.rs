@@ -4,23 +4,15 @@
 //! encrypted under its data key, lists ranges of its own and earlier segments, and holds the keys of exactly those units.
 //! Destroying the data key therefore erases every unit that no other version has, and nothing has to be copied.
 
-mod base;
-mod elements;
-mod front;
-mod key_tree;
 mod manifest;
-mod plan;
 mod reader;
 mod segment;
-mod templates;
 mod writer;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use base::BaseUnits;
-pub use elements::element_path;
-pub use front::{FRONT_BYTES_MAX, parse_front, write_front};
-pub use manifest::{ChunkId, ChunkLayout};
-pub use reader::ChunkedView;
+pub use self::manifest::{ChunkId, ChunkLayout, FRONT_BYTES_MAX, parse_front, write_front};
+pub use self::reader::{BaseUnits, ChunkedView};
+pub use self::writer::element_path;
 pub(crate) use writer::{UNITS_MIN, ViewSurvey};

@@ -1,8 +1,10 @@
-//! The chunks that one version wrote, and their two layers of encryption.
+//! The chunks that one version wrote: their compression, and their two layers of encryption.
 //!
-//! Each unit is compressed, and encrypted with AES-256-CTR under its own key. AES-256-GCM under the segment's key then authenticates
-//! the whole chunk, which saves a tag for each unit and hides their lengths.
+//! Each unit is compressed, and encrypted with AES-256-CTR under its own key. AES-256-GCM under the segment's key then
+//! authenticates the whole chunk, which saves a tag for each unit and hides their lengths.
 
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -12,11 +14,15 @@ use cresset_crypto::random_bytes;
 use cresset_protocol::codec;
 use cresset_protocol::domain::AT_REST;
 use cresset_protocol::envelope::segment_nonce;
+use cresset_protocol::hash::sha256;
+use cresset_protocol::object::cti::{PathStep, Unit};
 use lz4_flex::block::{compress_with_dict, decompress_with_dict};
-use minicbor::{Decode, Encode};
+use minicbor::bytes::ByteVec;
+use minicbor::data::Type;
+use minicbor::{Decode, Decoder, Encode};
+use zeroize::{ZeroizeOnDrop, Zeroizing};
 
-use super::key_tree::{KeyTree, UnitKey};
-use super::templates::TemplateTable;
+use crate::erasure::DICTIONARY;
 use crate::error::{Result, StoreError};
 
 /// What one version knows of a segment. A unit's *leaf* is its number in the segment.
@@ -76,12 +82,12 @@ impl UnitRecord {
 
 impl Segment {
     pub(super) fn new(ends: Vec<usize>, container_units: usize) -> Result<Self> {
-        let unit_keys = KeyTree::new(random_byte_array()?, ends.last().copied().unwrap_or(0));
+        let unit_keys = KeyTree::new(random_bytes()?, ends.last().copied().unwrap_or(0));
         Ok(Self {
-            first_chunk: u64::from_be_bytes(random_byte_array()?) >> 1,
+            first_chunk: u64::from_be_bytes(random_bytes()?) >> 1,
             ends,
             container_units,
-            key: random_byte_array()?,
+            key: random_bytes()?,
             unit_keys,
         })
     }
@@ -145,11 +151,234 @@ fn apply_key_stream(key: &UnitKey, bytes: &mut [u8]) -> Result<(), Unspecified> 
     cipher.less_safe_encrypt(bytes, EncryptionContext::Iv128([0u8; 16].into())).map(drop)
 }
 
-fn random_byte_array<const N: usize>() -> Result<[u8; N]> {
-    random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })
-}
-
 /// Damage to a chunk affects only the payloads that use it.
 pub(super) fn payload_lost_error<E>(_: E) -> StoreError {
     StoreError::PayloadLost
+}
+
+pub(super) type UnitKey = Zeroizing<[u8; 32]>;
+
+/// First leaf (u32), height and key.
+const NODE_BYTES: usize = 37;
+
+/// The roots of disjoint subtrees, from left to right. They stay encoded, because a search needs only a few of them.
+///
+/// The keys of a segment's units: the leaves of a GGM tree, in which each node derives its two children.
+///
+/// A few nodes stand for a long range of units, and reveal nothing about the keys outside it.
+#[derive(Encode, Decode, ZeroizeOnDrop)]
+#[cbor(transparent)]
+pub(super) struct KeyTree(#[cbor(with = "minicbor::bytes")] Vec<u8>);
+
+struct Node {
+    start: usize,
+    height: u8,
+    key: UnitKey,
+}
+
+impl KeyTree {
+    pub(super) fn new(root: [u8; 32], leaves: usize) -> Self {
+        let height = leaves.next_power_of_two().trailing_zeros() as u8;
+        Self::from_nodes(&[Node { start: 0, height, key: Zeroizing::new(root) }])
+    }
+
+    fn from_nodes(nodes: &[Node]) -> Self {
+        let mut bytes = Vec::with_capacity(nodes.len() * NODE_BYTES);
+        for node in nodes {
+            bytes.extend_from_slice(&(node.start as u32).to_be_bytes());
+            bytes.push(node.height);
+            bytes.extend_from_slice(node.key.as_slice());
+        }
+        Self(bytes)
+    }
+
+    /// The keys of a range of leaves. `None` if any of them cannot be derived.
+    pub(super) fn derive_keys(&self, leaves: Range<usize>) -> Option<Vec<UnitKey>> {
+        let (nodes, _) = self.0.as_chunks::<NODE_BYTES>();
+        let first = nodes.partition_point(|node| Node::decode(node).end() <= leaves.start);
+        let mut keys = Vec::with_capacity(leaves.len());
+        for node in nodes.get(first..)?.iter().map(Node::decode).take_while(|node| node.start < leaves.end) {
+            node.derive_leaf_keys(&leaves, &mut keys);
+        }
+        (keys.len() == leaves.len()).then_some(keys)
+    }
+
+    /// The smallest set of nodes that derives the keys of the kept leaves and no others. `kept` has a flag for every unit.
+    fn restrict_to_leaves(&self, kept: &[bool]) -> Self {
+        let mut nodes = Vec::new();
+        for node in self.0.as_chunks::<NODE_BYTES>().0 {
+            Node::decode(node).collect_covering_nodes(kept, &mut nodes);
+        }
+        Self::from_nodes(&nodes)
+    }
+}
+
+impl Node {
+    fn decode(bytes: &[u8; NODE_BYTES]) -> Self {
+        let [a, b, c, d, height, key @ ..] = *bytes;
+        Self { start: u32::from_be_bytes([a, b, c, d]) as usize, height, key: Zeroizing::new(key) }
+    }
+
+    fn end(&self) -> usize {
+        self.start + (1 << self.height)
+    }
+
+    fn derive_children(&self) -> [Self; 2] {
+        let height = self.height - 1;
+        [0u8, 1].map(|side| Self {
+            start: self.start + (usize::from(side) << height),
+            height,
+            key: Zeroizing::new(sha256(&[self.key.as_slice(), &[side]])),
+        })
+    }
+
+    fn derive_leaf_keys(self, leaves: &Range<usize>, keys: &mut Vec<UnitKey>) {
+        if self.end() <= leaves.start || self.start >= leaves.end {
+            return;
+        }
+        match self.height {
+            0 => keys.push(self.key),
+            _ => self.derive_children().into_iter().for_each(|child| child.derive_leaf_keys(leaves, keys)),
+        }
+    }
+
+    fn collect_covering_nodes(self, kept: &[bool], nodes: &mut Vec<Self>) {
+        // Leaves beyond the last unit encrypt nothing, so they may be covered or not.
+        let below = kept.get(self.start..self.end().min(kept.len())).unwrap_or_default();
+        match (below.contains(&true), below.contains(&false)) {
+            (false, _) => {}
+            (true, false) => nodes.push(self),
+            (true, true) => {
+                self.derive_children().into_iter().for_each(|child| child.collect_covering_nodes(kept, nodes))
+            }
+        }
+    }
+}
+
+/// Longer units compress well by themselves.
+const UNIT_BYTES_MAX: usize = 8 << 10;
+/// Units of further shapes use the fixed dictionary.
+const SHAPES_MAX: usize = 1_024;
+/// Every manifest repeats its templates, which does not pay for a rarer shape.
+const MEMBERS_MIN: usize = 32;
+
+/// The templates of a version. Their numbers stay the same in later versions, where an unused one is empty.
+///
+/// A unit must not be compressed against its neighbours, because they may be erased. A *template* holds only the CBOR tokens
+/// that all units of one shape have in common. A version that keeps any of those units therefore learns nothing from it about
+/// the others.
+#[derive(Default, Encode, Decode)]
+#[cbor(transparent)]
+pub(super) struct TemplateTable(Vec<ByteVec>);
+
+impl TemplateTable {
+    fn template_or_default_dictionary(&self, number: Option<usize>) -> &[u8] {
+        number.and_then(|number| self.0.get(number)).map_or(DICTIONARY, |template| template.as_slice())
+    }
+
+    pub(super) fn copy_used_templates(&self, is_used: impl Fn(usize) -> bool) -> Self {
+        let keep = |(number, template): (usize, &ByteVec)| match is_used(number) {
+            true => template.clone(),
+            false => ByteVec::from(Vec::new()),
+        };
+        Self(self.0.iter().enumerate().map(keep).collect())
+    }
+
+    /// Returns the number of a template, adding it if it is new.
+    pub(super) fn intern(&mut self, template: Vec<u8>) -> usize {
+        let known = self.0.iter().position(|known| known.as_slice() == template.as_slice());
+        known.unwrap_or_else(|| {
+            self.0.push(template.into());
+            self.0.len() - 1
+        })
+    }
+}
+
+/// A hash of a unit's type and field names. A collision only makes a template shorter.
+pub(super) fn hash_type_and_field_names(unit: &Unit) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    unit.type_name.hash(&mut hasher);
+    unit.attributes.first().map(|attribute| attribute.path.len()).hash(&mut hasher);
+    for attribute in &unit.attributes {
+        if let Some(PathStep::Key(name)) = attribute.path.last() {
+            hasher.write(name.as_bytes());
+        }
+    }
+    hasher.finish()
+}
+
+/// Finds the common tokens of each shape.
+#[derive(Default)]
+pub(super) struct TemplateBuilder(HashMap<u64, CommonTokens>);
+
+struct CommonTokens {
+    members: usize,
+    /// The tokens of the first member. One that differs in another member is emptied.
+    tokens: Vec<Vec<u8>>,
+}
+
+impl TemplateBuilder {
+    /// Returns whether the unit was taken into account. Only then may it use the template.
+    pub(super) fn try_add_unit(&mut self, shape: u64, unit: &[u8]) -> bool {
+        if unit.len() > UNIT_BYTES_MAX || (self.0.len() >= SHAPES_MAX && !self.0.contains_key(&shape)) {
+            return false;
+        }
+        let first = || CommonTokens { members: 0, tokens: split_cbor_tokens(unit).map(<[u8]>::to_vec).collect() };
+        let common = self.0.entry(shape).or_insert_with(first);
+        common.members += 1;
+        let mut own = split_cbor_tokens(unit);
+        for token in &mut common.tokens {
+            if own.next() != Some(token.as_slice()) {
+                token.clear();
+            }
+        }
+        true
+    }
+
+    pub(super) fn build_template(&self, shape: u64) -> Option<Vec<u8>> {
+        self.0.get(&shape).filter(|common| common.members >= MEMBERS_MIN).map(|common| common.tokens.concat())
+    }
+}
+
+/// Splits CBOR into scalars and the headers of arrays and maps.
+fn split_cbor_tokens(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut decoder = Decoder::new(bytes);
+    std::iter::from_fn(move || {
+        let start = decoder.position();
+        let read = match decoder.datatype().ok()? {
+            Type::Array => decoder.array().map(drop),
+            Type::Map => decoder.map().map(drop),
+            Type::String => decoder.str().map(drop),
+            _ => decoder.skip(),
+        };
+        read.ok()?;
+        bytes.get(start..decoder.position())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_subset_keeps_exactly_its_own_keys() {
+        let tree = KeyTree::new([7; 32], 7);
+        let all = tree.derive_keys(0..7).unwrap();
+        assert_eq!(BTreeSet::from_iter(all.iter().map(|key| **key)).len(), 7);
+        for subset in 0..128u32 {
+            let kept = Vec::from_iter((0..7).map(|leaf| subset & (1 << leaf) != 0));
+            let rest = tree.restrict_to_leaves(&kept);
+            for (leaf, key) in all.iter().enumerate() {
+                assert_eq!(rest.derive_keys(leaf..leaf + 1), kept[leaf].then(|| vec![key.clone()]), "{subset:b}");
+            }
+        }
+    }
+
+    #[test]
+    fn dropping_a_leaf_costs_one_node_for_each_level() {
+        let kept = Vec::from_iter((0..1_024).map(|leaf| leaf != 300));
+        assert_eq!(KeyTree::new([7; 32], 1_024).restrict_to_leaves(&kept).0.len(), 10 * NODE_BYTES);
+    }
 }

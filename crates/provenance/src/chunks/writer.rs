@@ -1,25 +1,26 @@
 //! Writes a view in chunks. The first pass over its bytes surveys the units, and the second one stores those that are new.
+//!
+//! Units are grouped into *elements*, such as an attribute with its tags. An element lies in one chunk, and is shared only as a
+//! whole.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
 use std::sync::Arc;
 
 use cresset_protocol::codec;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::diff::{Step, diff};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::ReadError;
 use cresset_protocol::object::view::parts::{ViewProof, split};
 use zeroize::Zeroizing;
 
-use super::base::BaseUnits;
-use super::elements::{Element, ElementGrouper};
-use super::front::{FRONT_BYTES_MAX, parse_front};
-use super::manifest::Manifest;
-use super::plan::{NewUnit, Plan, UnitSummary, element_size_in_bytes};
-use super::reader::ChunkedView;
-use super::segment::UnitRecord;
-use super::templates::{TemplateBuilder, hash_type_and_field_names};
+use super::manifest::{FRONT_BYTES_MAX, Location, Manifest, parse_front};
+use super::reader::{BaseUnits, ChunkedView, StoredUnit};
+use super::segment::{Segment, TemplateBuilder, UnitRecord, hash_type_and_field_names};
 use crate::db::{Batch, ChunkUsage, ChunkedId, Db, PIECE_BYTES, PiecesRef};
 use crate::erasure::PieceCipher;
 use crate::error::{Result, StoreError};
@@ -29,7 +30,6 @@ use crate::schema::{Cf, Key};
 pub(crate) const UNITS_MIN: usize = 256;
 /// So is a view with a larger element, because a chunk is one row.
 const ELEMENT_BYTES_MAX: usize = 16 << 20;
-const BATCH_BYTES: usize = 1 << 20;
 /// The chunks of this many new units take several MiB, which are freed before their index terms are written.
 const FLUSHED_UNITS_MIN: usize = 1 << 16;
 
@@ -282,13 +282,254 @@ impl UnitWriter<'_> {
 
 fn put_and_commit_if_full(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result<()> {
     batch.put(Cf::Chunk, key, row);
-    if batch.size_in_bytes() >= BATCH_BYTES {
-        let next = batch.db().new_batch();
-        std::mem::replace(batch, next).commit_unsynced()?;
-    }
-    Ok(())
+    batch.commit_if_full()
 }
 
 const fn inconsistent_view_units_error() -> StoreError {
     StoreError::Inconsistent { what: "units of a view" }
+}
+
+/// A chunk takes elements up to these limits. A larger element has a chunk of its own.
+const CHUNK_UNITS_MAX: usize = 128;
+const CHUNK_BYTES_MAX: usize = 256 << 10;
+
+/// A unit of the new version.
+struct UnitSummary {
+    digest: [u8; 32],
+    len: usize,
+    /// Its shape, if it may use the template of that shape.
+    shape: Option<u64>,
+}
+
+/// A unit that has to be written.
+#[derive(Clone, Copy)]
+struct NewUnit {
+    location: Location,
+    /// As in `UnitRecord`.
+    element_units: usize,
+}
+
+/// The default shares nothing.
+#[derive(Default)]
+pub(crate) struct Plan {
+    pub(super) manifest: Manifest,
+    pub(super) base: Option<ChunkedId>,
+    /// The locations of the shared units, by position in the view.
+    locations: Vec<Option<Location>>,
+}
+
+impl Plan {
+    /// Shares the elements that `base` has too, unless writing the version whole is cheaper by now.
+    fn from_base(
+        base: &ChunkedView,
+        base_units: &BaseUnits,
+        units: &[UnitSummary],
+        elements: &[Element],
+    ) -> Result<Self> {
+        let BaseUnits { units: stored, digests, .. } = base_units;
+
+        // An element is shared only if all of its units are unchanged.
+        let equal = match_stored_units(units, stored, digests);
+        let shared =
+            Vec::from_iter(elements.iter().filter_map(|element| find_unchanged_element(element, &equal)).flatten());
+
+        // Dropped units keep their space and lengthen every later manifest. Starting again once that has cost as much as a copy
+        // keeps both disk use and bytes written within a constant factor of the change.
+        let shared_bytes: usize = shared.iter().map(|(_, unit)| unit.stored_bytes).sum();
+        let base_bytes: usize = stored.iter().map(|unit| unit.stored_bytes).sum();
+        let overhead = base.manifest.overhead + base.manifest_bytes + base_bytes.saturating_sub(shared_bytes);
+        if overhead >= shared_bytes {
+            return Ok(Self::default());
+        }
+
+        Self::from_shared_units(base, shared, overhead)
+    }
+
+    /// Builds a plan that reuses the `shared` units of `base`, each at its position in the new version.
+    fn from_shared_units(base: &ChunkedView, shared: Vec<(usize, &StoredUnit)>, overhead: usize) -> Result<Self> {
+        // Take over only the compression templates and keys that the shared units need.
+        let used = BTreeSet::from_iter(shared.iter().filter_map(|(_, unit)| unit.template));
+        let templates = base.manifest.templates.copy_used_templates(|number| used.contains(&number));
+        let manifest = Manifest { templates, overhead, ..Manifest::default() };
+        let positions = shared.iter().map(|(position, _)| position + 1).max().unwrap_or(0);
+        let mut plan = Self { manifest, base: Some(base.id), locations: vec![None; positions] };
+        plan.inherit_segments(&base.manifest, shared)?;
+        Ok(plan)
+    }
+
+    /// Takes over the segments of the shared units, with no other unit's key.
+    fn inherit_segments(&mut self, base: &Manifest, mut shared: Vec<(usize, &StoredUnit)>) -> Result<()> {
+        shared.sort_by_key(|(_, unit)| unit.location.segment);
+        for units in shared.chunk_by(|(_, a), (_, b)| a.location.segment == b.location.segment) {
+            let Some((_, first)) = units.first() else { continue };
+            let segment = base.segment(first.location)?;
+            let mut kept = vec![false; segment.unit_count()];
+            for (position, unit) in units {
+                if let Some(is_kept) = kept.get_mut(unit.location.leaf) {
+                    *is_kept = true;
+                }
+                if let Some(location) = self.locations.get_mut(*position) {
+                    *location = Some(Location { segment: self.manifest.segments.len(), ..unit.location });
+                }
+            }
+            self.manifest.segments.push(segment.restrict_to_units(&kept));
+        }
+        Ok(())
+    }
+
+    /// Places the elements that are not shared with the base in a new segment. Returns, for each position in the
+    /// view, the unit to write, or `None` if it is shared.
+    fn place_new_elements(&mut self, units: &[UnitSummary], elements: &[Element]) -> Result<Vec<Option<NewUnit>>> {
+        let is_new =
+            |element: &&Element| element.positions.iter().all(|position| self.shared_location(*position).is_none());
+        let (container, others): (Vec<&Element>, Vec<&Element>) =
+            elements.iter().filter(is_new).partition(|element| element.is_container);
+
+        // Every partial read needs the container, so its elements come first, in chunks of their own.
+        let mut chunk_ends = Vec::new();
+        append_chunk_boundaries(&container, units, &mut chunk_ends);
+        let container_units = chunk_ends.last().copied().unwrap_or(0);
+        append_chunk_boundaries(&others, units, &mut chunk_ends);
+
+        let start = Location { segment: self.manifest.segments.len(), leaf: 0 };
+        let new_units = assign_locations(&[container, others].concat(), start, units.len());
+        self.manifest.segments.push(Segment::new(chunk_ends, container_units)?);
+        self.record_unit_location_runs(&new_units);
+        Ok(new_units)
+    }
+
+    fn shared_location(&self, position: usize) -> Option<Location> {
+        *self.locations.get(position)?
+    }
+
+    /// Lists the locations of all units in the manifest, as runs of consecutive ones.
+    fn record_unit_location_runs(&mut self, new_units: &[Option<NewUnit>]) {
+        let mut locations = Vec::new();
+        for (position, unit) in new_units.iter().enumerate() {
+            match unit {
+                Some(unit) => locations.push(unit.location),
+                None => locations.extend(self.shared_location(position)),
+            }
+        }
+
+        for run in locations.chunk_by(|a, b| a.offset_by(1) == *b) {
+            self.manifest.runs.extend(run.first().map(|first| (first.segment, first.leaf, run.len())));
+        }
+    }
+}
+
+/// Gives the units of `elements` consecutive locations. The result is indexed by position in the view.
+fn assign_locations(elements: &[&Element], mut location: Location, unit_count: usize) -> Vec<Option<NewUnit>> {
+    let mut new_units = vec![None; unit_count];
+    for element in elements {
+        // Only the first unit of an element records the element's size. The others get 0.
+        let mut element_units = element.positions.len();
+        for position in &element.positions {
+            if let Some(unit) = new_units.get_mut(*position) {
+                *unit = Some(NewUnit { location, element_units: std::mem::take(&mut element_units) });
+            }
+            location = location.offset_by(1);
+        }
+    }
+    new_units
+}
+
+/// Finds, for each unit of the new version, the equal unit of the base. `digests` are those of `stored`.
+fn match_stored_units<'u>(
+    units: &[UnitSummary],
+    stored: &'u [StoredUnit],
+    digests: &[[u8; 32]],
+) -> Vec<Option<&'u StoredUnit>> {
+    let mut equal = Vec::with_capacity(units.len());
+    for step in diff(digests, units.iter().map(|unit| &unit.digest)) {
+        match step {
+            Step::Copy(positions) => equal.extend(positions.map(|position| stored.get(position))),
+            Step::Insert(positions) => equal.extend(positions.map(|_| None)),
+        }
+    }
+    equal
+}
+
+/// The position and stored copy of each unit of an element, if the base has exactly this element.
+fn find_unchanged_element<'u>(
+    element: &Element,
+    equal: &[Option<&'u StoredUnit>],
+) -> Option<Vec<(usize, &'u StoredUnit)>> {
+    let units = element.positions.iter().map(|position| Some((*position, (*equal.get(*position)?)?)));
+    let units: Vec<(usize, &StoredUnit)> = units.collect::<Option<_>>()?;
+    let first = units.first()?.1;
+    let is_in_order =
+        units.iter().enumerate().all(|(number, (_, unit))| unit.location == first.location.offset_by(number));
+    (is_in_order && first.element_units == units.len()).then_some(units)
+}
+
+/// Appends chunks for `elements` to `ends`.
+fn append_chunk_boundaries(elements: &[&Element], units: &[UnitSummary], ends: &mut Vec<usize>) {
+    let mut end = ends.last().copied().unwrap_or(0);
+    let mut count = 0;
+    let mut bytes = 0;
+    for element in elements {
+        let len = element_size_in_bytes(element, units);
+        if count > 0 && (count + element.positions.len() > CHUNK_UNITS_MAX || bytes + len > CHUNK_BYTES_MAX) {
+            ends.push(end);
+            count = 0;
+            bytes = 0;
+        }
+        end += element.positions.len();
+        count += element.positions.len();
+        bytes += len;
+    }
+    if count > 0 {
+        ends.push(end);
+    }
+}
+
+fn element_size_in_bytes(element: &Element, units: &[UnitSummary]) -> usize {
+    element.positions.iter().filter_map(|position| units.get(*position)).map(|unit| unit.len).sum()
+}
+
+#[derive(Default)]
+struct Element {
+    /// The positions of its units in the view. In a redacted copy they need not be adjacent.
+    positions: Vec<usize>,
+    /// Whether it describes the whole object, and so is part of every partial read.
+    is_container: bool,
+}
+
+/// Collects the elements of a view, in the order of their first units.
+#[derive(Default)]
+struct ElementGrouper {
+    elements: Vec<Element>,
+    /// By a keyed 128-bit hash of the path, which takes a fraction of the path's memory.
+    by_path: HashMap<[u64; 2], usize>,
+    hasher: RandomState,
+}
+
+impl ElementGrouper {
+    fn add(&mut self, position: usize, unit: &Unit) {
+        let path = element_path(unit);
+        let next = self.elements.len();
+        let number = match path {
+            Some(path) => {
+                let hash = [0_u8, 1].map(|half| self.hasher.hash_one((half, path)));
+                *self.by_path.entry(hash).or_insert(next)
+            }
+            None => next,
+        };
+
+        if number == next {
+            self.elements.push(Element::default());
+        }
+        if let Some(element) = self.elements.get_mut(number) {
+            element.positions.push(position);
+            element.is_container |= path.is_none() || unit.kind == UnitKind::Container;
+        }
+    }
+}
+
+/// The path of the outermost array member that holds the whole unit. Tags do not count. Units with the same path lie in one chunk.
+pub fn element_path(unit: &Unit) -> Option<&[PathStep]> {
+    let first = &unit.attributes.first()?.path;
+    let end = first.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?;
+    first.get(..=end).filter(|path| unit.attributes.iter().all(|attribute| attribute.path.starts_with(path)))
 }

@@ -13,6 +13,8 @@ use crate::error::{Result, StoreError};
 use crate::postgres::{Durability, PgTables, PostgresBatch};
 use crate::schema::{Cf, range_end};
 
+const BATCH_BYTES: usize = 1 << 20;
+
 pub(crate) struct Batch<'a> {
     db: &'a Db,
     writes: BackendBatch<'a>,
@@ -155,6 +157,10 @@ impl<'a> Batch<'a> {
         self.deletes_pieces = true;
     }
 
+    pub(crate) fn delete_prefix(&mut self, cf: Cf, prefix: impl AsRef<[u8]>) {
+        self.delete_prefixed_rows_from(cf, prefix.as_ref(), prefix.as_ref());
+    }
+
     /// Deletes every row whose key starts with `prefix`, from `from` (itself with the prefix) on.
     pub(crate) fn delete_prefixed_rows_from(&mut self, cf: Cf, prefix: &[u8], from: &[u8]) {
         let end = range_end(prefix);
@@ -173,6 +179,21 @@ impl<'a> Batch<'a> {
     /// Commits atomically without syncing, for data that can be recreated. Needs only half the disk reserve, so it can free space.
     pub(crate) fn commit_unsynced(self) -> Result<()> {
         self.commit_and_free_unreferenced(CommitMode::Unsynced)
+    }
+
+    /// Commits without a sync and starts again if the batch has grown large, so that long work does not have to fit in memory.
+    pub(crate) fn commit_if_full(&mut self) -> Result<()> {
+        if self.is_full() { self.commit_and_restart() } else { Ok(()) }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.size_in_bytes() >= BATCH_BYTES
+    }
+
+    /// Commits without a sync, and leaves an empty batch.
+    pub(crate) fn commit_and_restart(&mut self) -> Result<()> {
+        let empty = self.db.new_batch();
+        std::mem::replace(self, empty).commit_unsynced()
     }
 
     /// Bypasses RocksDB's write-ahead log, to avoid writing large values twice. A crash before the next flush loses the batch.

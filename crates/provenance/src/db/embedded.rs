@@ -1,15 +1,15 @@
-//! The RocksDB back end.
+//! The RocksDB back end, with its settings and its lock file.
 
+use std::fs::{File, OpenOptions, TryLockError};
 use std::path::{Path, PathBuf};
 
 use rocksdb::{
-    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBIterator, DBPinnableSlice,
-    DBRawIterator, Direction, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
+    BlockBasedOptions, BottommostLevelCompaction, Cache, ChecksumType, ColumnFamily, ColumnFamilyDescriptor,
+    CompactOptions, DB, DBCompressionType, DBIterator, DBPinnableSlice, DBRawIterator, DBRecoveryMode, Direction,
+    IteratorMode, LruCacheOptions, Options, ReadOptions, SliceTransform, WriteBatch, WriteOptions,
 };
 use rustix::fs::statvfs;
 
-use super::{CommitMode, options};
-use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, prefix_end};
 
@@ -25,15 +25,12 @@ pub(super) struct RocksBackend {
 
 impl RocksBackend {
     pub(super) fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        let db_options = options::strict_options(options);
+        let db_options = strict_options(options);
         // Families of a newer schema must not make opening fail before the schema version can be read.
         let mut newer = DB::list_cf(&db_options, path).unwrap_or_default();
         newer.retain(|name| name != "default" && Cf::ALL.iter().all(|cf| cf.name() != name.as_str()));
         let newer = newer.into_iter().map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-        let families = options::family_descriptors(options)
-            .into_iter()
-            .chain(newer)
-            .chain([options::default_family_descriptor(options)]);
+        let families = family_descriptors(options).into_iter().chain(newer).chain([default_family_descriptor(options)]);
         let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify_error(&e, path))?;
         Ok(Self { inner, path: path.to_owned(), reserve_bytes: options.reserve_bytes })
     }
@@ -159,5 +156,189 @@ pub(super) fn classify_error(error: &rocksdb::Error, path: &Path) -> StoreError 
             StoreError::Locked { path }
         }
         _ => StoreError::Database { detail },
+    }
+}
+
+/// How durable a batch is when its commit returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CommitMode {
+    Synced,
+    Unsynced,
+    Unlogged,
+}
+
+/// Memory and file limits.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreOptions {
+    /// Cache of blocks, indexes and filters, shared by the column families.
+    pub cache_bytes: usize,
+    /// Unflushed rows of all column families.
+    pub memtable_bytes: usize,
+    pub open_files: i32,
+    /// Writes are rejected below this much free disk space, so that memtables can always be flushed.
+    pub reserve_bytes: u64,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self { cache_bytes: 16 << 20, memtable_bytes: 16 << 20, open_files: 256, reserve_bytes: 64 << 20 }
+    }
+}
+
+/// Minimum size of a value stored in a blob file instead of the LSM tree. Compaction seldom rewrites blobs.
+const BLOB_BYTES_MIN: u64 = 512;
+const BLOB_FILE_BYTES: u64 = 64 << 20;
+/// The oldest fraction of blob files that compaction garbage-collects. Keys are random, so every compaction touches all of them,
+/// and RocksDB's default of 0.25 rewrites each blob several times. Most blobs expire in file order anyway.
+const BLOB_GC_AGE_CUTOFF: f64 = 0.05;
+/// Maximum number of level-0 tables of pieces before writes stall.
+const PIECE_TABLES_MAX: i32 = 10_000;
+/// Few cache shards, because a block larger than its shard is never cached, and a full table's filter has about 2 MB.
+const CACHE_SHARD_BITS: i32 = 1;
+/// Memtables of all families share one budget, and each takes memory in blocks of this size however little it holds.
+const ARENA_BLOCK_BYTES: usize = 64 << 10;
+/// Share of a memtable for its filter. Nearly every lookup on the write path is for a key that is not there.
+const MEMTABLE_FILTER_RATIO: f64 = 0.01;
+/// In newer table formats, a checksum also depends on the block's position, so `crate::rot` could not use it to correct a byte.
+const TABLE_FORMAT: i32 = 5;
+
+/// Options for normal operation, which fail on corruption.
+fn strict_options(options: &StoreOptions) -> Options {
+    let mut db = common_options(options);
+    db.create_if_missing(true);
+    db.create_missing_column_families(true);
+    // A power cut may tear the last unsynced write. Corruption earlier in the log is an error.
+    db.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+    db.set_paranoid_checks(true);
+    db
+}
+
+/// Options for reading a damaged database, which skip corrupt records.
+pub(super) fn tolerant_options(options: &StoreOptions) -> Options {
+    let mut db = common_options(options);
+    db.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
+    db.set_paranoid_checks(false);
+    db
+}
+
+fn common_options(options: &StoreOptions) -> Options {
+    // Without this, every iterator over a family with a prefix filter could skip rows beyond its first prefix.
+    let db = Options::default().get_options_from_string("prefix_seek_opt_in_only=true");
+    let mut db = db.expect("RocksDB has had this option since version 9.8");
+    db.set_max_background_jobs(2);
+    db.set_db_write_buffer_size(options.memtable_bytes);
+    db.set_max_total_wal_size(options.memtable_bytes as u64 * 2);
+    db.set_max_open_files(options.open_files);
+    // Without a size, RocksDB's diagnostic log rotates only at a start, and each erasure adds over 100 KiB to it.
+    db.set_max_log_file_size(2 << 20);
+    db.set_keep_log_file_num(2);
+    db
+}
+
+/// Every family, sharing one cache.
+pub(super) fn family_descriptors(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
+    let mut cache = LruCacheOptions::default();
+    cache.set_capacity(options.cache_bytes);
+    cache.set_num_shard_bits(CACHE_SHARD_BITS);
+    let cache = Cache::new_lru_cache_opts(&cache);
+    let descriptor = |cf: &Cf| ColumnFamilyDescriptor::new(cf.name(), family_options(*cf, options, &cache));
+    Cf::ALL.iter().map(descriptor).collect()
+}
+
+/// RocksDB's own family, which stays empty. After a full disk, RocksDB writes again only once the largest write buffer of
+/// any family would fit, and this family's would be 64 MiB.
+fn default_family_descriptor(options: &StoreOptions) -> ColumnFamilyDescriptor {
+    let mut family = Options::default();
+    family.set_write_buffer_size(options.memtable_bytes);
+    ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, family)
+}
+
+/// Builds the options for the table files of one column family: cache, filter and checksums.
+fn table_options(cf: Cf, cache: &Cache) -> BlockBasedOptions {
+    let mut block = BlockBasedOptions::default();
+    if matches!(cf, Cf::Chunk | Cf::Extract) {
+        // One large object would fill the whole cache, and decrypting these rows costs more than reading them from the page cache.
+        block.disable_cache();
+    } else {
+        block.set_block_cache(cache);
+    }
+
+    let prefix_bytes = cf.filtered_prefix_bytes();
+    if !cf.is_only_scanned() {
+        block.set_bloom_filter(10.0, false);
+        block.set_whole_key_filtering(prefix_bytes.is_none());
+    }
+
+    block.set_cache_index_and_filter_blocks(!cf.is_randomly_accessed());
+    block.set_checksum_type(ChecksumType::CRC32c);
+    block.set_format_version(TABLE_FORMAT);
+    block
+}
+
+/// Builds the options of one column family, tuned to how it is read and to the size of its values.
+fn family_options(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
+    let mut family = Options::default();
+    family.set_block_based_table_factory(&table_options(cf, cache));
+    family.set_write_buffer_size(options.memtable_bytes / 4);
+    family.set_arena_block_size(ARENA_BLOCK_BYTES);
+    configure_filters(&mut family, cf);
+
+    // Most keys are random, so each compaction of level 0 rewrites the whole next level: that must not be much larger than level 0.
+    family.set_max_bytes_for_level_base(options.memtable_bytes as u64);
+    if matches!(cf, Cf::Piece | Cf::Chunk) {
+        // Large values arrive in bursts, which should never stall the writes of other families.
+        family.set_write_buffer_size(options.memtable_bytes);
+        family.set_level_zero_slowdown_writes_trigger(PIECE_TABLES_MAX);
+        family.set_level_zero_stop_writes_trigger(PIECE_TABLES_MAX);
+    }
+
+    family.set_compression_type(if cf.is_incompressible() { DBCompressionType::None } else { DBCompressionType::Lz4 });
+    if cf.has_blob_files() {
+        configure_blob_files(&mut family, cf);
+    }
+    family
+}
+
+/// Sets up the Bloom filters for look-ups by whole key or by prefix.
+fn configure_filters(family: &mut Options, cf: Cf) {
+    let prefix_bytes = cf.filtered_prefix_bytes();
+    if !cf.is_only_scanned() {
+        family.set_memtable_whole_key_filtering(prefix_bytes.is_none());
+        family.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
+    }
+    if let Some(bytes) = prefix_bytes {
+        family.set_prefix_extractor(SliceTransform::create_fixed_prefix(bytes));
+    }
+}
+
+/// Keeps large values in blob files, outside the tables.
+fn configure_blob_files(family: &mut Options, cf: Cf) {
+    family.set_enable_blob_files(true);
+    family.set_min_blob_size(BLOB_BYTES_MIN);
+    family.set_blob_file_size(BLOB_FILE_BYTES);
+
+    // A value's pieces have their own blob files and are deleted together, so no garbage collection is needed.
+    family.set_enable_blob_gc(cf != Cf::Piece);
+    family.set_blob_gc_age_cutoff(BLOB_GC_AGE_CUTOFF);
+
+    let compression = if cf == Cf::Audit { DBCompressionType::Zstd } else { DBCompressionType::None };
+    family.set_blob_compression_type(compression);
+}
+
+/// Required to open, change or replace a database. RocksDB's own lock is inside the directory that a repair replaces.
+pub(crate) struct StoreLock(#[expect(dead_code, reason = "held, not read")] File);
+
+impl StoreLock {
+    /// # Errors
+    /// [`StoreError::Locked`] while another process, or another [`Store`](crate::Store) of this one, has the database.
+    pub(crate) fn acquire(path: &Path) -> Result<Self> {
+        let lock_path = path.with_extension("lock");
+        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock_path);
+        let file = file.map_err(StoreError::from_io(&lock_path))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(TryLockError::WouldBlock) => Err(StoreError::Locked { path: path.to_owned() }),
+            Err(TryLockError::Error(source)) => Err(StoreError::Io { path: lock_path, source }),
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use rocksdb::{DB, DBRawIterator, ReadOptions};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::{Db, classify_error, options};
+use super::{Db, classify_error, embedded};
 use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::rot::{self, CorrectedByte};
@@ -87,7 +87,7 @@ fn repair_files_in_place(path: &Path, options: &StoreOptions) -> Result<FileRepa
             // resort, and is tried only once.
             Err(_) if !manifest_rebuilt => {
                 manifest_rebuilt = true;
-                DB::repair(&options::tolerant_options(options), path).map_err(|e| classify_error(&e, path))?;
+                DB::repair(&embedded::tolerant_options(options), path).map_err(|e| classify_error(&e, path))?;
                 continue;
             }
             Err(error) => return Err(error),
@@ -139,10 +139,10 @@ struct DamagedDb {
 
 impl DamagedDb {
     fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        let db_options = options::tolerant_options(options);
+        let db_options = embedded::tolerant_options(options);
         let fault = |e| classify_error(&e, path);
         let present = DB::list_cf(&db_options, path).map_err(fault)?;
-        let families = options::family_descriptors(options)
+        let families = embedded::family_descriptors(options)
             .into_iter()
             .filter(|family| present.iter().any(|cf| cf == family.name()));
         let inner = DB::open_cf_descriptors_read_only(&db_options, path, families, false).map_err(fault)?;
@@ -168,7 +168,7 @@ impl DamagedDb {
                     return Ok(());
                 }
                 bytes = 0;
-                std::mem::replace(&mut batch, target.new_batch()).commit_unsynced()
+                batch.commit_and_restart()
             })?;
             batch.commit_unsynced()?;
         }

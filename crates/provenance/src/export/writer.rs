@@ -93,7 +93,7 @@ impl BundleWriter {
         Ok(())
     }
 
-    pub(super) fn add_file_without_manifest_entry(&mut self, path: &str, content: &[u8]) -> Result<()> {
+    fn add_file_without_manifest_entry(&mut self, path: &str, content: &[u8]) -> Result<()> {
         // Paths are generated internally, so one that escapes the bundle is a bug.
         if !Path::new(path).components().all(|part| matches!(part, Component::Normal(_))) {
             return Err(StoreError::Inconsistent { what: "bundle path" });

@@ -15,7 +15,7 @@ use crate::envelopes::{EnvelopeRetention, StatusRow};
 use crate::erasure::DataKeyId;
 use crate::error::{Result, StoreError};
 use crate::large::CiphertextReader;
-use crate::logs::leaf_index::{hash_index_key, header_index_key, parse_log_number};
+use crate::logs::bundles::{hash_index_key, header_index_key, parse_log_number};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;

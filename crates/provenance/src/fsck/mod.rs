@@ -5,7 +5,6 @@
 
 mod content;
 mod leaves;
-mod options;
 mod rebuild;
 mod repair;
 mod report;
@@ -13,9 +12,8 @@ mod report;
 use crate::error::Result;
 use crate::store::Store;
 
-pub use options::{FsckOptions, FsckProgress};
+pub use self::report::{DamageKind, FsckOptions, FsckProgress, FsckReport, RepairAction, StoreFinding, StorePart};
 pub use repair::RepairOutcome;
-pub use report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
 
 impl Store {
     /// Checks the whole store. Damage is reported as a finding, not as an error.

@@ -50,8 +50,8 @@ impl Store {
         let mut batch = self.db.new_batch();
         batch.delete_prefixed_rows_from(Cf::Bundle, prefix.as_ref(), from.as_ref());
         batch.delete_prefixed_rows_from(Cf::Gap, prefix.as_ref(), from.as_ref());
-        batch.delete_prefixed_rows_from(Cf::Tail, prefix.as_ref(), prefix.as_ref());
-        batch.delete_prefixed_rows_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
+        batch.delete_prefix(Cf::Tail, &prefix);
+        batch.delete_prefix(Cf::Edge, &prefix);
         for (index, row) in (bundle * BUNDLE_LEAVES..).zip(remaining_rows) {
             batch.put(Cf::Tail, Key::from_leaf(log, LeafIndex(index)), row.to_bytes());
         }
@@ -83,12 +83,12 @@ impl Store {
                 edges.push(hash, &mut |level, number, hashes| put_tile(&mut batch, log, level, number, hashes));
             }
             if bundle % BUNDLES_PER_BATCH == BUNDLES_PER_BATCH - 1 {
-                std::mem::replace(&mut batch, self.db.new_batch()).commit_unsynced()?;
+                batch.commit_and_restart()?;
             }
         }
 
         let prefix = Key::from_log(log);
-        batch.delete_prefixed_rows_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
+        batch.delete_prefix(Cf::Edge, &prefix);
         edges.put_edge_rows(&mut batch, log);
         batch.commit()?;
         self.logs.cache_edge_tiles(log, edges);
@@ -195,8 +195,8 @@ impl Store {
     /// Writes both indexes from the leaves of all logs.
     pub(super) fn rebuild_leaf_indexes(&self) -> Result<()> {
         let mut batch = self.db.new_batch();
-        batch.delete_prefixed_rows_from(Cf::LeafByHash, &[], &[]);
-        batch.delete_prefixed_rows_from(Cf::LeafByHeader, &[], &[]);
+        batch.delete_prefix(Cf::LeafByHash, []);
+        batch.delete_prefix(Cf::LeafByHeader, []);
         for record in self.logs.logs()? {
             let log = LogNumber(record.number);
             let size = self.logs.log_size(&record.id)?.0;
@@ -204,7 +204,7 @@ impl Store {
                 let range = bundle * BUNDLE_LEAVES..size.min((bundle + 1) * BUNDLE_LEAVES);
                 self.index_bundle(&mut batch, log, &range)?;
                 if bundle % BUNDLES_PER_BATCH == BUNDLES_PER_BATCH - 1 {
-                    std::mem::replace(&mut batch, self.db.new_batch()).commit_unsynced()?;
+                    batch.commit_and_restart()?;
                 }
             }
         }
@@ -249,7 +249,7 @@ impl Store {
         let prefix = Key::from_log(log);
         let mut batch = self.db.new_batch();
         for cf in Cf::ALL.iter().filter(|cf| cf.is_keyed_by_log()) {
-            batch.delete_prefixed_rows_from(*cf, prefix.as_ref(), prefix.as_ref());
+            batch.delete_prefix(*cf, &prefix);
         }
         batch.commit()
     }

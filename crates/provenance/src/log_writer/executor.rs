@@ -1,31 +1,37 @@
 //! The writer thread's loop, which feeds messages to the writer state machine and executes its commands.
-
-mod appends;
-mod flush;
+//!
+//! A flush has these steps: store the leaves, move the fence, sign, store the checkpoint, and announce it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use cresset_crypto::random_bytes;
-use cresset_protocol::ids::{LogId, UnixSeconds};
-use cresset_protocol::log::checkpoint::Checkpoint;
+use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::writer::{
-    AppendTicket, BootId, Lane, LogWriterInput, LogWriterOutput, Writer, WriterConfig, WriterResumeState, WriterStep,
-    WriterTime,
+    AppendOutcome, AppendTicket, BootId, Durability, FenceValue, Flush, Head, Lane, LogWriterInput, LogWriterOutput,
+    Writer, WriterConfig, WriterResumeState, WriterStep, WriterTime,
 };
 use cresset_protocol::signing::LogKeys;
+use parking_lot::Mutex;
 
-use super::health::{SigningFault, SigningHealth};
-use super::message::WriterMessage;
 use super::signer::Signers;
-use super::{AppendCallback, AppendResponse, LogWriterConfig, SigningPeriod, WriterEvent, WriterStatus};
+use super::{
+    AppendCallback, AppendResponse, LogWriterConfig, SigningFault, SigningHealth, SigningPeriod, WriterEvent,
+    WriterMessage, WriterStatus,
+};
 use crate::error::{Result, StoreError};
 use crate::fence::Fence;
-use crate::own_log::{PreparedLeaf, PublishKey};
+use crate::log_writer::FlushSigned;
+use crate::log_writer::signer::SigningOutcome;
+use crate::logs::StoredHead;
+use crate::own_log::{DurableAppend, PreparedLeaf, PublishKey};
 use crate::store::Store;
 
 pub(crate) struct WriterLoop {
@@ -99,7 +105,7 @@ impl WriterLoop {
             keys: to_key_periods(&config.keys),
 
             // A random id tells this run apart from any other.
-            boot: BootId(random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?),
+            boot: BootId(random_bytes()?),
             active_hubs: config.active_hubs,
             pace: config.pace,
             verifier: Arc::new(cresset_crypto::Verifier),
@@ -267,7 +273,253 @@ impl WriterLoop {
             heads_wait: heads.is_some_and(|append| !append.leaves.is_empty()),
             halted: self.halted,
         };
-        *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+        *self.status.lock() = status;
+    }
+
+    /// Submits new entries (leaves) for this hub's log with the priority `lane`, unless they repeat an earlier
+    /// append.
+    ///
+    /// A caller may retry a publish whose answer it never saw, and that must not be logged twice. Such a retry is
+    /// recognised by the leaves' idempotency keys. In every case `reply` gets the outcome, now or later.
+    fn append_unless_duplicate(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: AppendCallback) {
+        let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
+        if let Some(original) = self.find_identical_append(&keys) {
+            // The original is still in progress. Repeat its response, or wait along with it if it has none yet.
+            return match &original.sent_response {
+                Some(response) => reply(response.clone()),
+                None => original.replies.push(reply),
+            };
+        }
+
+        // An earlier append that is no longer in progress has left its keys in the store.
+        match self.store.find_earlier_publish(&keys) {
+            Ok(None) => {}
+            Ok(Some(state)) => return reply(AppendResponse::Repeated { first: state.index }),
+            Err(error) => return reply(AppendResponse::Refused(Arc::new(error))),
+        }
+
+        self.submit_new_append(leaves, keys, lane, reply);
+    }
+
+    /// Submits an append that repeats no earlier one. `keys` are its idempotency keys.
+    fn submit_new_append(
+        &mut self,
+        leaves: Vec<PreparedLeaf>,
+        keys: Vec<PublishKey>,
+        lane: Lane,
+        reply: AppendCallback,
+    ) {
+        // Remember its keys under its ticket (its id while in progress), so that a retry finds it.
+        let ticket = self.issue_ticket();
+        self.tickets_by_key.extend(keys.into_iter().map(|key| (key, ticket)));
+        let is_heads = leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Heads);
+
+        // So far it exists only in memory: it is volatile, and has no number in the queue on disk (`intake`).
+        let append = InFlightAppend { leaves, lane, replies: vec![reply], sent_response: None, intake: None };
+        self.submit_append(ticket, append, Durability::Volatile);
+
+        // A HEADS leaf confirms other hubs' logs, and the status shows whether one is pending.
+        if is_heads {
+            self.heads_ticket = Some(ticket);
+            // Update the status before the caller gets its response and reads it.
+            self.publish_status();
+        }
+    }
+
+    /// Finds an append in progress that publishes exactly the same views.
+    fn find_identical_append(&mut self, keys: &[PublishKey]) -> Option<&mut InFlightAppend> {
+        let ticket = self.tickets_by_key.get(keys.first()?)?;
+        let append = self.appends.get_mut(ticket)?;
+        let append_keys = append.leaves.iter().filter_map(|leaf| leaf.publish_key.as_ref());
+        append_keys.eq(keys.iter()).then_some(append)
+    }
+
+    fn resume_queued_append(&mut self, number: u64, intake: DurableAppend) {
+        let ticket = self.issue_ticket();
+        let lane = intake.lane();
+        let append = InFlightAppend {
+            leaves: intake.leaves,
+            lane,
+            replies: Vec::new(),
+            sent_response: Some(AppendResponse::Queued),
+            intake: Some(number),
+        };
+        self.submit_append(ticket, append, Durability::Queued);
+    }
+
+    fn submit_append(&mut self, ticket: AppendTicket, append: InFlightAppend, durability: Durability) {
+        let input = LogWriterInput::Append {
+            ticket,
+            lane: append.lane,
+            leaves: append.leaves.iter().map(|leaf| leaf.entry.leaf.hash()).collect(),
+            announced_bytes: append.leaves.iter().map(|leaf| announced_entry_size(&leaf.entry)).sum(),
+            durability,
+        };
+        self.appends.insert(ticket, append);
+        self.step_state_machine(input);
+    }
+
+    fn issue_ticket(&mut self) -> AppendTicket {
+        self.next_ticket += 1;
+        AppendTicket(self.next_ticket)
+    }
+
+    fn queue_durably(&mut self, ticket: AppendTicket) {
+        let Some(append) = self.appends.get_mut(&ticket) else { return };
+        let intake = DurableAppend { urgent: append.lane == Lane::Urgent, leaves: append.leaves.clone() };
+        match self.store.enqueue_append(&intake) {
+            Ok(number) => {
+                append.intake = Some(number);
+                self.step_state_machine(LogWriterInput::Queued(ticket));
+            }
+            Err(fault) => self.report_storage_error(fault, WriterStep::Queue(ticket)),
+        }
+    }
+
+    /// Moves waiting appends to the durable queue before a pause. Persisted but unsigned leaves are requeued later by the store.
+    fn queue_and_answer_waiting_appends(&mut self) {
+        for append in self.appends.values_mut().filter(|append| !append.replies.is_empty()) {
+            let intake =
+                DurableAppend { urgent: append.lane == Lane::Urgent, leaves: std::mem::take(&mut append.leaves) };
+            let queued = match append.intake {
+                None if !intake.leaves.is_empty() => self.store.enqueue_append(&intake).map(drop),
+                _ => Ok(()),
+            };
+            let response = match queued {
+                Ok(()) => AppendResponse::Queued,
+                Err(fault) => AppendResponse::Refused(Arc::new(fault)),
+            };
+            std::mem::take(&mut append.replies).into_iter().for_each(|reply| reply(response.clone()));
+        }
+    }
+
+    /// Frees the memory of persisted leaves. The ticket is kept while a caller awaits a response.
+    fn free_persisted_leaves(&mut self, ticket: AppendTicket) {
+        let Some(append) = self.appends.get_mut(&ticket) else { return };
+        for key in append.leaves.drain(..).filter_map(|leaf| leaf.publish_key) {
+            self.tickets_by_key.remove(&key);
+        }
+        if append.replies.is_empty() {
+            self.appends.remove(&ticket);
+        }
+    }
+
+    fn respond_and_release_append(&mut self, ticket: AppendTicket, outcome: AppendOutcome) {
+        let Some(append) = self.appends.get_mut(&ticket) else { return };
+        let response = to_append_response(outcome);
+        for reply in std::mem::take(&mut append.replies) {
+            reply(response.clone());
+        }
+        append.sent_response = Some(response);
+
+        let refused = matches!(outcome, AppendOutcome::Busy | AppendOutcome::TooLarge);
+        if refused {
+            for key in append.leaves.iter().filter_map(|leaf| leaf.publish_key) {
+                self.tickets_by_key.remove(&key);
+            }
+        }
+        if refused || append.leaves.is_empty() {
+            self.appends.remove(&ticket);
+        }
+    }
+
+    fn persist_flush(&mut self, flush: Flush) {
+        let appends = flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
+        let leaves: Vec<&PreparedLeaf> = appends.clone().flat_map(|append| &append.leaves).collect();
+        let intakes: Vec<u64> = appends.filter_map(|append| append.intake).collect();
+
+        match self.store.commit_unsigned_leaves(&self.log, flush.first, &leaves, flush.head, &intakes) {
+            Ok(()) => {
+                self.flushed_entries = Some(leaves.into_iter().map(|leaf| leaf.entry.clone()).collect());
+                for ticket in &flush.tickets {
+                    self.free_persisted_leaves(*ticket);
+                }
+                self.step_state_machine(LogWriterInput::Persisted(flush.head));
+            }
+            Err(fault) => self.report_storage_error(fault, WriterStep::Persist),
+        }
+    }
+
+    fn compare_and_swap_fence(&mut self, old: Option<FenceValue>, new: FenceValue) {
+        match self.fence.compare_and_swap(old.as_ref(), &new) {
+            Ok(()) => self.step_state_machine(LogWriterInput::Fenced(new.head)),
+            Err(fault @ StoreError::FenceConflict { .. }) => {
+                self.report_storage_error(fault, WriterStep::FenceConflict)
+            }
+            Err(fault) => self.report_storage_error(fault, WriterStep::Fence),
+        }
+    }
+
+    fn start_signing_checkpoint(&mut self, checkpoint: Checkpoint, timestamp: UnixSeconds) {
+        let timestamp = timestamp.max(self.last_key_period_start());
+        let Some(signing) = self.keys.iter().find(|signing| signing.period.covers(timestamp)) else {
+            self.health.record_fault(SigningFault::NoKeys);
+            (self.events)(WriterEvent::NoKeys { at: timestamp });
+            return self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
+        };
+
+        let message = checkpoint.bytes_to_sign(timestamp);
+        self.signing = Some((checkpoint, timestamp));
+        self.signed_with = Some(signing.period.keys.clone());
+        self.health.record_attempt(Instant::now());
+        if !self.signers.try_start_signing(&signing.names, message.as_bytes()) {
+            self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
+        }
+    }
+
+    /// The start of the key period that signed last. If the clock goes back, older keys must not be reused: they may be destroyed,
+    /// and peers no longer accept them.
+    fn last_key_period_start(&self) -> UnixSeconds {
+        let used =
+            self.newest_timestamp.and_then(|newest| self.keys.iter().find(|signing| signing.period.covers(newest)));
+        used.map_or(UnixSeconds(0), |signing| signing.period.from)
+    }
+
+    fn handle_signing_outcome(&mut self, (result, took): SigningOutcome) {
+        let Some((checkpoint, timestamp)) = self.signing.take() else { return };
+        match result {
+            Ok(signatures) => {
+                self.sign_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+                self.step_state_machine(LogWriterInput::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
+            }
+            Err(error) => {
+                self.health.record_fault(SigningFault::Token);
+                (self.events)(WriterEvent::TokenTrouble(error));
+                self.step_state_machine(LogWriterInput::Failed(WriterStep::Sign));
+            }
+        }
+    }
+
+    fn persist_signed_checkpoint(&mut self, note: &SignedCheckpoint) {
+        let head = Head { size: note.checkpoint.size, root: note.checkpoint.root };
+        let Some(keys) = &self.signed_with else {
+            return self.step_state_machine(LogWriterInput::Failed(WriterStep::PersistNote));
+        };
+        let stored = StoredHead { head, timestamp: note.timestamp, note: note.to_note(keys) };
+        match self.store.commit_signed_head(&self.log, &stored) {
+            Ok(()) => {
+                self.health.record_signed_checkpoint();
+                self.newest_timestamp = Some(note.timestamp);
+                self.step_state_machine(LogWriterInput::NotePersisted(head));
+            }
+            Err(fault) => self.report_storage_error(fault, WriterStep::PersistNote),
+        }
+    }
+
+    fn announce_flush(&mut self, checkpoint: SignedCheckpoint, first: LeafIndex, before: Frontier) {
+        let entries = match self.flushed_entries.take() {
+            Some(entries) => entries,
+            // The entries are not in memory if they were persisted before a restart, so read them from the store.
+            None => match self.store.logs.entries(&self.log, first.0..checkpoint.checkpoint.size.0) {
+                Ok(entries) => entries,
+                Err(fault) => return (self.events)(WriterEvent::StorageTrouble(fault)),
+            },
+        };
+
+        let Some(keys) = &self.signed_with else { return };
+        let sign_us = self.sign_us;
+        let note = checkpoint.to_note(keys);
+        (self.events)(WriterEvent::FlushSigned(FlushSigned { checkpoint, note, first, before, entries, sign_us }));
     }
 }
 
@@ -285,4 +537,22 @@ fn load_resume_state(store: &Store, log: &LogId, fence: &Fence) -> Result<Writer
 
 fn to_key_periods(keys: &[SigningPeriod]) -> Vec<LogKeyPeriod> {
     keys.iter().map(|signing| signing.period.clone()).collect()
+}
+
+fn to_append_response(answer: AppendOutcome) -> AppendResponse {
+    match answer {
+        AppendOutcome::Signed { first, size } => AppendResponse::Signed { first, size },
+        AppendOutcome::Pending { first } => AppendResponse::Pending { first },
+        AppendOutcome::Queued => AppendResponse::Queued,
+        AppendOutcome::Busy => AppendResponse::Busy,
+        AppendOutcome::TooLarge => AppendResponse::TooLarge,
+        AppendOutcome::Unavailable => AppendResponse::Unavailable,
+    }
+}
+
+/// Size of an entry in an announcement: leaf, header, public opening and CBOR heads.
+fn announced_entry_size(entry: &Entry) -> usize {
+    const FRAMING: usize = 16;
+    let opening = entry.opening.as_ref().map_or(0, |opening| opening.share.len() + 2 * 32 + FRAMING);
+    cresset_protocol::log::leaf::LEAF_BYTES + FRAMING + entry.header.as_ref().map_or(0, Vec::len) + opening
 }

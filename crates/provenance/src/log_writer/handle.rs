@@ -1,8 +1,8 @@
 //! The handle of the writer thread, which can be paused while the log is recovered from peers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
@@ -11,14 +11,13 @@ use cresset_protocol::limits::WRITER_OUTSTANDING_MAX;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::writer::PeerHeadReport;
 use cresset_token::keystore::KeyStore;
+use parking_lot::{Mutex, RwLock};
 
 use super::executor::WriterLoop;
-use super::health::{SigningFault, SigningHealth};
-use super::message::WriterMessage;
 use super::signer::Signers;
 use super::{
-    AppendCallback, AppendRequest, AppendResponse, Lane, LogWriterConfig, NewLeaf, SigningPeriod, WriterEvent,
-    WriterEventHandler, WriterStatus,
+    AppendCallback, AppendRequest, AppendResponse, Lane, LogWriterConfig, NewLeaf, SigningFault, SigningHealth,
+    SigningPeriod, WriterEvent, WriterEventHandler, WriterMessage, WriterStatus,
 };
 use crate::error::{Result, StoreError};
 use crate::objects::NewObject;
@@ -91,11 +90,11 @@ impl LogWriter {
 
     /// Stops the thread and releases the fence. Waiting and later appends go to the durable queue, and nothing is signed.
     pub fn pause(&self) {
-        let running = self.running.write().unwrap_or_else(PoisonError::into_inner).take();
+        let running = self.running.write().take();
         if let Some(running) = running {
             running.stop_and_join(WriterMessage::Pause);
         }
-        self.status.lock().unwrap_or_else(PoisonError::into_inner).gate_open = false;
+        self.status.lock().gate_open = false;
     }
 
     /// Restarts the thread from the state on disk, and repeats the start-up check. Does nothing if the thread is running.
@@ -104,7 +103,7 @@ impl LogWriter {
     /// As [`LogWriter::start`].
     pub fn resume(&self) -> Result<()> {
         // Block appends until the new thread has read the queue.
-        let mut running = self.running.write().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.running.write();
         if running.is_none() {
             *running = Some(self.start_thread()?);
             self.queued.store(0, Ordering::Relaxed);
@@ -138,7 +137,7 @@ impl LogWriter {
             return self.close_and_dispatch_appends(prepared, replies, lane);
         }
 
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         self.dispatch_appends(running.as_ref(), prepared, replies, lane);
     }
 
@@ -150,7 +149,7 @@ impl LogWriter {
         lane: Lane,
     ) {
         // Lock exclusively, so that a concurrent append either precedes the CLOSE leaf or is rejected.
-        let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.write();
         let was_closed = self.closed.swap(true, Ordering::Relaxed);
         if !was_closed {
             replies = replies.into_iter().map(|reply| self.with_reopen_on_rejection(reply)).collect();
@@ -232,7 +231,7 @@ impl LogWriter {
     /// Reports the key periods and the number of active hubs of a new roster.
     pub fn roster_changed(&self, keys: Vec<SigningPeriod>, active_hubs: usize) {
         {
-            let mut config = self.config.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut config = self.config.lock();
             config.keys = keys.clone();
             config.active_hubs = active_hubs;
         }
@@ -252,7 +251,7 @@ impl LogWriter {
 
     /// Current state.
     pub fn status(&self) -> WriterStatus {
-        *self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.status.lock()
     }
 
     /// Why signing fails, from a failed attempt until the next checkpoint is signed and stored.
@@ -262,7 +261,7 @@ impl LogWriter {
 
     /// Drops the message if the writer is paused or stopped.
     fn send_if_running(&self, message: WriterMessage) {
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         let messages = running.as_ref().map(|running| running.messages.clone());
         // Not under the lock: a full channel may take long to empty.
         drop(running);
@@ -270,7 +269,7 @@ impl LogWriter {
     }
 
     fn start_thread(&self) -> Result<WriterThread> {
-        let config = self.config.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let config = self.config.lock().clone();
         let fence = self.store.open_fence(&config.fence_dir, &config.origin)?;
         let (messages, inbox) = sync_channel(MESSAGES_MAX);
         let signers = Signers::start(Arc::clone(&self.keys), &messages);
@@ -401,7 +400,7 @@ impl WriterThread {
 
 impl Drop for LogWriter {
     fn drop(&mut self) {
-        let running = self.running.get_mut().unwrap_or_else(PoisonError::into_inner).take();
+        let running = self.running.get_mut().take();
         if let Some(running) = running {
             running.stop_and_join(WriterMessage::Stop);
         }

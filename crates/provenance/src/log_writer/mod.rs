@@ -4,12 +4,11 @@
 
 mod executor;
 mod handle;
-mod health;
-mod message;
 mod signer;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
 use cresset_protocol::log::checkpoint::{Origin, SignedCheckpoint};
@@ -17,20 +16,21 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::record::{AuditPart, Opening};
-use cresset_protocol::log::writer::{GateOpenReason, Head, WriterTiming};
+use cresset_protocol::log::writer::{GateOpenReason, Head, PeerHeadReport, WriterTiming};
+use cresset_protocol::signing::{MlDsa65Signature, P384Signature};
 use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::KeyName;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::StoreError;
 use crate::large::SpooledBytes;
 use crate::objects::NewObject;
-use crate::own_log::PublishKey;
+use crate::own_log::{PreparedLeaf, PublishKey};
 use crate::queues::Delivery;
 use crate::record::QueueNumber;
 
 pub use cresset_protocol::log::writer::Lane;
 pub use handle::LogWriter;
-pub use health::SigningFault;
 
 /// A leaf to append, with everything that must be durable together with it.
 #[derive(Debug)]
@@ -217,3 +217,99 @@ pub struct AppendRequest {
 
 /// A callback for writer events. It runs in the writer's thread and must not block for long.
 pub type WriterEventHandler = Box<dyn Fn(WriterEvent) + Send + Sync>;
+
+/// A signature that takes longer counts as failed, because a token that hangs reports no error.
+const SIGNING_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Why the newest checkpoint is not signed and stored. The writer keeps trying.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SigningFault {
+    /// The token returned an error or a wrong signature, or has not answered.
+    Token,
+    /// The token has none of the log keys that the roster lists for this time.
+    NoKeys,
+    /// The anti-rollback fence or the signed checkpoint could not be written.
+    Storage,
+}
+
+/// Shared by the writer's thread and its handle.
+#[derive(Default)]
+pub(crate) struct SigningHealth(Mutex<UnsignedCheckpoint>);
+
+/// What has happened since the last checkpoint was signed and stored.
+#[derive(Default)]
+struct UnsignedCheckpoint {
+    first_attempt: Option<Instant>,
+    fault: Option<SigningFault>,
+}
+
+impl SigningHealth {
+    fn record_attempt(&self, now: Instant) {
+        self.lock().first_attempt.get_or_insert(now);
+    }
+
+    fn record_fault(&self, fault: SigningFault) {
+        self.lock().fault = Some(fault);
+    }
+
+    fn record_signed_checkpoint(&self) {
+        *self.lock() = UnsignedCheckpoint::default();
+    }
+
+    fn fault_at(&self, now: Instant) -> Option<SigningFault> {
+        let unsigned = self.lock();
+        let is_overdue = unsigned.first_attempt.is_some_and(|start| now.duration_since(start) > SIGNING_TIME_MAX);
+        unsigned.fault.or(is_overdue.then_some(SigningFault::Token))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, UnsignedCheckpoint> {
+        self.0.lock()
+    }
+}
+
+pub(crate) enum WriterMessage {
+    Append { appends: Vec<(Vec<PreparedLeaf>, AppendCallback)>, lane: Lane },
+    FlushSoon,
+    PeerHead { hub: HubId, view: PeerHeadReport },
+    PeersAsked,
+    RosterChanged { keys: Vec<SigningPeriod>, active_hubs: usize },
+    Override,
+    Convicted,
+    Half(SignatureHalf),
+    Pause,
+    Stop,
+}
+
+/// One of the two signatures of a signing job.
+pub(crate) struct SignatureHalf {
+    job: u64,
+    result: SignatureResult,
+    took: Duration,
+}
+
+enum SignatureResult {
+    P384(Result<P384Signature, KeyStoreError>),
+    MlDsa65(Result<MlDsa65Signature, KeyStoreError>),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hang_or_a_fault_lasts_until_a_checkpoint_is_signed() {
+        let health = SigningHealth::default();
+        let start = Instant::now();
+        let later = start + 2 * SIGNING_TIME_MAX;
+        health.record_attempt(start);
+        assert_eq!((health.fault_at(start), health.fault_at(later)), (None, Some(SigningFault::Token)));
+
+        health.record_fault(SigningFault::Storage);
+        health.record_attempt(later);
+        assert_eq!(health.fault_at(later), Some(SigningFault::Storage));
+
+        health.record_signed_checkpoint();
+        assert_eq!(health.fault_at(later), None);
+    }
+}

@@ -8,8 +8,7 @@ use cresset_protocol::signing::{LogSignatures, MlDsa65Signature, P384Signature};
 use cresset_token::error::KeyStoreError;
 use cresset_token::keystore::{KeyName, KeyStore};
 
-use super::LogKeyNames;
-use super::message::{SignatureHalf, SignatureResult, WriterMessage};
+use super::{LogKeyNames, SignatureHalf, SignatureResult, WriterMessage};
 
 /// The two signing threads and their current job.
 pub(crate) struct Signers {

@@ -1,9 +1,12 @@
-//! The heads that peers have reported, and evidence of forks.
+//! Comparing logs with peers: the stored heads, those that peers have reported, and evidence of forks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
+use cresset_protocol::log::heads::{HeadsTable, LogHead};
+use cresset_protocol::log::merkle::NodeSource;
 use cresset_protocol::log::writer::Head;
+use cresset_protocol::sync::engine::StoredLogTrees;
 use minicbor::{Decode, Encode};
 
 use crate::db::{Prefetch, decode_row};
@@ -110,5 +113,28 @@ impl Logs {
     pub(crate) fn prefetch_fork_evidence(&self) -> Prefetch {
         let logs = self.db.postgres_databases().and_then(|_| self.log_ids());
         self.db.prefetch(Cf::Evidence, logs.into_iter().flatten().map(|log| log.0))
+    }
+
+    /// The newest head of every log, if all its leaves are stored. A forked log ends at the fork point.
+    pub fn heads(&self) -> Result<HeadsTable> {
+        let mut table = HeadsTable::new();
+        for record in self.logs()? {
+            let size = self.log_size(&record.id)?;
+            let head = match self.frozen_at(&record.id)?.filter(|frozen| *frozen <= size) {
+                Some(frozen) => Some((frozen, self.tree(&record.id)?.frontier_at(frozen)?.root())),
+                None => self.head(&record.id)?.map(|stored| (stored.head.size, stored.head.root)),
+            };
+            if let Some((size, root)) = head.filter(|(at, _)| *at <= size && *at > TreeSize(0)) {
+                table.advance(LogHead { log: record.id, size, root });
+            }
+        }
+        Ok(table)
+    }
+}
+
+impl StoredLogTrees for Logs {
+    fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>> {
+        let tree = Logs::tree(self, log).ok()?;
+        Some(Box::new(tree))
     }
 }

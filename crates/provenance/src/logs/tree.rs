@@ -119,7 +119,7 @@ impl EdgeTiles {
     }
 
     /// The hashes in the partial (rightmost) tile of a level.
-    pub(crate) fn level_hashes(&self, level: u8) -> &[NodeHash] {
+    fn level_hashes(&self, level: u8) -> &[NodeHash] {
         self.levels.get(usize::from(level)).map(Vec::as_slice).unwrap_or_default()
     }
 

@@ -239,8 +239,7 @@ impl Objects {
     }
 
     fn open_payload(&self, object: &ObjectRef) -> Result<Option<PayloadReader>> {
-        let key = self.logs.object_key(object)?;
-        let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
+        let Some((key, record)) = self.catalog.read_stored_record(object)? else { return Ok(None) };
         let id = record.data_key.ok_or(StoreError::Erased)?;
         let ciphertext = self.db.get_stored_bytes(Cf::Payload, &key)?.ok_or(StoreError::PayloadLost)?;
         self.open_decrypting_reader(id, &payload_encryption_context(object), ciphertext).map(Some)

@@ -1,18 +1,20 @@
-//! One connection, on a thread of its own: the client runs an async runtime, which must not be entered from another one, and it has
-//! no timeout for a server that stops answering.
+//! One connection, on a thread of its own: the client runs an async runtime, which must not be entered from another one, and it
+//! has no timeout for a server that stops answering.
 
 use std::collections::HashMap;
 use std::error::Error as _;
+use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use postgres::error::{Severity, SqlState};
 use postgres::types::ToSql;
 use postgres::{Client, Config, Row, SimpleQueryMessage, Statement};
+use rustls::CertificateError;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::diagnosis;
 use crate::error::PostgresError;
 
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -105,7 +107,7 @@ fn connect_rejecting_poolers(config: &Config, tls: MakeRustlsConnect) -> Result<
         return Ok(client);
     }
     let fault = PgSessionError::new("the session's options did not reach the server");
-    Err(PgSessionError { remedy: Some(diagnosis::POOLER), ..fault })
+    Err(PgSessionError { remedy: Some(POOLER), ..fault })
 }
 
 impl PgSession {
@@ -113,7 +115,7 @@ impl PgSession {
     fn connect(mut config: Config, tls: MakeRustlsConnect) -> Result<Self, PgSessionError> {
         let warning = Arc::new(Mutex::new(None));
         let last_warning = Arc::clone(&warning);
-        config.notice_callback(move |notice| *lock_ignoring_poison(&last_warning) = Some(notice.message().to_owned()));
+        config.notice_callback(move |notice| *last_warning.lock() = Some(notice.message().to_owned()));
 
         let client = connect_rejecting_poolers(&config, tls)?;
         Ok(Self { client, statements: HashMap::new(), warning })
@@ -151,7 +153,7 @@ impl PgSession {
     }
 
     fn take_warning(&self) -> Option<String> {
-        lock_ignoring_poison(&self.warning).take()
+        self.warning.lock().take()
     }
 }
 
@@ -180,7 +182,7 @@ impl From<postgres::Error> for PgSessionError {
             (None, None) => error.to_string(),
         };
         let is_rolled_back = error.as_db_error().is_some_and(|error| error.parsed_severity() == Some(Severity::Error));
-        Self { code: error.code().cloned(), is_rolled_back, detail, remedy: diagnosis::suggest_remedy(&error) }
+        Self { code: error.code().cloned(), is_rolled_back, detail, remedy: suggest_remedy(&error) }
     }
 }
 
@@ -209,6 +211,36 @@ impl From<PgSessionError> for PostgresError {
     }
 }
 
-pub(super) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+const POOLER: &str = "this is a connection pooler such as PgBouncer; put PostgreSQL's own port into `hosts`, because \
+    the writer's lock needs a session of its own";
+const NO_TLS: &str = "set ssl = on at the server; if this is a pooler's port, put PostgreSQL's own into `hosts`";
+const WRONG_NAME: &str = "only subjectAltName counts, not the common name: use a name from it in `hosts`, reissue the certificate \
+    with the name, or add the server's own certificate to `ca_file`";
+const NOT_VALID_NOW: &str = "renew the server's certificate, or correct this machine's clock";
+const UNTRUSTED: &str = "`ca_file` must hold the authority of the server's certificate, or that certificate itself if it is \
+    self-signed; it must be X.509 version 3, so issue it with a subjectAltName";
+
+/// What the operator must change, if the error is recognised.
+fn suggest_remedy(error: &postgres::Error) -> Option<&'static str> {
+    // These two errors have no specific code, so match on their text.
+    if let Some(reported) = error.as_db_error() {
+        let is_pooler = reported.message().to_ascii_lowercase().starts_with("unsupported startup parameter");
+        return if is_pooler { Some(POOLER) } else { None };
+    }
+    let cause = error.source()?;
+    if cause.to_string() == "server does not support TLS" {
+        return Some(NO_TLS);
+    }
+
+    // A TLS error arrives wrapped in an I/O error.
+    let tls_error = cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()?;
+    let rustls::Error::InvalidCertificate(problem) = tls_error else { return None };
+    Some(match problem {
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => WRONG_NAME,
+        CertificateError::Expired
+        | CertificateError::ExpiredContext { .. }
+        | CertificateError::NotValidYet
+        | CertificateError::NotValidYetContext { .. } => NOT_VALID_NOW,
+        _ => UNTRUSTED,
+    })
 }

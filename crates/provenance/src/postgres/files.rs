@@ -1,8 +1,7 @@
 //! Small named files that all processes of a hub share.
 
 use super::layout::FILES;
-use super::pages::PagedRows;
-use super::tables::PgTables;
+use super::tables::{PagedRows, PgTables};
 use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 
@@ -59,7 +58,7 @@ impl PostgresFiles {
         }
         // A deleted file may have held a key.
         if changes.iter().any(|(_, content)| content.is_none()) {
-            super::scrub_queue::request_rewrite(&mut writes, FILES);
+            super::writes::request_rewrite(&mut writes, FILES);
         }
         self.0.commit(writes, Durability::Replicated)
     }

@@ -2,14 +2,14 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use cresset_protocol::codec;
+use parking_lot::{Condvar, Mutex};
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
 use super::layout::{COUNTERS, LAYOUT, STATE};
-use super::lock_ignoring_poison;
 use super::pool::Pool;
 use super::progress::{CommitCounters, ReplicaChanges};
 use super::servers::{ConnectionPurpose, PgServers};
@@ -117,48 +117,48 @@ impl ReplicaPoller {
     fn wait_for_first_polls(&self, servers: &PgServers) -> Result<(), PostgresError> {
         let is_starting =
             |state: &mut ReplicationState| state.history.is_empty() && state.polls.iter().any(Option::is_none);
-        let state = self
-            .polled
-            .wait_while(lock_ignoring_poison(&self.state), is_starting)
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.polled.wait_while(&mut state, is_starting);
 
         state.check_any_server_is_usable(servers)
     }
 
     pub(super) fn lag(&self) -> Duration {
-        let state = lock_ignoring_poison(&self.state);
+        let state = self.state.lock();
         state.measure_lag(&state.current)
     }
 
     pub(super) fn is_primary_reachable(&self) -> bool {
-        lock_ignoring_poison(&self.state).responsive_servers().any(|(_, poll)| poll.role == ReadFrom::Primary)
+        self.state.lock().responsive_servers().any(|(_, poll)| poll.role == ReadFrom::Primary)
     }
 
     pub(super) fn epoch(&self) -> u64 {
-        lock_ignoring_poison(&self.state).current.epoch
+        self.state.lock().current.epoch
     }
 
     pub(super) fn wait_until_current(&self, since: Instant, timeout: Duration) -> bool {
-        let mut state = lock_ignoring_poison(&self.state);
+        let mut state = self.state.lock();
         state.requested_at = state.requested_at.max(since);
         self.poll_requested.notify_all();
 
         let is_behind =
             |state: &mut ReplicationState| state.last_time_up_to_date(&state.current).is_none_or(|at| at < since);
-        let waited = self.polled.wait_timeout_while(state, timeout.saturating_sub(since.elapsed()), is_behind);
-        let is_current = !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
+        self.polled.wait_while_for(&mut state, is_behind, timeout.saturating_sub(since.elapsed()));
+        let is_current = !is_behind(&mut state);
+        drop(state);
+
         // The caller expects its caches to be current, too.
         self.notify_listeners();
         is_current
     }
 
     pub(super) fn subscribe(&self, listener: Listener) {
-        lock_ignoring_poison(&self.listeners).all.push(listener);
+        self.listeners.lock().all.push(listener);
     }
 
     /// Records the result of polling a server, and directs reads to the server that is now the best.
     fn record_poll_and_reroute_reads(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
-        let mut state = lock_ignoring_poison(&self.state);
+        let mut state = self.state.lock();
         if let Ok(poll) = &poll
             && poll.role == ReadFrom::Primary
         {
@@ -194,8 +194,8 @@ impl ReplicaPoller {
     }
 
     fn notify_listeners(&self) {
-        let mut listeners = lock_ignoring_poison(&self.listeners);
-        let current = lock_ignoring_poison(&self.state).current.clone();
+        let mut listeners = self.listeners.lock();
+        let current = self.state.lock().current.clone();
         if current != listeners.last_notified {
             let changes = current.changes_since(&listeners.last_notified);
             listeners.last_notified = current;
@@ -293,7 +293,7 @@ fn run_poll_loop(follower: &Weak<ReplicaPoller>, servers: &PgServers, server: us
         follower.record_poll_and_reroute_reads(server, polled);
         let period = if open_connection.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
         let is_idle = |state: &mut ReplicationState| open_connection.is_none() || state.requested_at <= started;
-        drop(follower.poll_requested.wait_timeout_while(lock_ignoring_poison(&follower.state), period, is_idle));
+        follower.poll_requested.wait_while_for(&mut follower.state.lock(), is_idle, period);
     }
 }
 

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use postgres::types::ToSql;
 
+use super::Row;
 use super::layout::{KEY_SLOTS, STATE};
-use super::pages::PagedRows;
 use super::prefetched::PrefetchedRows;
-use super::tables::Databases;
-use super::writes::{Durability, PostgresBatch};
-use super::{Row, scrub_queue};
+use super::tables::{Databases, PagedRows};
+use super::writes::{self, Durability, PostgresBatch};
 use crate::error::PostgresError;
 use crate::schema::{SLOTS_PER_SEGMENT, parse_trailing_number, range_end};
 
@@ -53,7 +52,7 @@ impl KeySlots {
     pub(crate) fn set_kek(&self, wrapped: &[u8]) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
         writes.put_or_delete(KEK.0, KEK.1, Some(wrapped));
-        scrub_queue::request_rewrite(&mut writes, KEK.0);
+        writes::request_rewrite(&mut writes, KEK.0);
         self.0.keys.commit(writes, Durability::Replicated)?;
         self.0.main.put(STATE, HAS_KEYS, &[])
     }
@@ -103,7 +102,7 @@ impl KeySlots {
         let mut writes = PostgresBatch::default();
         for id in ids {
             if writes.family(table_for_key(id)).is_none() {
-                scrub_queue::request_rewrite(&mut writes, table_for_key(id));
+                writes::request_rewrite(&mut writes, table_for_key(id));
             }
             writes.put_or_delete(table_for_key(id), &id.to_be_bytes(), Some(erased));
         }
@@ -124,7 +123,7 @@ impl KeySlots {
         let mut main = PostgresBatch::default();
         for family in KEY_SLOTS {
             keys.delete_range(family, &[], &range_end(&[]));
-            scrub_queue::request_rewrite(&mut keys, family);
+            writes::request_rewrite(&mut keys, family);
         }
         self.commit(keys)?;
         main.put_or_delete(STATE, HAS_KEYS, None);

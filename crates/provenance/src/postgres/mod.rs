@@ -10,47 +10,37 @@
 //!
 //! Deliberately absent: failover of PostgreSQL itself, and repair. PostgreSQL's own tools do these.
 
-mod check;
 mod connection;
-mod diagnosis;
 mod files;
 mod follower;
 mod key_slots;
 mod layout;
 mod lease;
-mod pages;
 mod pool;
 mod prefetched;
 mod progress;
 mod replica;
-mod scrub;
-mod scrub_queue;
 mod servers;
-mod settings;
-mod snapshot;
 mod tables;
 mod writer;
 mod writes;
 
 use std::sync::Arc;
 
+use servers::PgServers;
+
+pub use self::servers::{DatabaseSettings, DatabaseStatus, Settings};
+pub(crate) use self::tables::{Databases, PagedRows, PgTables, Snapshot};
 pub use crate::error::PostgresError;
 pub use crate::transfer as migrate;
-pub use check::DatabaseStatus;
-use connection::lock_ignoring_poison;
 pub use files::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, PostgresFiles};
 pub use follower::ReadFrom;
 pub(crate) use key_slots::KeySlots;
 pub(crate) use layout::FENCES;
 pub use lease::Lease;
-pub(crate) use pages::PagedRows;
 pub(crate) use prefetched::{PrefetchedRows, Row};
 pub use progress::ReplicaChanges;
 pub use replica::Replica;
-use servers::PgServers;
-pub use settings::{DatabaseSettings, Settings};
-pub(crate) use snapshot::Snapshot;
-pub(crate) use tables::{Databases, PgTables};
 pub(crate) use writes::{Durability, PostgresBatch};
 
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.
@@ -77,7 +67,7 @@ impl Postgres {
     /// [`PostgresError::Unsafe`], [`PostgresError::Login`], [`PostgresError::Misconfigured`], [`PostgresError::Unavailable`].
     pub fn check(&self) -> Result<Vec<DatabaseStatus>, PostgresError> {
         let all = std::iter::once(&self.main).chain(&self.keys);
-        all.map(|servers| check::check_primary(servers, &servers.connect_to_primary()?)).collect()
+        all.map(|servers| servers::check_primary(servers, &servers.connect_to_primary()?)).collect()
     }
 
     /// Becomes the writer, or returns `None` while another process is. Runs [`Postgres::check`] and creates missing tables.

@@ -1,10 +1,11 @@
 //! Connections for reading. Each is taken for one statement only, so that nested reads cannot exhaust them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT};
-use super::lock_ignoring_poison;
 use super::servers::{ConnectionPurpose, PgServers};
 
 /// Pool size. Small enough for several processes to share PostgreSQL's default limit of 100 connections.
@@ -43,7 +44,7 @@ impl Pool {
 
     pub(super) fn switch_to(&self, server: usize) {
         if self.server.swap(server, Ordering::Relaxed) != server {
-            lock_ignoring_poison(&self.state).idle.clear();
+            self.state.lock().idle.clear();
             self.returned.notify_all();
         }
     }
@@ -75,7 +76,7 @@ impl Pool {
         server: usize,
         outcome: Result<(T, Connection), PgSessionError>,
     ) -> Result<T, PgSessionError> {
-        let mut state = lock_ignoring_poison(&self.state);
+        let mut state = self.state.lock();
         if let Some(position) = state.busy.iter().position(|busy| *busy == server) {
             state.busy.swap_remove(position);
         }
@@ -100,9 +101,9 @@ impl Pool {
             let server = self.server();
             state.busy.iter().filter(|busy| **busy == server).count() >= CONNECTIONS_MAX
         };
-        let woken = self.returned.wait_timeout_while(lock_ignoring_poison(&self.state), READ_TIMEOUT, is_full);
-        let (state, wait_result) = woken.unwrap_or_else(PoisonError::into_inner);
-        if wait_result.timed_out() {
+        let mut state = self.state.lock();
+        self.returned.wait_while_for(&mut state, is_full, READ_TIMEOUT);
+        if is_full(&mut state) {
             return Err(PgSessionError::new("all connections are busy"));
         }
         Ok(state)

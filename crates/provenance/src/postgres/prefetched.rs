@@ -5,10 +5,11 @@
 //! stale rows.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::connection::{PgSession, PgSessionError};
-use super::lock_ignoring_poison;
 use super::writes::{PostgresBatch, TouchedKeys};
 use crate::schema::range_end;
 
@@ -39,7 +40,7 @@ impl PrefetchRegistry {
     /// Registers prefixes for [`PrefetchedRows::fetch_rows`].
     pub(super) fn register(&self, family: &'static str, prefixes: Vec<Vec<u8>>) -> Arc<PrefetchedRows> {
         let mut rows: BTreeMap<_, _> = prefixes.into_iter().map(|prefix| (prefix, None)).collect();
-        let mut state = lock_ignoring_poison(&self.0);
+        let mut state = self.0.lock();
         rows.retain(|prefix, _| !state.committing.may_touch_prefix(family, prefix));
         let set = Arc::new(PrefetchedRows { family, rows: rows.into() });
         state.sets.retain(|set| set.strong_count() > 0);
@@ -49,22 +50,22 @@ impl PrefetchRegistry {
 
     /// The rows with a prefix, if exactly this prefix was prefetched.
     pub(super) fn find_rows(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
-        let state = lock_ignoring_poison(&self.0);
+        let state = self.0.lock();
         let mut sets = state.sets.iter().filter_map(Weak::upgrade).filter(|set| set.family == family);
-        sets.find_map(|set| lock_ignoring_poison(&set.rows).get(prefix)?.clone())
+        sets.find_map(|set| set.rows.lock().get(prefix)?.clone())
     }
 
     /// Runs a commit, invalidating the prefixes that it touches. Commits must not overlap.
     pub(super) fn invalidate_and_commit<T>(&self, writes: PostgresBatch, commit: impl FnOnce(PostgresBatch) -> T) -> T {
         let touched = writes.touched_keys();
-        let mut state = lock_ignoring_poison(&self.0);
+        let mut state = self.0.lock();
         for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.may_touch_prefix(set.family, &[])) {
-            lock_ignoring_poison(&set.rows).retain(|prefix, _| !touched.may_touch_prefix(set.family, prefix));
+            set.rows.lock().retain(|prefix, _| !touched.may_touch_prefix(set.family, prefix));
         }
         state.committing = touched;
         drop(state);
         let outcome = commit(writes);
-        lock_ignoring_poison(&self.0).committing = TouchedKeys::default();
+        self.0.lock().committing = TouchedKeys::default();
         outcome
     }
 }
@@ -72,7 +73,7 @@ impl PrefetchRegistry {
 impl PrefetchedRows {
     /// Reads the prefixes that are still registered.
     pub(super) fn fetch_rows(&self, session: &mut PgSession) -> Result<(), PgSessionError> {
-        let starts: Vec<Vec<u8>> = lock_ignoring_poison(&self.rows).keys().cloned().collect();
+        let starts: Vec<Vec<u8>> = self.rows.lock().keys().cloned().collect();
         let ends: Vec<Vec<u8>> = starts.iter().map(|prefix| range_end(prefix)).collect();
 
         // Ask for one row too many, and for NULL in place of a long value, to learn which prefixes exceed the
@@ -88,7 +89,7 @@ impl PrefetchedRows {
         let mut complete = group_rows_by_complete_prefix(starts, response)?;
 
         // A commit during the query has removed the prefixes that it touched, so those get no stale rows.
-        for (prefix, rows) in lock_ignoring_poison(&self.rows).iter_mut() {
+        for (prefix, rows) in self.rows.lock().iter_mut() {
             *rows = complete.remove(prefix);
         }
         Ok(())

@@ -1,10 +1,12 @@
-//! Connecting to the servers of one database, and finding its primary.
+//! The servers of one database: how to log in, which is the primary, and whether it could lose acknowledged commits.
 
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
+use cresset_pinning::PinningVerifier;
 use postgres::Config;
 use postgres::config::SslMode;
 use rustls::pki_types::CertificateDer;
@@ -13,10 +15,8 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
 
-use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
-use super::settings::{Address, DatabaseSettings, invalid_setting_error};
+use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError, READ_TIMEOUT};
 use crate::error::PostgresError;
-use crate::pinning::PinningVerifier;
 
 /// After this much silence, the server ends the lock's session and either side closes a connection.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
@@ -203,4 +203,276 @@ fn load_verifier(file: &Path) -> Result<PinningVerifier, PostgresError> {
         .map_err(|error| invalid_setting_error("ca_file", format!("cannot read `{}`: {error}", file.display())))?;
     PinningVerifier::new(&certificates, &certificates)
         .ok_or_else(|| invalid_setting_error("ca_file", format!("`{}` holds no certificate", file.display())))
+}
+
+const DEFAULT_PORT: u16 = 5432;
+const HOSTS_MAX: usize = 16;
+/// Leaves room in PostgreSQL's 63 bytes for the application name, which contains the schema.
+const SCHEMA_BYTES_MAX: usize = 40;
+
+/// The databases of one hub.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The main database, which holds the store, the anti-rollback fence and the shared files.
+    pub database: DatabaseSettings,
+    /// A separate database for the data keys. If it has no WAL archive or backups, erasure also covers the backups of `database`.
+    pub key_database: Option<DatabaseSettings>,
+    /// Accepts servers without a synchronous standby. Losing such a server loses acknowledged commits.
+    pub single_server: bool,
+}
+
+/// One database and the servers that replicate it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DatabaseSettings {
+    /// Each server as `host`, `host:port`, `[address]:port` or `/socket/directory[:port]`. The primary is found among them.
+    pub hosts: Vec<String>,
+    pub name: String,
+    /// Schema of the tables, such as `cresset`; created if it is missing.
+    pub schema: String,
+    /// The role to log in as.
+    pub user: String,
+    /// File with the role's password.
+    pub password_file: Option<PathBuf>,
+    /// PEM file of the servers' CAs, or of their own certificates. Turns TLS on; required except for loopback and sockets.
+    pub ca_file: Option<PathBuf>,
+}
+
+/// One entry of `hosts`.
+#[derive(Debug, PartialEq, Eq)]
+struct Address {
+    host: String,
+    port: u16,
+}
+
+impl Settings {
+    pub(super) fn validate(&self) -> Result<(), PostgresError> {
+        let main = &self.database;
+        let Some(keys) = &self.key_database else { return Ok(()) };
+        if (&keys.name, &keys.schema) == (&main.name, &main.schema) && keys.hosts.iter().any(|h| main.hosts.contains(h))
+        {
+            return Err(invalid_setting_error(
+                "key_database",
+                "it is the main database; leave it out to keep the keys there",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl DatabaseSettings {
+    /// Validates the settings and returns the servers.
+    fn validate_and_parse_hosts(&self) -> Result<Vec<Address>, PostgresError> {
+        if !(1..=HOSTS_MAX).contains(&self.hosts.len()) {
+            return Err(invalid_setting_error("hosts", format!("expected 1 to {HOSTS_MAX} servers")));
+        }
+        for (setting, value) in [("name", &self.name), ("user", &self.user)] {
+            if value.is_empty() {
+                return Err(invalid_setting_error(setting, "it is empty"));
+            }
+        }
+
+        self.check_schema_name()?;
+        self.hosts.iter().map(|text| self.parse_host(text)).collect()
+    }
+
+    /// Allows only a plain identifier, because the name goes into SQL text.
+    fn check_schema_name(&self) -> Result<(), PostgresError> {
+        let is_plain = self.schema.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
+        if !is_plain || !self.schema.starts_with(char::is_alphabetic) || self.schema.len() > SCHEMA_BYTES_MAX {
+            let reason = format!("use a letter and then a-z, 0-9 or _, up to {SCHEMA_BYTES_MAX} in all");
+            return Err(invalid_setting_error("schema", reason));
+        }
+        Ok(())
+    }
+
+    /// Parses one entry of `hosts`. A remote server needs TLS.
+    fn parse_host(&self, text: &str) -> Result<Address, PostgresError> {
+        let Some(address) = Address::parse(text) else {
+            let reason = format!("`{text}` is not a host, host:port or socket directory");
+            return Err(invalid_setting_error("hosts", reason));
+        };
+
+        if self.ca_file.is_none() && !address.is_local() {
+            let reason = format!("`{text}` is not on loopback, so TLS and its CA are required");
+            return Err(invalid_setting_error("ca_file", reason));
+        }
+        Ok(address)
+    }
+}
+
+impl Address {
+    fn parse(text: &str) -> Option<Self> {
+        let (host, port) = match text.rsplit_once(':') {
+            // The colons of a bracketed IPv6 address do not introduce a port.
+            Some((host, port)) if !text.ends_with(']') => (host, port.parse().ok().filter(|port| *port != 0)?),
+            _ => (text, DEFAULT_PORT),
+        };
+
+        let is_name = !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
+        let host = match host.strip_prefix('[') {
+            Some(rest) => rest.strip_suffix(']').filter(|address| address.parse::<Ipv6Addr>().is_ok())?,
+            None if is_name || host.starts_with('/') => host,
+            None => return None,
+        };
+        Some(Self { host: host.to_owned(), port })
+    }
+
+    fn is_socket(&self) -> bool {
+        self.host.starts_with('/')
+    }
+
+    fn is_local(&self) -> bool {
+        self.is_socket() || self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+}
+
+fn invalid_setting_error(setting: &'static str, reason: impl Into<String>) -> PostgresError {
+    PostgresError::Settings { setting, reason: reason.into() }
+}
+
+/// Minimum PostgreSQL version. It added `idle_session_timeout`, which releases the lock of a stalled writer.
+const VERSION_MIN: i32 = 14;
+
+const QUERY: &str = "SELECT current_setting('server_version_num')::int / 10000, current_setting('fsync'),
+    current_setting('synchronous_commit'), current_setting('synchronous_standby_names'),
+    (SELECT count(*) FROM pg_stat_replication)";
+
+/// A database that passed the check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DatabaseStatus {
+    pub name: String,
+    /// The primary server, as named in the settings.
+    pub primary: String,
+    /// Major version of PostgreSQL.
+    pub version: i32,
+    /// The value of `synchronous_commit`.
+    pub synchronous_commit: String,
+    /// The value of `synchronous_standby_names`.
+    pub synchronous_standby_names: String,
+    /// Connected standbys.
+    pub standbys: u64,
+}
+
+pub(super) fn check_primary(servers: &PgServers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
+    let name = servers.database.clone();
+    let host = servers.host(primary.server).to_owned();
+    let (status, fsync) = primary.run_job_with_timeout(READ_TIMEOUT, move |session| {
+        let row = session.client.query_one(QUERY, &[])?;
+        let status = DatabaseStatus {
+            name,
+            primary: host,
+            version: row.try_get(0)?,
+            synchronous_commit: row.try_get(2)?,
+            synchronous_standby_names: row.try_get(3)?,
+            standbys: row.try_get::<_, i64>(4)?.unsigned_abs(),
+        };
+        Ok((status, row.try_get::<_, String>(1)?))
+    })?;
+    check_durability_settings(&status, &fsync, servers.single_server)?;
+    Ok(status)
+}
+
+/// Refuses a server whose settings could lose an acknowledged commit. With `single_server`, no standby is required.
+fn check_durability_settings(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<(), PostgresError> {
+    let refuse = |reason, remedy| Err(PostgresError::Unsafe { host: status.primary.clone(), reason, remedy });
+    if status.version < VERSION_MIN {
+        let reason = format!("version {} lacks idle_session_timeout", status.version);
+        return refuse(reason, "use version 14 or later");
+    }
+    if fsync != "on" {
+        return refuse("fsync is off, so a power cut loses commits".into(), "set fsync = on");
+    }
+
+    let commit = status.synchronous_commit.as_str();
+    let waits_for_standby = matches!(commit, "on" | "remote_apply");
+    if commit == "off" || (!single_server && !waits_for_standby) {
+        let reason = format!("synchronous_commit is `{commit}`, so commits return before they are safe");
+        return refuse(reason, "set synchronous_commit = on");
+    }
+    check_standbys(status, single_server)
+}
+
+/// Requires a synchronous standby unless `single_server` is set. A configured standby must also be connected.
+fn check_standbys(status: &DatabaseStatus, single_server: bool) -> Result<(), PostgresError> {
+    let has_standby_configured = !status.synchronous_standby_names.trim().is_empty();
+    if !single_server && !has_standby_configured {
+        let reason =
+            "there is no synchronous standby (synchronous_standby_names is empty), so a failover loses commits";
+        let remedy = "add one (Patroni: synchronous_mode and synchronous_mode_strict), or, for a trial or on synchronously replicated disks, set single_server = true";
+        return Err(PostgresError::Unsafe { host: status.primary.clone(), reason: reason.into(), remedy });
+    }
+
+    if has_standby_configured && status.standbys == 0 {
+        let detail = format!("{}: no synchronous standby is connected, so commits would wait", status.primary);
+        return Err(PostgresError::Unavailable { detail });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(host: &str) -> DatabaseSettings {
+        let [name, schema, user] = ["cresset"; 3].map(str::to_owned);
+        DatabaseSettings { hosts: vec![host.to_owned()], name, schema, user, password_file: None, ca_file: None }
+    }
+
+    fn faulty(settings: &DatabaseSettings) -> Option<&'static str> {
+        match settings.validate_and_parse_hosts() {
+            Err(PostgresError::Settings { setting, .. }) => Some(setting),
+            _ => None,
+        }
+    }
+
+    #[test]
+    fn plain_connections_stay_on_this_machine() {
+        for host in ["localhost", "127.0.0.2:5433", "[::1]", "[::1]:1", "/run/postgresql", "/run/postgresql:5433"] {
+            assert_eq!(faulty(&settings(host)), None, "{host}");
+        }
+        for host in ["db.example", "192.0.2.1:5432", "[2001:db8::1]:5432", "localhost.example"] {
+            assert_eq!(faulty(&settings(host)), Some("ca_file"), "{host}");
+            assert_eq!(faulty(&DatabaseSettings { ca_file: Some("ca.pem".into()), ..settings(host) }), None);
+        }
+    }
+
+    #[test]
+    fn invalid_hosts_and_schemas_are_named() {
+        for host in ["", ":5432", "localhost:0", "localhost:x", "::1", "postgres://localhost", "a,b"] {
+            assert_eq!(faulty(&settings(host)), Some("hosts"), "{host}");
+        }
+        for schema in ["", "1a", "a;b", "A", "ä"] {
+            assert_eq!(faulty(&DatabaseSettings { schema: schema.into(), ..settings("localhost") }), Some("schema"));
+        }
+    }
+
+    #[test]
+    fn each_unsafe_setting_is_named() {
+        // Version, fsync, synchronous_commit, standby names, standbys, single server, expected error text.
+        let cases = [
+            (15, "on", "on", "*", 1, false, None),
+            (15, "on", "remote_apply", "a", 2, false, None),
+            (15, "on", "local", "", 0, true, None),
+            (13, "on", "on", "*", 1, false, Some("version 13")),
+            (15, "off", "on", "", 0, true, Some("fsync is off")),
+            (15, "on", "off", "", 0, true, Some("synchronous_commit is `off`")),
+            (15, "on", "local", "*", 1, false, Some("synchronous_commit is `local`")),
+            (15, "on", "remote_write", "*", 1, false, Some("synchronous_commit is `remote_write`")),
+            (15, "on", "on", "", 2, false, Some("synchronous_standby_names is empty")),
+            (15, "on", "on", "*", 0, false, Some("no synchronous standby is connected")),
+        ];
+        for (version, fsync, commit, names, standbys, single_server, expected) in cases {
+            let status = DatabaseStatus {
+                name: "cresset".into(),
+                primary: "localhost".into(),
+                version,
+                synchronous_commit: commit.into(),
+                synchronous_standby_names: names.into(),
+                standbys,
+            };
+            let refusal = check_durability_settings(&status, fsync, single_server).err().map(|error| error.to_string());
+            assert_eq!(refusal.is_some(), expected.is_some(), "{refusal:?}");
+            assert!(refusal.unwrap_or_default().contains(expected.unwrap_or_default()), "{expected:?}");
+        }
+    }
 }

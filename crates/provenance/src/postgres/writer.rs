@@ -3,21 +3,20 @@
 //! The lock has its own session, which the server ends if it is idle for too long. The lock only elects the writer. A former writer
 //! is excluded by the epoch, which is raised in the lock's session and checked by every commit.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_protocol::codec;
+use parking_lot::{Condvar, Mutex};
 
-use super::check::check_primary;
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT, WRITE_TIMEOUT};
 use super::layout::{self, COUNTERS, LAYOUT, STATE};
-use super::lock_ignoring_poison;
 use super::pool::Pool;
 use super::prefetched::PrefetchRegistry;
 use super::progress::CommitCounters;
-use super::servers::{ConnectionPurpose, PgServers, SILENCE_MAX};
+use super::servers::{ConnectionPurpose, PgServers, SILENCE_MAX, check_primary};
 use super::writes::{Durability, PostgresBatch};
 use crate::error::PostgresError;
 
@@ -52,14 +51,14 @@ pub(crate) struct PgWriter {
 
 impl LeaseLoss {
     pub(super) fn wait(&self, timeout: Duration) -> Option<String> {
-        let waited =
-            self.happened.wait_timeout_while(lock_ignoring_poison(&self.reason), timeout, |reason| reason.is_none());
-        waited.unwrap_or_else(PoisonError::into_inner).0.clone()
+        let mut reason = self.reason.lock();
+        self.happened.wait_while_for(&mut reason, |reason| reason.is_none(), timeout);
+        reason.clone()
     }
 
     /// Records why the lease was lost, unless a reason is already set. Returns the recorded reason.
     fn record_first_reason(&self, reason: String) -> String {
-        let first = lock_ignoring_poison(&self.reason).get_or_insert(reason).clone();
+        let first = self.reason.lock().get_or_insert(reason).clone();
         self.happened.notify_all();
         first
     }
@@ -111,12 +110,12 @@ impl PgWriter {
 
     pub(super) fn detect_lease_loss(&self) -> Option<String> {
         // If the process was suspended, the lock may have expired before the renewal thread has had a chance to notice.
-        if lock_ignoring_poison(&self.renewed).elapsed() >= SILENCE_MAX {
+        if self.renewed.lock().elapsed() >= SILENCE_MAX {
             return Some(
                 self.loss.record_first_reason(format!("the lock was not renewed for {} s", SILENCE_MAX.as_secs())),
             );
         }
-        lock_ignoring_poison(&self.loss.reason).clone()
+        self.loss.reason.lock().clone()
     }
 
     pub(super) fn ensure_lease_held(&self) -> Result<(), PostgresError> {
@@ -128,13 +127,13 @@ impl PgWriter {
 
     /// Waits for the commit in progress. If this succeeds, nothing that was read before came from a commit with an unknown outcome.
     pub(super) fn ensure_reads_were_committed(&self) -> Result<(), PostgresError> {
-        drop(lock_ignoring_poison(&self.commits));
+        drop(self.commits.lock());
         self.ensure_lease_held()
     }
 
     /// Writes a batch in one transaction. If its outcome is unknown, the lease is lost.
     pub(super) fn commit(&self, mut writes: PostgresBatch, durability: Durability) -> Result<(), PostgresError> {
-        let mut commits = lock_ignoring_poison(&self.commits);
+        let mut commits = self.commits.lock();
         self.ensure_lease_held()?;
 
         // Readers poll these counters to learn what has changed.
@@ -170,7 +169,7 @@ impl PgWriter {
 
     pub(super) fn release_lease(&self) {
         self.loss.record_first_reason("the lease was released".to_owned());
-        if let Some(renewal) = lock_ignoring_poison(&self.renewal).take() {
+        if let Some(renewal) = self.renewal.lock().take() {
             drop(renewal.join());
         }
     }
@@ -272,7 +271,7 @@ fn keep_lock_alive(session: &Connection, epoch: i64, loss: &LeaseLoss, renewed: 
             Ok(session.query_one("SELECT epoch FROM writer", &[])?.try_get::<_, i64>(0)?)
         });
         match current {
-            Ok(current) if current == epoch => *lock_ignoring_poison(renewed) = sent_at,
+            Ok(current) if current == epoch => *renewed.lock() = sent_at,
             Ok(_) => drop(loss.record_first_reason("another writer has raised the epoch".to_owned())),
             Err(fault) => {
                 return drop(loss.record_first_reason(format!("the lock's connection failed: {}", fault.detail)));

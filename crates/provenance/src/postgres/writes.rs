@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::connection::{PgSession, PgSessionError};
+use super::layout::STATE;
 
 /// How durable a commit must be before the call returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,4 +131,15 @@ impl BatchSteps {
         // The client refuses an array that is longer.
         self.ends.push(i32::try_from(self.keys.len()).unwrap_or(i32::MAX));
     }
+}
+
+/// Rows of [`STATE`]: this prefix and a random number -> family.
+pub(super) const DUE: &[u8] = b"scrub/";
+
+/// Asks for a family to be rewritten after this batch.
+pub(super) fn request_rewrite(writes: &mut PostgresBatch, family: &str) {
+    // With a unique key, a running rewrite cannot mark a later request as done.
+    let mut number = [0; 8];
+    let _ = aws_lc_rs::rand::fill(&mut number);
+    writes.put_or_delete(STATE, &[DUE, &number].concat(), Some(family.as_bytes()));
 }

@@ -1,7 +1,6 @@
 //! Blob files: a header of 30 bytes, records of header, key and value, and a footer of 32 bytes.
 
-use super::checksum::{find_correction, masked_checksum};
-use super::{Fix, correction_to_fix, read_u32_at};
+use super::checksum::{Fix, find_fix};
 
 const HEADER_BYTES: usize = 30;
 const FOOTER_BYTES: usize = 32;
@@ -21,7 +20,7 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
     let mut at = HEADER_BYTES;
     while at + RECORD_HEADER_BYTES <= bytes.len().saturating_sub(FOOTER_BYTES) {
         let Some(lengths) = bytes.get(at..at + RECORD_LENGTHS_BYTES) else { break };
-        if let Some(fix) = find_checksum_mismatch_fix(bytes, at, lengths, at + RECORD_LENGTHS_BYTES) {
+        if let Some(fix) = find_fix(bytes, at..at + RECORD_LENGTHS_BYTES, at + RECORD_LENGTHS_BYTES) {
             fixes.push(fix);
             return fixes;
         }
@@ -30,7 +29,7 @@ pub(super) fn find_single_byte_fixes(bytes: &[u8]) -> Vec<Fix> {
         else {
             break;
         };
-        fixes.extend(find_checksum_mismatch_fix(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
+        fixes.extend(find_fix(bytes, data_at..data_at + data.len(), at + VALUE_CHECKSUM_AT));
         at = data_at + data.len();
     }
 
@@ -50,15 +49,7 @@ fn find_footer_fix(bytes: &[u8], records_end: usize) -> Option<Fix> {
         return None;
     }
     let checksum_at = records_end + FOOTER_COVERED_BYTES;
-    find_checksum_mismatch_fix(bytes, records_end, bytes.get(records_end..checksum_at)?, checksum_at)
-}
-
-fn find_checksum_mismatch_fix(bytes: &[u8], start: usize, data: &[u8], checksum_at: usize) -> Option<Fix> {
-    let stored = read_u32_at(bytes, checksum_at)?;
-    if masked_checksum(data) == stored {
-        return None;
-    }
-    correction_to_fix(find_correction(data, stored)?, data, start, stored, checksum_at)
+    find_fix(bytes, records_end..checksum_at, checksum_at)
 }
 
 fn parse_record_data_len(lengths: &[u8]) -> Option<usize> {
@@ -70,6 +61,7 @@ fn parse_record_data_len(lengths: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rot::checksum::masked_checksum;
 
     fn file() -> Vec<u8> {
         let mut out = [&FILE_START[..], &[3, 0, 0, 0], &[0; 18]].concat();

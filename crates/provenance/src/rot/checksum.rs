@@ -5,6 +5,8 @@
 
 #![allow(clippy::indexing_slicing, reason = "both tables have an entry for every octet")]
 
+use std::ops::Range;
+
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 const MASK_DELTA: u32 = 0xa282_ead8;
 
@@ -19,7 +21,7 @@ pub(super) const CORRECTABLE_BYTES_MAX: usize = 64 << 10;
 
 /// Where one wrong byte is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Correction {
+enum Correction {
     /// In the data: this byte, changed by this difference.
     Data {
         /// Position.
@@ -37,7 +39,7 @@ pub(super) fn masked_checksum(data: &[u8]) -> u32 {
 }
 
 /// The one byte whose change makes data and checksum fit, if there is one.
-pub(super) fn find_correction(data: &[u8], stored: u32) -> Option<Correction> {
+fn find_correction(data: &[u8], stored: u32) -> Option<Correction> {
     if data.len() > CORRECTABLE_BYTES_MAX {
         return None;
     }
@@ -105,6 +107,38 @@ const fn build_inverse_crc_table() -> [u8; 256] {
         byte += 1;
     }
     table
+}
+
+/// A change of one byte that a checksum asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Fix {
+    pub(super) offset: usize,
+    pub(super) right: u8,
+}
+
+/// The change of one byte that makes the `covered` bytes match their checksum. `None` if they match, or if one byte is not enough.
+pub(super) fn find_fix(bytes: &[u8], covered: Range<usize>, checksum_at: usize) -> Option<Fix> {
+    let data = bytes.get(covered.clone())?;
+    let stored = read_u32_at(bytes, checksum_at)?;
+    if masked_checksum(data) == stored {
+        return None;
+    }
+
+    match find_correction(data, stored)? {
+        Correction::Data { at, difference } => {
+            Some(Fix { offset: covered.start + at, right: data.get(at)? ^ difference })
+        }
+        Correction::Checksum(right) => {
+            let pairs = stored.to_le_bytes().into_iter().zip(right.to_le_bytes());
+            let (at, (_, right)) = pairs.enumerate().find(|(_, (found, right))| found != right)?;
+            Some(Fix { offset: checksum_at + at, right })
+        }
+    }
+}
+
+/// The little-endian number at a place.
+pub(super) fn read_u32_at(bytes: &[u8], at: usize) -> Option<u32> {
+    bytes.get(at..)?.first_chunk::<4>().map(|bytes| u32::from_le_bytes(*bytes))
 }
 
 #[cfg(test)]

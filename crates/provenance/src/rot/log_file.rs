@@ -1,7 +1,6 @@
 //! Manifest and write-ahead logs: blocks of 32 KiB with records of checksum u32, length u16, type u8 and data.
 
-use super::checksum::{find_correction, masked_checksum};
-use super::{Fix, correction_to_fix, read_u32_at};
+use super::checksum::{Fix, find_fix, masked_checksum, read_u32_at};
 
 const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 4 + 2 + 1;
@@ -64,8 +63,7 @@ fn diagnose_record(block: &[u8]) -> Record {
     }
 
     // Otherwise the wrong byte is in the covered bytes, which start at `COVERED_AT`, or in the checksum at offset 0.
-    let Some(data) = block.get(COVERED_AT..len) else { return Record::Unreadable };
-    match find_correction(data, checksum).and_then(|change| correction_to_fix(change, data, COVERED_AT, checksum, 0)) {
+    match find_fix(block, COVERED_AT..len, 0) {
         Some(fix) => Record::Wrong { fix, len },
         None => Record::Unreadable,
     }

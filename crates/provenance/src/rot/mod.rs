@@ -5,7 +5,6 @@
 
 mod blob_file;
 mod checksum;
-mod fix;
 mod log_file;
 mod table_file;
 
@@ -13,8 +12,8 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use self::checksum::Fix;
 use crate::error::{Result, StoreError};
-use fix::{Fix, correction_to_fix, read_u32_at};
 
 /// A byte that was put right.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,8 +3,7 @@
 //! Data blocks are put right when a read names them; the blocks around the footer before anything is read, since without
 //! them RocksDB cannot say which block is wrong.
 
-use super::checksum::{CORRECTABLE_BYTES_MAX, find_correction, masked_checksum};
-use super::{Fix, correction_to_fix, read_u32_at};
+use super::checksum::{CORRECTABLE_BYTES_MAX, Fix, find_fix, masked_checksum, read_u32_at};
 
 const TRAILER_BYTES: usize = 1 + 4;
 const CHECKSUM_BYTES: usize = 4;
@@ -42,12 +41,7 @@ impl BlockPlace {
 /// The wrong byte of a block that was read together with its trailer.
 pub(super) fn find_block_fix(block: &[u8]) -> Option<Fix> {
     let checksum_at = block.len().checked_sub(CHECKSUM_BYTES)?;
-    let data = block.get(..checksum_at)?;
-    let stored = read_u32_at(block, checksum_at)?;
-    if masked_checksum(data) == stored {
-        return None;
-    }
-    correction_to_fix(find_correction(data, stored)?, data, 0, stored, checksum_at)
+    find_fix(block, 0..checksum_at, checksum_at)
 }
 
 /// Single wrong bytes of the footer and of the blocks that are needed to open the file.

@@ -1,4 +1,4 @@
-use super::rows::{PAGE, table_row_kind_prefix};
+use super::{PAGE, table_row_kind_prefix};
 use crate::catalog::tests::{entry, find, open, open_with_table_size_max, reception, record};
 use crate::catalog::{CatalogEntry, Term, rebuild};
 use crate::objects::put_objects;

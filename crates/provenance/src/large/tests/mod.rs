@@ -14,8 +14,7 @@ use cresset_token::{FileKeyStore, KeyName, KeyStore};
 use zeroize::Zeroizing;
 
 use super::*;
-use crate::db::StoreOptions;
-use crate::db::{PIECE_BYTES, PiecesRef, StoredBytes};
+use crate::db::{PIECE_BYTES, PiecesRef, StoreOptions, StoredBytes};
 use crate::objects::NewObject;
 use crate::reception::{ForeignEnvelope, ProcessedLeaf};
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
@@ -219,4 +218,55 @@ fn payloads_are_stored_compressed_where_that_is_shorter() {
     let lengths = |cf| store.db.scan(cf, &[], None).map(|row| row.unwrap().1.len()).collect::<Vec<_>>();
     assert!(matches!(lengths(Cf::Payload)[..], [..200, 2_016]), "{:?}", lengths(Cf::Payload));
     assert!(lengths(Cf::Piece).iter().sum::<usize>() < 3 * PIECE_BYTES);
+}
+
+/// Writes `len` bytes in portions; gives the lengths of the pieces and of the rest.
+fn cut(len: usize, portion: usize) -> (Vec<usize>, usize) {
+    let mut cutter = PieceSplitter::default();
+    let mut pieces = Vec::new();
+    let mut written = Vec::new();
+    let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
+    for mut rest in bytes.chunks(portion) {
+        while !rest.is_empty() {
+            let taken = cutter.write(rest, |piece| {
+                pieces.push(piece.len());
+                written.extend_from_slice(piece);
+                Ok(())
+            });
+            rest = &rest[taken.unwrap()..];
+        }
+    }
+    let rest = cutter.flush_and_take_last_piece(|_| panic!("nothing was refused")).unwrap();
+    written.extend_from_slice(&rest);
+    assert!(written == bytes, "{len} bytes by {portion}");
+    (pieces, rest.len())
+}
+
+#[test]
+fn what_is_short_is_not_cut_and_the_last_piece_is_never_empty() {
+    assert_eq!(cut(0, 1), (vec![], 0));
+    for portion in [7_001, PIECE_BYTES, MEMORY_BYTES_MAX, 3 * MEMORY_BYTES_MAX] {
+        assert_eq!(cut(MEMORY_BYTES_MAX, portion), (vec![], MEMORY_BYTES_MAX));
+        assert_eq!(cut(MEMORY_BYTES_MAX + 1, portion), (vec![PIECE_BYTES; 4], 1));
+        assert_eq!(cut(MEMORY_BYTES_MAX + PIECE_BYTES, portion), (vec![PIECE_BYTES; 4], PIECE_BYTES));
+    }
+}
+
+#[test]
+fn a_piece_that_was_refused_is_offered_again() {
+    let mut cutter = PieceSplitter::default();
+    assert_eq!(cutter.write(&[1; MEMORY_BYTES_MAX], |_| Ok(())).unwrap(), MEMORY_BYTES_MAX);
+    let mut pieces = 0;
+    let mut room = 0;
+    let mut piece = |piece: &[u8]| {
+        assert!(piece == [1; PIECE_BYTES]);
+        room = (room + 1) % 3;
+        pieces += usize::from(room > 0);
+        if room > 0 { Ok(()) } else { Err(crate::StoreError::Closed) }
+    };
+    assert!(matches!(cutter.write(&[2], &mut piece), Err(crate::StoreError::Closed)));
+    // A caller that continues after the error still gets full pieces.
+    let rest = cutter.flush_and_take_last_piece(&mut piece).unwrap();
+    assert!(*rest == [1; PIECE_BYTES]);
+    assert_eq!(pieces, 3);
 }

@@ -1,7 +1,8 @@
-//! Tracks the latest storage problem, for status, metrics and `cresset doctor`.
+//! The database's latest problem and the counts of its work, for status, metrics and `cresset doctor`.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use crate::error::{Result, StoreError};
 
@@ -42,7 +43,7 @@ impl StorageProblemTracker {
         if !self.has_problem.load(Ordering::Relaxed) {
             return None;
         }
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         state.writing.clone().or_else(|| state.damage.clone())
     }
 
@@ -67,8 +68,43 @@ impl StorageProblemTracker {
     }
 
     fn update_state(&self, change: impl FnOnce(&mut StorageProblemState)) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         change(&mut state);
         self.has_problem.store(state.writing.is_some() || state.damage.is_some(), Ordering::Relaxed);
+    }
+}
+
+/// Read and write counts since the database was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoreCounts {
+    /// Rows put or deleted. A deleted range counts as one.
+    pub rows_written: u64,
+    /// Bytes of the committed batches.
+    pub bytes_written: u64,
+    /// Keys looked up and scans begun.
+    pub reads: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Counters {
+    rows_written: AtomicU64,
+    bytes_written: AtomicU64,
+    reads: AtomicU64,
+}
+
+impl Counters {
+    pub(super) fn record_write(&self, rows: usize, bytes: usize) {
+        self.rows_written.fetch_add(rows as u64, Ordering::Relaxed);
+        self.bytes_written.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn record_reads(&self, reads: usize) {
+        self.reads.fetch_add(reads as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn load_counts(&self) -> StoreCounts {
+        let [rows_written, bytes_written, reads] =
+            [&self.rows_written, &self.bytes_written, &self.reads].map(|count| count.load(Ordering::Relaxed));
+        StoreCounts { rows_written, bytes_written, reads }
     }
 }
