@@ -36,7 +36,6 @@ pub enum Primitive {
 
 /// A cryptographic algorithm with its parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Algorithm {
     /// Its usual name.
     pub name: &'static str,
@@ -105,7 +104,6 @@ impl Replacement {
 
 /// One kind of key that a hub has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HubKey {
     /// Its name in output.
     pub name: &'static str,

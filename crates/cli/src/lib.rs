@@ -5,7 +5,6 @@
 pub mod country;
 pub mod deadlines;
 pub mod duration;
-mod error;
 mod file_kind;
 mod help;
 pub mod keys;
@@ -15,10 +14,9 @@ pub mod period;
 use clap::{ArgMatches, Command, Parser};
 use clap_complete::Shell;
 
-pub use error::{has_json_flag, print_error};
+pub use self::output::{has_json_flag, print_error, print_or_exit, write_whole_file};
 pub use file_kind::FileKind;
 pub use help::HelpLayout;
-pub use output::{print_or_exit, write_whole_file};
 
 /// Parses the program's arguments. Ends the process after `--help`, `completions` and a usage error.
 pub fn parse_arguments_or_exit<C: Parser>(help: &HelpLayout) -> C {
@@ -27,7 +25,7 @@ pub fn parse_arguments_or_exit<C: Parser>(help: &HelpLayout) -> C {
 
 /// Parses the arguments without converting them, for a program that changes its command after [`HelpLayout::add_help_and_completions`].
 pub fn parse_matches_or_exit(command: Command) -> ArgMatches {
-    let matches = command.clone().try_get_matches().unwrap_or_else(|error| error::exit_with_usage(&error));
+    let matches = command.clone().try_get_matches().unwrap_or_else(|error| output::exit_with_usage(&error));
     if let Some(shell) = matches.subcommand_matches(help::COMPLETIONS).and_then(|sub| sub.get_one::<Shell>("shell")) {
         print_or_exit(&generate_completions(*shell, command));
         std::process::exit(0);
@@ -37,7 +35,7 @@ pub fn parse_matches_or_exit(command: Command) -> ArgMatches {
 
 /// Converts parsed arguments into `C`. Exits on a usage error.
 pub fn convert_matches_or_exit<C: Parser>(matches: &ArgMatches) -> C {
-    C::from_arg_matches(matches).unwrap_or_else(|error| error::exit_with_usage(&error))
+    C::from_arg_matches(matches).unwrap_or_else(|error| output::exit_with_usage(&error))
 }
 
 fn generate_completions(shell: Shell, command: Command) -> Vec<u8> {

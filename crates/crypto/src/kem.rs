@@ -21,7 +21,7 @@ type PublicKey = <MlKem1024P384 as Kem>::PublicKey;
 type EncappedKey = <MlKem1024P384 as Kem>::EncappedKey;
 
 /// Length of the stored secret: the seed from which both private keys are expanded.
-pub(crate) const SEED_BYTES: usize = 32;
+const SEED_BYTES: usize = 32;
 
 /// A hub's (or an officer's) key pair for receiving secrets.
 pub struct EncryptionKeyPair {

@@ -3,12 +3,12 @@
 use std::io::{self, Read, Write};
 
 use cresset_protocol::hash::sha256;
-use cresset_protocol::ids::{ConsortiumId, LogId, NodeHash, RosterDigest, RosterVersion, TreeSize};
+use cresset_protocol::ids::{ConsortiumId, LogId, NodeHash, ObjectRoot, RosterDigest, RosterVersion, TreeSize};
+use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::{codec, domain};
 use minicbor::{Decode, Encode};
 
-use crate::blind::BlindWithdrawal;
 use crate::error::{DamagedFileError, FileError};
 use crate::inclusion::LeafWithProof;
 use crate::record::{TransferAudit, Withdrawal};
@@ -173,4 +173,34 @@ impl<R: Read> PartReader<R> {
         self.0.by_ref().take(len as u64).read_to_end(&mut bytes)?;
         if bytes.len() == len { Ok(bytes) } else { Err(DamagedFileError::Missing(what).into()) }
     }
+}
+
+/// Identifies one publication of an object, without revealing its UUID or its origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[cbor(transparent)]
+pub struct PublicationDigest(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
+
+impl PublicationDigest {
+    /// Identifies an object that the sender forwards, by the hash of its origin's PUBLISH leaf.
+    pub fn from_leaf(leaf: &NodeHash) -> Self {
+        Self(domain::TRANSFER.digest(&[&[4], &leaf.0]))
+    }
+
+    /// Identifies the sender's own object by its Merkle root, because the receiver never sees its PUBLISH leaf.
+    pub fn from_root(root: &ObjectRoot) -> Self {
+        Self(domain::TRANSFER.digest(&[&[5], &root.0]))
+    }
+}
+
+/// Withdraws a publication if the receiver has it.
+///
+/// It names a digest, for a sender restored from backup that cannot tell which objects it had sent (spec 18.7).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(array)]
+pub struct BlindWithdrawal {
+    #[n(0)]
+    pub publication: PublicationDigest,
+    /// The withdrawal class that the owner chose.
+    #[n(1)]
+    pub class: WithdrawCode,
 }

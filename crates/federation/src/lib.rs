@@ -7,45 +7,33 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod blind;
-mod caching_verifier;
-mod checkpoints;
 mod cipher;
-mod closed;
 mod contents;
 mod draft;
-mod draft_error;
 mod error;
 mod heads;
-mod imported_share;
 mod inclusion;
 mod key;
 pub mod limits;
-mod name;
 mod origin;
 mod partners;
 mod record;
-mod transferred_object;
 mod verify;
 
-pub use blind::{BlindWithdrawal, PublicationDigest};
-pub use caching_verifier::CachingVerifier;
+pub use self::contents::{BlindWithdrawal, FileNumberRange, PublicationDigest};
+pub use self::draft::{ClosedTransfer, DraftError, EncodedTransferRecord, LogState, TransferDraft, TransferHeader};
+pub use self::inclusion::{CachingVerifier, LoggedLeaf, ProofError};
+pub use self::origin::{OriginError, OriginProof, VerifiedOrigin, append_imported_share, extract_imported_share};
+pub use self::record::{
+    ObjectItem, ReceivingHub, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal, file_name,
+    is_importable_file_name, partial_file_name,
+};
+pub use self::verify::{ImportContext, SendingHub, Transfer, TransferredObject, verify, verify_plaintext};
 pub use cipher::DecryptingReader;
-pub use closed::{ClosedTransfer, EncodedTransferRecord, LogState};
-pub use contents::FileNumberRange;
-pub use draft::{TransferDraft, TransferHeader};
-pub use draft_error::DraftError;
 pub use error::{DamagedFileError, FileError, FileErrorKind, ForeignFileError};
 pub use heads::{PartnerLogHead, PartnerLogHeads};
-pub use imported_share::{append_imported_share, extract_imported_share};
-pub use inclusion::{LoggedLeaf, ProofError};
 pub use key::{Fingerprint, KeyFileError, ReceiverKey, ReceiverKeyPair};
-pub use name::{file_name, is_importable_file_name, partial_file_name};
-pub use origin::{OriginError, OriginProof, VerifiedOrigin};
 pub use partners::{BRIDGE_ROLE, Partner, PartnerLinkKind, Partners, PartnersError, TransferDenial};
-pub use record::{ObjectItem, ReceivingHub, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal};
-pub use transferred_object::TransferredObject;
-pub use verify::{ImportContext, SendingHub, Transfer, verify, verify_plaintext};
 
 #[cfg(test)]
 mod tests;

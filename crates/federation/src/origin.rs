@@ -7,6 +7,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::RosterChain;
 use cresset_protocol::object::publish_share::{ParentRef, PublishShare, PublishShareError};
 use cresset_protocol::signing::SignatureVerifier;
+use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
@@ -215,4 +216,30 @@ impl OriginError {
     pub const fn needs_newer_roster(&self) -> bool {
         matches!(self, Self::Proof(error) if error.needs_newer_roster())
     }
+}
+
+/// The CBOR map key under which a RELEASE decision table stores an imported object's metadata.
+const EXTENSION_KEY: u64 = 1001;
+
+#[derive(Decode)]
+#[cbor(map)]
+struct DecisionExtensions {
+    #[n(1001)]
+    share: Option<ByteVec>,
+}
+
+/// Appends an imported object's metadata, including its origin proof, to an encoded RELEASE decision table.
+///
+/// An import that is not forwarded has no PUBLISH record, so its RELEASE record stores the proof for audits (spec 18.10).
+pub fn append_imported_share(table: &mut Vec<u8>, share: &PublishShare) {
+    // The map has fewer than 23 entries, so its first byte holds their number; this key sorts last.
+    if let Some(head) = table.first_mut() {
+        *head += 1;
+        table.extend([codec::encode(&EXTENSION_KEY), codec::encode(&ByteVec::from(share.to_bytes()))].concat());
+    }
+}
+
+/// Returns the encoded share that [`append_imported_share`] added to a decision table, if any.
+pub fn extract_imported_share(table: &[u8]) -> Option<Vec<u8>> {
+    minicbor::decode::<DecisionExtensions>(table).ok()?.share.map(Vec::from)
 }

@@ -1,35 +1,40 @@
 //! Verifies an incoming transfer file completely before returning any of its content (spec 18.8).
 
+use std::collections::BTreeMap;
 use std::io::Read;
+use std::sync::Arc;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Country, HubId, RosterVersion, UnixSeconds};
-use cresset_protocol::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_MAX, ROSTER_FRAME_BYTES_MAX};
+use cresset_protocol::ids::{Country, HubId, LogId, RosterVersion, UnixSeconds};
+use cresset_protocol::limits::{OBJECT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_CHAIN_MAX, ROSTER_FRAME_BYTES_MAX};
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::chain::RosterAcceptance;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::verify::RosterError;
+use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
 use cresset_protocol::signing::SignatureVerifier;
 
-use crate::blind::BlindWithdrawal;
-use crate::checkpoints::FileCheckpoints;
 use crate::cipher::DecryptingReader;
-use crate::contents::{FileNumberRange, FileProofs, Manifest, PartReader, manifest_digest};
+use crate::contents::{
+    BlindWithdrawal, FileNumberRange, FileProofs, Manifest, ObjectPreamble, PartReader, PublicationDigest,
+    manifest_digest, view_digest,
+};
 use crate::error::{DamagedFileError, FileError, ForeignFileError};
 use crate::heads::PartnerLogHeads;
-use crate::inclusion::LeafWithProof;
+use crate::inclusion::{LeafWithProof, PartnerCheckpoint, ProofError};
 use crate::key::ReceiverKeyPair;
 use crate::limits::{
     FILE_BLIND_WITHDRAWALS_MAX, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_RECORDS_MAX, FILE_REPEATS_MAX,
-    FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX, PROOFS_BYTES_MAX,
+    FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX, OBJECT_FRONT_BYTES_MAX, ORIGIN_SHARE_BYTES_MAX,
+    PROOFS_BYTES_MAX,
 };
+use crate::origin::{OriginProof, VerifiedOrigin, verify_origin};
 use crate::partners::{Partner, PartnerLinkKind, TransferDenial};
-use crate::record::{ItemTree, ProvenItem, ReceivingHub, TransferItem, TransferShare, Withdrawal};
-use crate::transferred_object::{TransferredObject, read_and_verify_object};
+use crate::record::{ItemTree, ObjectItem, ProvenItem, ReceivingHub, TransferItem, TransferShare, Withdrawal};
 
 /// What the importer knows before it reads a file.
 #[derive(Clone, Copy)]
@@ -357,4 +362,133 @@ fn import_denial_reason(
         return Some(TransferDenial::SecondHop);
     }
     roster_has_expired.then_some(TransferDenial::RosterExpired)
+}
+
+/// An object of a verified file.
+pub struct TransferredObject {
+    /// Describes the view as transferred, without parents or origin proof.
+    pub share: PublishShare,
+    /// The payload that the sender logged. It must still pass `object::view::verify` with the share.
+    pub view: Vec<u8>,
+    /// The hub that originally published the object.
+    pub origin: VerifiedOrigin,
+    /// The sender's Transfer record that lists it.
+    pub record: ParentRef,
+    /// Why the object must not be imported, or `None` if it may be.
+    pub barred: Option<TransferDenial>,
+    included: LeafWithProof,
+    note: Arc<str>,
+    item: Option<ProvenItem>,
+}
+
+impl TransferredObject {
+    /// The digest by which a blind withdrawal identifies this object.
+    pub fn publication_digest(&self) -> PublicationDigest {
+        match self.item {
+            Some(_) => PublicationDigest::from_root(&self.share.object_root),
+            None => PublicationDigest::from_leaf(&self.origin.leaf.leaf),
+        }
+    }
+
+    /// Builds the proof that the importer passes on with the object. Not stored, because it would copy the checkpoint per object.
+    pub fn origin_proof(&self) -> OriginProof {
+        let included = self.included.clone();
+        let item = self.item.clone();
+        OriginProof { consortium: self.origin.consortium, included, note: self.note.to_string(), item }
+    }
+}
+
+impl std::fmt::Debug for TransferredObject {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "TransferredObject({}, version {})", self.share.uuid, self.share.version)
+    }
+}
+
+/// Reads the next object from a transfer file that another consortium has sent. Verifies that it is the one that
+/// the sender logged as `item`, and which hub first published it (its origin). `record` is the sender's log entry
+/// for this part of the file, and `proven` shows that `item` belongs to it.
+fn read_and_verify_object(
+    parts: &mut PartReader<impl Read>,
+    item: &ObjectItem,
+    record: &LeafWithProof,
+    proven: &ProvenItem,
+    checkpoints: &FileCheckpoints<'_>,
+) -> Result<TransferredObject, FileError> {
+    // Both the metadata (`share`) and the content (`view`) must match the logged digest.
+    let preamble: ObjectPreamble = parts.read_item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
+    let view = parts.read_bytes("an object's content", OBJECT_BYTES_MAX as usize)?;
+    let share = verify_logged_object(&preamble, &view, item)?;
+
+    // Choose the evidence of origin. A forwarded object brings an entry of its publisher's log. For the sender's
+    // own, the record of this transfer serves.
+    let (included, origin_item) = match preamble.origin {
+        Some(origin) => (origin, None),
+        None => (record.clone(), Some(proven.clone())),
+    };
+    let origin_len = included.logged.opening.share.len() as u64;
+    FileError::check_limit("bytes of an origin's publication record", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
+
+    // Verify that entry against the signed state (checkpoint) of its log.
+    let (checkpoint, note) = checkpoints.get(&included.logged.log)?;
+    let origin = verify_origin(&share, checkpoint, &included, origin_item.as_ref())
+        .map_err(|error| DamagedFileError::Origin(item.uuid, error))?;
+
+    Ok(TransferredObject {
+        share,
+        view,
+        origin,
+        record: record.logged.to_parent_ref(),
+
+        // Whether the object may be imported is decided later.
+        barred: None,
+        included,
+        note: Arc::clone(note),
+        item: origin_item,
+    })
+}
+
+/// Checks that content, metadata and origin are all those of the logged `item`. Returns the parsed metadata.
+fn verify_logged_object(
+    preamble: &ObjectPreamble,
+    view: &[u8],
+    item: &ObjectItem,
+) -> Result<PublishShare, DamagedFileError> {
+    let share = PublishShare::from_bytes(&preamble.share).map_err(|_| DamagedFileError::Object(item.uuid))?;
+    let origin_leaf = preamble.origin.as_ref().map(|origin| origin.logged.to_parent_ref());
+    let is_logged = view_digest(&preamble.share, view) == item.view && origin_leaf == item.origin;
+    let claims_ancestry = share.parents.is_some() || share.origin_proof.is_some();
+    if !is_logged || !item.describes(&share) || claims_ancestry {
+        return Err(DamagedFileError::Object(item.uuid));
+    }
+    Ok(share)
+}
+
+struct FileCheckpoints<'r>(BTreeMap<LogId, (PartnerCheckpoint<'r>, Arc<str>)>);
+
+impl<'r> FileCheckpoints<'r> {
+    fn verify(
+        proofs: &FileProofs,
+        roster: &'r VerifiedRoster,
+        missing_roster: Option<RosterVersion>,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<Self, FileError> {
+        let mut logs = BTreeMap::new();
+        for proof in &proofs.logs {
+            let signed = PartnerCheckpoint::verify(&proof.log, &proof.note, roster, verifier);
+            let signed = signed.map_err(|error| match missing_roster {
+                Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
+                _ => DamagedFileError::Proof(error).into(),
+            })?;
+
+            let note = Arc::from(signed.to_signed_note());
+            if logs.insert(proof.log, (signed, note)).is_some() {
+                return Err(DamagedFileError::Consistency(proof.log).into());
+            }
+        }
+        Ok(Self(logs))
+    }
+
+    fn get(&self, log: &LogId) -> Result<&(PartnerCheckpoint<'r>, Arc<str>), DamagedFileError> {
+        self.0.get(log).ok_or(DamagedFileError::Proof(ProofError::OtherLog(*log)))
+    }
 }

@@ -3,8 +3,7 @@
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use flate2::read::MultiGzDecoder;
-
-use crate::error::LogError;
+use thiserror::Error;
 
 const GZIP: &[u8] = b"\x1f\x8b";
 /// Formats that hide text, and in which a small file may lack the NUL bytes that give other formats away.
@@ -107,4 +106,18 @@ impl Read for Utf16Decoder<'_> {
         }
         self.text.read(buffer)
     }
+}
+
+/// An error of the input. What was read before it still counts.
+#[derive(Debug, Error)]
+pub enum LogError {
+    /// The input begins like a format in which the values are not text.
+    #[error("it is {0}, and not a text log; unpack it, or export it as text")]
+    NotText(&'static str),
+    /// A compressed log ends early or is damaged.
+    #[error("the archive is cut off or damaged ({0}); get a complete copy")]
+    Archive(io::Error),
+    /// Reading failed.
+    #[error("it cannot be read: {0}")]
+    Read(io::Error),
 }

@@ -7,15 +7,11 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod error;
 mod input;
 mod scanner;
-mod tally;
 #[cfg(test)]
 mod tests;
-mod unescape;
 mod values;
 
-pub use error::LogError;
-pub use scanner::{LogScanner, LogStatistics, find_values};
-pub use tally::Occurrences;
+pub use self::input::LogError;
+pub use self::scanner::{LogScanner, LogStatistics, Occurrences, find_values};

@@ -11,12 +11,10 @@ mod catalogue;
 mod catalogues;
 mod error;
 mod locale;
-mod message;
 #[cfg(test)]
 mod tests;
-mod validation;
 
+pub use self::catalogue::{Count, Message};
 pub use catalogues::Catalogues;
 pub use error::{CatalogueError, LocaleError};
 pub use locale::{Locale, resolve_time_zone};
-pub use message::{Count, Message};

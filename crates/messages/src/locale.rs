@@ -7,9 +7,8 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use crate::catalogue::{Catalogue, ENGLISH, ENGLISH_TAG, group_digits};
+use crate::catalogue::{Catalogue, Count, ENGLISH, ENGLISH_TAG, Message, group_digits};
 use crate::error::LocaleError;
-use crate::message::{Count, Message};
 
 /// The length of `2027-03-01`.
 const DAY_BYTES: usize = 10;

@@ -1,7 +1,7 @@
 //! The shipped catalogues, and the operator's files.
 
+use super::catalogues::{build_checked_catalogue, list_variables};
 use crate::catalogue::{ENGLISH_SOURCE, SHIPPED};
-use crate::validation::{build_checked_catalogue, list_variables};
 use crate::{CatalogueError, Catalogues, Locale, resolve_time_zone};
 
 /// 2027-03-01 23:30 UTC.

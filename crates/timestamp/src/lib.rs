@@ -4,7 +4,6 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod asn1;
 mod error;
 mod signature;
 
@@ -14,11 +13,11 @@ use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier};
 use der::{Decode, Encode, Tag, Tagged};
 use sha2::{Digest, Sha256};
 
+use self::signature::{encode_sequence, parse_algorithm, parse_members};
+use crate::signature::{SHA_256, TimestampSigner};
+
 pub use error::TimestampError;
 pub use signature::TimestampAuthorities;
-
-use crate::asn1::{encode_sequence, parse_algorithm, parse_members};
-use crate::signature::{SHA_256, TimestampSigner};
 
 /// Largest response. One with a chain of three RSA certificates has about 7 kB.
 pub const RESPONSE_BYTES_MAX: usize = 64 << 10;

@@ -1,9 +1,15 @@
 //! AES-256-GCM over segments, numbered as in STREAM (Hoang, Reyhanitabar, Rogaway and Vizár, CRYPTO 2015).
 
+use std::io::{self, Read};
 use std::ops::Range;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use cresset_protocol::envelope::{SEGMENT_TAG_BYTES, segment_nonce};
+use cresset_protocol::envelope::{EnvelopeHeader, PlaintextPrefix, SEGMENT_TAG_BYTES, segment_nonce};
+use cresset_protocol::limits::SEGMENT_BYTES;
+use cresset_protocol::log::record::Opening;
+use zeroize::Zeroizing;
+
+use super::keys::ObjectKey;
 
 /// Encrypts or decrypts an envelope's segments in order. Each segment number is used once, so no nonce repeats.
 pub(super) struct SegmentCipher {
@@ -37,6 +43,30 @@ impl SegmentCipher {
         let number = self.numbers.next()?;
         Some(Nonce::assume_unique_for_key(segment_nonce(number, self.numbers.is_empty())))
     }
+}
+
+/// Rebuilds the body of an audience envelope. Returns `None` unless the result matches the header, because different content
+/// encrypted under the same key and nonces would reveal both plaintexts.
+///
+/// A recipient thus need not store both the body and its plaintext.
+pub fn reencrypt(header: &EnvelopeHeader, key: &ObjectKey, opening: &Opening, payload: &[u8]) -> Option<Vec<u8>> {
+    let layout = header.terms().layout();
+    let prefix = PlaintextPrefix::new(opening, payload.len() as u64).ok()?;
+    if prefix.padded_bytes != header.terms().padded_bytes {
+        return None;
+    }
+
+    let mut cipher = SegmentCipher::new(&key.derive_envelope_keys().ok()?.key, header.prefix(), layout.segments())?;
+    let mut plaintext = prefix.length.as_slice().chain(prefix.content.as_slice()).chain(payload).chain(io::repeat(0));
+    let mut body = Zeroizing::new(vec![0; usize::try_from(layout.body_bytes()).ok()?]);
+    for segment in body.chunks_mut(SEGMENT_BYTES as usize + SEGMENT_TAG_BYTES) {
+        let (text, _) = segment.split_last_chunk_mut::<SEGMENT_TAG_BYTES>()?;
+        plaintext.read_exact(text).ok()?;
+        cipher.encrypt(segment)?;
+    }
+
+    header.check_body(&body).ok()?;
+    Some(std::mem::take(&mut *body))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Why an envelope could not be encrypted or opened.
 
 use std::io;
+use std::sync::Arc;
 
 use cresset_protocol::codec::CodecError;
 use cresset_protocol::envelope::{ContentError, EnvelopeKind, HeaderError, LayoutError};
@@ -9,7 +10,6 @@ use cresset_protocol::log::leaf::LeafKind;
 use thiserror::Error;
 
 use super::keys::KeyDerivationError;
-use super::stream::StreamError;
 use crate::kem::HpkeError;
 use crate::random::RandomnessError;
 
@@ -60,7 +60,7 @@ pub enum EncryptError {
     Stream(#[source] StreamError),
 }
 
-/// Recovers an `EncryptError` that passed through a [`Payload`](super::payload::Payload) wrapped in an [`io::Error`].
+/// Recovers an `EncryptError` that passed through a [`Payload`](super::encrypt::Payload) wrapped in an [`io::Error`].
 impl From<io::Error> for EncryptError {
     fn from(error: io::Error) -> Self {
         error.downcast().unwrap_or_else(|error| Self::Stream(error.into()))
@@ -126,9 +126,29 @@ pub enum OpenError {
     Read(#[source] StreamError),
 }
 
-/// Recovers an `OpenError` that a [`PayloadReader`](super::reader::PayloadReader) wrapped in an [`io::Error`].
+/// Recovers an `OpenError` that a [`PayloadReader`](super::open::PayloadReader) wrapped in an [`io::Error`].
 impl From<io::Error> for OpenError {
     fn from(error: io::Error) -> Self {
         error.downcast().unwrap_or_else(|error| Self::Read(error.into()))
     }
 }
+
+/// An I/O error from the caller's reader, writer or payload.
+#[derive(Debug, Clone, Error)]
+#[error(transparent)]
+pub struct StreamError(Arc<io::Error>);
+
+impl From<io::Error> for StreamError {
+    fn from(error: io::Error) -> Self {
+        Self(Arc::new(error))
+    }
+}
+
+/// Compares only the error kinds, because `io::Error` has no equality.
+impl PartialEq for StreamError {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.kind() == other.0.kind()
+    }
+}
+
+impl Eq for StreamError {}

@@ -10,29 +10,22 @@
 //! Bodies and payloads are streamed, so only one segment of each is in memory.
 
 mod cipher;
-mod complaint;
 mod encrypt;
 mod error;
 mod keys;
 mod open;
-mod payload;
-mod reader;
-mod reencrypt;
-mod stream;
 
-pub use complaint::{ComplaintFinding, examine};
-pub use encrypt::{
-    DirectRecipients, EnvelopeDraft, Recipient, RosterKeyContext, encrypt_direct, encrypt_for_audience, encrypt_grant,
+pub use self::cipher::reencrypt;
+pub use self::encrypt::{
+    DirectRecipients, EnvelopeDraft, Payload, Recipient, RosterKeyContext, encrypt_direct, encrypt_for_audience,
+    encrypt_grant,
 };
-pub use error::{EncryptError, OpenError};
+pub use self::error::{EncryptError, OpenError, StreamError};
+pub use self::open::{
+    ComplaintFinding, OpenedEnvelope, OpenedGrant, PayloadReader, StanzaChoice, direct_object_key, examine,
+    open_direct, open_for_audience, open_grant,
+};
 pub use keys::{AudienceKey, KeyDerivationError, ObjectKey};
-pub use open::{
-    OpenedEnvelope, OpenedGrant, StanzaChoice, direct_object_key, open_direct, open_for_audience, open_grant,
-};
-pub use payload::Payload;
-pub use reader::PayloadReader;
-pub use reencrypt::reencrypt;
-pub use stream::StreamError;
 
 #[cfg(test)]
 mod tests;

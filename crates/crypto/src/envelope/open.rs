@@ -1,11 +1,17 @@
 //! Decrypting envelopes. All checks that need no key run first.
+//!
+//! An opened envelope's payload is decrypted while it is read, with one segment in memory.
+//!
+//! Complaints: a recipient reveals the key of one envelope, so that anyone can check whether the origin built it correctly.
 
-use std::io::{self, Read, Seek, SeekFrom};
+use std::fmt;
+use std::io::{self, BufRead, Read, Seek, SeekFrom};
+use std::ops::Range;
 
 use cresset_protocol::codec;
 use cresset_protocol::envelope::{
-    Addressing, BodyDigester, EnvelopeHeader, KeyGrantShare, LayoutError, STANZA_BYTES, SegmentDigests, Stanza,
-    StanzaParams, direct_context, grant_context, parse_front, stanza_position,
+    Addressing, BodyDigester, BodyLayout, ContentError, EnvelopeHeader, KeyGrantShare, LayoutError, SEGMENT_TAG_BYTES,
+    STANZA_BYTES, SegmentDigests, Stanza, StanzaParams, direct_context, grant_context, parse_front, stanza_position,
 };
 use cresset_protocol::ids::HubId;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
@@ -16,7 +22,6 @@ use super::cipher::SegmentCipher;
 use super::encrypt::grant_share_matches_header;
 use super::error::OpenError;
 use super::keys::{AudienceKey, ObjectKey};
-use super::reader::{LaterSegments, PayloadReader};
 use crate::kem::{EncryptionKeyPair, open_stanza};
 
 /// The content of an envelope, whose record has been checked against the leaf's commitment.
@@ -155,7 +160,7 @@ pub fn direct_object_key<R: Read + Seek>(
 }
 
 /// An envelope whose suite, binding, length and digests have been checked.
-pub(super) struct CheckedEnvelope<'a, R> {
+struct CheckedEnvelope<'a, R> {
     header: &'a EnvelopeHeader,
     leaf: &'a Leaf,
     stanza_block: Vec<u8>,
@@ -168,7 +173,7 @@ pub(super) struct CheckedEnvelope<'a, R> {
 impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
     /// Runs the checks that need no key: `leaf` must bind `header`, and `body` must have the length and digests
     /// that `header` states.
-    pub(super) fn read_and_check(header: &'a EnvelopeHeader, leaf: &'a Leaf, mut body: R) -> Result<Self, OpenError> {
+    fn read_and_check(header: &'a EnvelopeHeader, leaf: &'a Leaf, mut body: R) -> Result<Self, OpenError> {
         header.suite()?;
         header.check_bound_by(leaf)?;
 
@@ -191,7 +196,7 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
     }
 
     /// Decrypts the first segment and checks the record against the leaf's commitment.
-    pub(super) fn open(self, key: &ObjectKey) -> Result<OpenedEnvelope<R>, OpenError> {
+    fn open(self, key: &ObjectKey) -> Result<OpenedEnvelope<R>, OpenError> {
         let keys = key.derive_envelope_keys()?;
         if !keys.matches_commitment(self.header) {
             return Err(OpenError::KeyCommitment);
@@ -285,5 +290,201 @@ fn decrypt_own_stanza(
 impl<R> std::fmt::Debug for OpenedEnvelope<R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OpenedEnvelope").field("payload", &self.payload).finish_non_exhaustive()
+    }
+}
+
+/// Reads a payload.
+///
+/// Each segment is authenticated before any of it is returned, and the last one is returned only after the padding is checked. A
+/// caller that has read [`PayloadReader::len`] bytes therefore has the complete, authentic payload. Errors are permanent and wrap
+/// an [`OpenError`]; after one, discard everything read so far.
+pub struct PayloadReader<R> {
+    later: LaterSegments<R>,
+    segment: Zeroizing<Vec<u8>>,
+    /// The unread payload bytes within `segment`.
+    unread: Range<usize>,
+    /// Payload bytes in later segments. Stays above zero after an error.
+    missing: u64,
+    state: Result<(), OpenError>,
+}
+
+pub(super) struct LaterSegments<R> {
+    /// Positioned at the start of the next piece.
+    pub(super) body: R,
+    pub(super) layout: BodyLayout,
+    digests: SegmentDigests,
+    pub(super) piece: u32,
+    pub(super) cipher: SegmentCipher,
+}
+
+impl<R: Read> PayloadReader<R> {
+    /// `segment` is the decrypted first segment, and `payload` the range of the payload within the plaintext.
+    pub(super) fn new(
+        later: LaterSegments<R>,
+        segment: Zeroizing<Vec<u8>>,
+        payload: Range<u64>,
+    ) -> Result<Self, OpenError> {
+        let missing = payload.end - payload.start;
+        let mut reader = Self { later, segment, unread: 0..0, missing, state: Ok(()) };
+        reader.locate_payload_and_check_padding(payload.start as usize)?;
+        Ok(reader)
+    }
+
+    /// The number of bytes left to read.
+    pub fn len(&self) -> u64 {
+        self.unread.len() as u64 + self.missing
+    }
+
+    /// Whether everything was read.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Reads the rest into memory.
+    pub fn into_vec(mut self) -> Result<Zeroizing<Vec<u8>>, OpenError> {
+        if self.missing == 0 {
+            let len = self.unread.len();
+            self.segment.copy_within(self.unread, 0);
+            // Wipe the tail, or parts of the record would remain if the caller moves the vector out of `Zeroizing`.
+            self.segment.get_mut(len..).unwrap_or_default().fill(0);
+            self.segment.truncate(len);
+            return Ok(self.segment);
+        }
+        // Allocated once: growing would leave copies of a secret behind.
+        let mut out = Zeroizing::new(vec![0; self.len() as usize]);
+        self.read_exact(&mut out)?;
+        Ok(out)
+    }
+
+    /// Verifies the remaining segments and discards their content.
+    fn verify_remaining(mut self) -> Result<(), OpenError> {
+        while !self.is_empty() {
+            let read = self.fill_buffer()?.len();
+            self.consume(read);
+        }
+        Ok(())
+    }
+
+    fn fill_buffer(&mut self) -> Result<&[u8], OpenError> {
+        if self.unread.is_empty() && self.missing > 0 && self.state.is_ok() {
+            self.state = self.decrypt_next_segment();
+        }
+        self.state.clone()?;
+        Ok(self.segment.get(self.unread.clone()).unwrap_or_default())
+    }
+
+    fn decrypt_next_segment(&mut self) -> Result<(), OpenError> {
+        if !self.later.read_and_decrypt_next(&mut self.segment)? {
+            return Err(ContentError::Length.into());
+        }
+        self.locate_payload_and_check_padding(0)
+    }
+
+    /// Locates the payload in a newly decrypted segment. At the end of the payload, checks all remaining padding.
+    fn locate_payload_and_check_padding(&mut self, start: usize) -> Result<(), OpenError> {
+        let text = self.segment.get(start..self.segment.len() - SEGMENT_TAG_BYTES).unwrap_or_default();
+        let payload_len = text.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX));
+        check_padding(text.get(payload_len..))?;
+
+        let missing = self.missing - payload_len as u64;
+        if missing == 0 {
+            let mut segment = Zeroizing::new(Vec::new());
+            while self.later.read_and_decrypt_next(&mut segment)? {
+                check_padding(segment.get(..segment.len() - SEGMENT_TAG_BYTES))?;
+            }
+        }
+
+        self.unread = start..start + payload_len;
+        self.missing = missing;
+        Ok(())
+    }
+}
+
+impl<R: Read> LaterSegments<R> {
+    /// Reads the next segment into `segment` and decrypts it in place. Returns `false` if none remains.
+    fn read_and_decrypt_next(&mut self, segment: &mut Vec<u8>) -> Result<bool, OpenError> {
+        let Some(piece) = self.layout.piece(self.piece) else { return Ok(false) };
+        segment.resize((piece.end - piece.start) as usize, 0);
+        self.body.read_exact(segment)?;
+        // Check the digest again, so that a body modified after opening is not blamed on the origin.
+        self.digests.check_piece(self.piece, segment)?;
+        self.piece += 1;
+        self.cipher.decrypt(segment).ok_or(OpenError::Decrypt)?;
+        Ok(true)
+    }
+}
+
+fn check_padding(padding: Option<&[u8]>) -> Result<(), ContentError> {
+    let is_right = padding.is_some_and(|padding| padding.iter().all(|byte| *byte == 0));
+    if is_right { Ok(()) } else { Err(ContentError::Padding) }
+}
+
+impl<R: Read> Read for PayloadReader<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let read = self.fill_buf()?.read(out)?;
+        self.consume(read);
+        Ok(read)
+    }
+}
+
+/// Exposes the decrypted segment directly, because a `BufReader` would hold another copy of the plaintext.
+impl<R: Read> BufRead for PayloadReader<R> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        self.fill_buffer().map_err(io::Error::other)
+    }
+
+    fn consume(&mut self, read: usize) {
+        self.unread.start = self.unread.start.saturating_add(read).min(self.unread.end);
+    }
+}
+
+impl<R> fmt::Debug for PayloadReader<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PayloadReader(..)")
+    }
+}
+
+/// The result of examining an envelope with a revealed key.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum ComplaintFinding<R> {
+    /// The revealed key does not match the header's key commitment, so the complaint proves nothing.
+    NoEvidence,
+    /// The key matches the commitment, but decryption fails.
+    Undecryptable,
+    /// The plaintext is malformed.
+    Malformed,
+    /// The record inside is not what the leaf commits to.
+    FalseRecord,
+    /// The envelope is valid. The caller must still check the view against its object root.
+    InOrder(Box<OpenedEnvelope<R>>),
+}
+
+/// Examines a complaint about an envelope. Reads the body twice if the envelope is valid.
+///
+/// # Errors
+/// [`OpenError`] if header, leaf and body do not belong together, so that there is nothing to examine.
+pub fn examine<R: Read + Seek>(
+    header: &EnvelopeHeader,
+    leaf: &Leaf,
+    mut body: R,
+    revealed: &ObjectKey,
+) -> Result<ComplaintFinding<R>, OpenError> {
+    let start = body.stream_position()?;
+    let received = CheckedEnvelope::read_and_check(header, leaf, &mut body)?;
+
+    // Read the whole payload, because the defect may be in the last segment.
+    match received.open(revealed).and_then(|opened| opened.payload.verify_remaining()) {
+        Ok(()) => {
+            // The check consumed the payload, so open the envelope again for the caller.
+            body.seek(SeekFrom::Start(start))?;
+            let opened = CheckedEnvelope::read_and_check(header, leaf, body)?.open(revealed)?;
+            Ok(ComplaintFinding::InOrder(Box::new(opened)))
+        }
+        Err(OpenError::KeyCommitment) => Ok(ComplaintFinding::NoEvidence),
+        Err(OpenError::Decrypt) => Ok(ComplaintFinding::Undecryptable),
+        Err(OpenError::Content(_)) => Ok(ComplaintFinding::Malformed),
+        Err(OpenError::Commitment) => Ok(ComplaintFinding::FalseRecord),
+        Err(other) => Err(other),
     }
 }

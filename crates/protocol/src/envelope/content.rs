@@ -1,15 +1,18 @@
-//! The plaintext of an envelope: u64 length || dCBOR [share, r, inner MAC, payload] || zeros.
+//! The plaintexts of envelopes.
 //!
 //! Payloads reach 256 MiB, so this module handles only the bytes before the payload, which fit in the first segment.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use minicbor::{Decoder, Encoder};
+use minicbor::{Decode, Decoder, Encode, Encoder};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use super::padding::padme;
+use super::segments::padme;
 use crate::diagnostic::ensure;
+use crate::ids::{AudienceId, GrantSerial, HubId, RosterVersion, UnixSeconds};
+use crate::leaves::kinds::{KindTag, RecordKind};
 use crate::leaves::record::{Blinding, Opening};
 use crate::limits::{OBJECT_BYTES_MAX, SHARE_BYTES_MAX};
 
@@ -121,6 +124,39 @@ pub enum ContentError {
     Padding,
     #[error("content is not the canonical array of four byte strings")]
     Shape,
+}
+
+/// The record of a KEYGRANT leaf, which distributes an audience key. Only that audience can read it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct KeyGrantShare {
+    /// The record kind, always KEYGRANT.
+    #[n(0)]
+    pub kind: KindTag<{ RecordKind::KeyGrant.code() }>,
+    /// Suite code.
+    #[n(1)]
+    pub suite: u16,
+    #[n(2)]
+    pub audience: AudienceId,
+    #[n(3)]
+    pub serial: GrantSerial,
+    /// Roster version against which the members were chosen.
+    #[n(4)]
+    pub roster_version: RosterVersion,
+    /// The audience's members, including the origin. Complaints are sent to these hubs.
+    #[n(5)]
+    pub members: BTreeSet<HubId>,
+    /// The origin encrypts nothing under the key from this time on.
+    #[n(6)]
+    pub use_until: UnixSeconds,
+    /// Audience that this one replaces, if it is a rotation.
+    #[n(7)]
+    pub replaces: Option<AudienceId>,
+}
+
+impl KeyGrantShare {
+    /// Largest encoding: 256 members of 17 bytes and the fixed fields.
+    pub const BYTES_MAX: usize = 5 << 10;
 }
 
 #[cfg(test)]

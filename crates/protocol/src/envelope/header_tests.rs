@@ -134,9 +134,9 @@ fn an_unknown_suite_parses_but_does_not_open() {
 #[test]
 fn each_wrong_field_has_its_name() {
     let [audience, grant, direct] = all_kinds();
-    let map = |header: &EnvelopeHeader| wire::decode_map(&header.to_wire()).unwrap().0;
+    let map = |header: &EnvelopeHeader| decode_map(&header.to_wire()).unwrap().0;
     let check = |map: HeaderMap, expected: HeaderError| {
-        let bytes = wire::encode_map(&map, &HeaderExtensions::default());
+        let bytes = encode_map(&map, &HeaderExtensions::default());
         assert_eq!(EnvelopeHeader::from_wire(&bytes, &CONSORTIUM, &LOG), Err(expected));
     };
     check(HeaderMap { consortium: Some(CONSORTIUM), ..map(&audience) }, HeaderError::ImpliedKey);

@@ -124,7 +124,6 @@ pub enum ActionKind {
 /// How often one kind of action occurred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(array)]
-#[non_exhaustive]
 pub struct ActionCount {
     #[n(0)]
     pub kind: ActionKind,
@@ -143,7 +142,6 @@ impl ActionCount {
 /// An event with its time. A crash or a restore can log it twice, so equal ones count once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(array)]
-#[non_exhaustive]
 pub struct DatedEvent {
     /// When it happened, by the hub's clock.
     #[n(0)]

@@ -1,17 +1,18 @@
 //! The chain of accepted rosters from version 0, including conflicts (different valid rosters with the same version).
+//!
+//! Questions about its whole past have the same answers for a complete and for an abridged chain.
 
 mod accept;
 mod archive;
-mod archived_versions;
-mod history;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use self::archived_versions::ArchivedVersions;
 use super::digest::roster_digest;
+use super::root_handover::{CaCertificates, HandoverTerms};
 use super::roster::{RosterBody, SignedRoster};
 use super::snapshot::{RosterValidity, VerifiedRoster};
 use super::twins::{RosterConflictEvidence, SameVersionRosters};
@@ -20,6 +21,7 @@ use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::{ROSTER_BYTES_MAX, ROSTER_FILE_BYTES_MAX, ROSTER_FILE_ROSTERS_MAX};
+use crate::membership::summary::{KeyListing, RosterSummary, has_other_authority};
 use crate::signing::SignatureVerifier;
 
 pub use self::archive::RosterArchive;
@@ -279,6 +281,96 @@ impl RosterChain {
     fn newest_accepted(&self) -> &Arc<VerifiedRoster> {
         self.later.last().map_or(&self.founding, SameVersionRosters::first)
     }
+
+    /// A summary of every roster from version 0 on, archived ones included, in the order of [`RosterChain::iter`].
+    pub fn list_summaries(&self) -> Vec<Arc<RosterSummary>> {
+        let mut summaries = vec![Arc::new(RosterSummary::new(&self.founding, None, true))];
+        summaries.extend(self.archived.summaries.iter().cloned());
+
+        let in_force = BTreeSet::from_iter(self.in_force().into_iter().map(|roster| roster.digest()));
+        let last_summarised = self.last_archived_version().unwrap_or(RosterVersion(0));
+        for roster in self.iter().filter(|roster| roster.version() > last_summarised) {
+            let before = self.before(roster).map(Arc::as_ref);
+            summaries.push(Arc::new(RosterSummary::new(roster, before, in_force.contains(&roster.digest()))));
+        }
+        summaries
+    }
+
+    /// Every admission of a hub and every change of its long-term keys that has been in force, oldest first.
+    pub fn list_key_history(&self) -> Vec<KeyListing> {
+        let mut listings = Vec::new();
+        for summary in self.list_summaries().iter().filter(|summary| summary.was_in_force) {
+            for keys in &summary.key_changes {
+                listings.push(KeyListing { version: summary.version, issued: summary.issued, keys: keys.clone() });
+            }
+        }
+        listings
+    }
+
+    /// The part of [`RosterChain::list_key_history`] that concerns one hub.
+    pub fn list_hub_key_history(&self, hub: &HubId) -> Vec<KeyListing> {
+        let mut listings = self.list_key_history();
+        listings.retain(|listing| listing.keys.hub == *hub);
+        listings
+    }
+
+    /// Whether the chain has this roster, in memory or in its archive.
+    pub fn contains(&self, digest: &RosterDigest) -> bool {
+        self.by_digest(digest).is_some() || self.find_archived(digest).is_some()
+    }
+
+    /// A roster with the officers who had to sign `version`.
+    pub fn find_signers(&self, version: RosterVersion) -> &Arc<VerifiedRoster> {
+        let held = self.in_force().into_iter().skip(1).rfind(|roster| roster.version() < version);
+        held.or_else(|| self.archived.find_last_milestone_before(version)).unwrap_or(&self.founding)
+    }
+
+    /// Whether the version in force has changed the officers or the root. Until a successor makes it final, the replaced
+    /// keys can undo it by signing a conflicting roster.
+    pub fn has_unconfirmed_authority(&self) -> bool {
+        let roster = self.effective();
+        self.before(&roster).is_some_and(|before| has_other_authority(before, &roster))
+    }
+
+    /// A roster with the same officers as the one with this digest.
+    pub(in crate::membership) fn find_officers_of(&self, digest: &RosterDigest) -> Option<&Arc<VerifiedRoster>> {
+        if let Some(roster) = self.by_digest(digest).or_else(|| self.archived.find_milestone(digest)) {
+            return Some(roster);
+        }
+        Some(self.find_signers(self.find_archived(digest)?.version))
+    }
+
+    /// Whether the roster with this digest lists a hub, with any status.
+    pub(in crate::membership) fn is_hub_listed_in(&self, digest: &RosterDigest, hub: &HubId) -> bool {
+        if let Some(roster) = self.by_digest(digest) {
+            return roster.hub(hub).is_some();
+        }
+
+        // No hub ever leaves the list, so it suffices that this roster or one in force before it has admitted the hub.
+        let Some(named) = self.find_archived(digest) else { return false };
+        self.archived.summaries.iter().any(|summary| {
+            let counts = summary.digest == *digest || (summary.was_in_force && summary.version < named.version);
+            counts && summary.key_changes.iter().any(|keys| keys.hub == *hub)
+        })
+    }
+
+    /// The versions in force that replaced the root, oldest first.
+    pub fn root_replacements(&self) -> Vec<(&VerifiedRoster, &HandoverTerms)> {
+        // Version 0 has no predecessor, so nothing has verified a handover in it.
+        let in_force = self.list_milestones_and_held().into_iter().filter(|(_, was_in_force)| *was_in_force);
+        in_force.filter_map(|(roster, _)| Some((roster, &roster.extensions().root.as_ref()?.terms))).collect()
+    }
+
+    /// The root in force, with a certificate of the issuing CA under it. `None` if the chain has no handover.
+    ///
+    /// Conflicting rosters count as a source: a conflict can undo a replacement after the old certificates were overwritten.
+    pub fn ca_certificates(&self) -> Option<&CaCertificates> {
+        let pinned = self.effective().body().root_certificate;
+        let rosters = self.list_milestones_and_held().into_iter();
+        let handovers = rosters.filter_map(|(roster, _)| roster.extensions().root.as_ref());
+        let mut known = handovers.flat_map(|handover| [&handover.terms.old, &handover.terms.new]);
+        known.rfind(|certificates| certificates.root_digest() == pinned)
+    }
 }
 
 impl RosterFile {
@@ -349,5 +441,51 @@ impl RosterConflictEvidence {
         let second = chain.verify_candidate(&self.second, now, verifier)?;
         let are_twins = first.version() == second.version() && first.digest() < second.digest();
         if are_twins { Ok(()) } else { Err(RosterError::Predecessor) }
+    }
+}
+
+/// What a chain keeps of its archived versions. Empty for a complete chain.
+#[derive(Clone, Debug, Default)]
+struct ArchivedVersions {
+    /// From version 1 up to and including the base.
+    summaries: Vec<Arc<RosterSummary>>,
+    milestones: Vec<Milestone>,
+}
+
+/// An archived roster that is needed to verify later ones.
+#[derive(Clone, Debug)]
+struct Milestone {
+    roster: Arc<VerifiedRoster>,
+    was_in_force: bool,
+}
+
+impl ArchivedVersions {
+    fn find_milestone(&self, digest: &RosterDigest) -> Option<&Arc<VerifiedRoster>> {
+        self.milestones.iter().map(|milestone| &milestone.roster).find(|roster| roster.digest() == *digest)
+    }
+
+    /// The last milestone in force before `version`.
+    fn find_last_milestone_before(&self, version: RosterVersion) -> Option<&Arc<VerifiedRoster>> {
+        let in_force = self.milestones.iter().filter(|milestone| milestone.was_in_force);
+        in_force.map(|milestone| &milestone.roster).rfind(|roster| roster.version() < version)
+    }
+
+    fn list_needed_milestones(&self) -> Vec<Arc<RosterSummary>> {
+        let mut needed = BTreeSet::new();
+        let mut last_in_force = None;
+        for summary in &self.summaries {
+            if summary.changes_authority || summary.is_rescue {
+                needed.insert(summary.digest);
+            }
+
+            // The hubs' consents to a rescue are verified with the log keys of the version before it.
+            if summary.is_rescue {
+                needed.extend(last_in_force);
+            }
+            if summary.was_in_force {
+                last_in_force = Some(summary.digest);
+            }
+        }
+        self.summaries.iter().filter(|summary| needed.contains(&summary.digest)).cloned().collect()
     }
 }

@@ -18,6 +18,7 @@ use crate::limits::{
 };
 use crate::log::key_period::LogKeyPeriod;
 use crate::log::manifest::LogManifest;
+use crate::signing::LogKeys;
 use crate::signing::{
     EncryptionPublicKey, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature,
     SignatureVerifier,
@@ -103,6 +104,24 @@ pub struct PossessionProofs {
     pub log: LogSignatures,
 }
 
+impl PossessionProofs {
+    /// The error names the first key that has not signed `message`.
+    pub(super) fn verify(
+        &self,
+        tls: &P384PublicKey,
+        authentication: &MlDsa65PublicKey,
+        log: &LogKeys,
+        message: &[u8],
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<(), &'static str> {
+        require_all_keys_proven(&[
+            ("tls", verifier.verify_p384(tls, message, &self.tls)),
+            ("authentication", verifier.verify_ml_dsa_65(authentication, message, &self.authentication)),
+            ("log", log.verify(verifier, message, &self.log)),
+        ])
+    }
+}
+
 /// The request file.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -175,27 +194,12 @@ impl EnrolmentRequest {
 
         // Each key signs the whole request, so that nobody can enrol another party's key.
         let digest = request_digest(&self.body);
-        self.verify_possession(&body, manifest.value(), &digest, verifier)?;
+        let message = possession_bytes(&digest);
+        self.possession
+            .verify(&body.tls_key, &body.authentication_key, &manifest.value().keys, &message, verifier)
+            .map_err(EnrolmentError::Possession)?;
 
         Ok(CheckedEnrolment { body, manifest, digest })
-    }
-
-    /// Checks that the TLS key, the authentication key and the log keys have each signed the request's digest.
-    fn verify_possession(
-        &self,
-        body: &EnrolmentBody,
-        manifest: &LogManifest,
-        digest: &[u8; 32],
-        verifier: &dyn SignatureVerifier,
-    ) -> Result<(), EnrolmentError> {
-        let message = possession_bytes(digest);
-        let PossessionProofs { tls, authentication, log } = &self.possession;
-        let proofs = [
-            ("tls", verifier.verify_p384(&body.tls_key, &message, tls)),
-            ("authentication", verifier.verify_ml_dsa_65(&body.authentication_key, &message, authentication)),
-            ("log", manifest.keys.verify(verifier, &message, log)),
-        ];
-        require_all_keys_proven(&proofs).map_err(EnrolmentError::Possession)
     }
 }
 

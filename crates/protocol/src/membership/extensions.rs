@@ -27,7 +27,6 @@ const ROOT_ML_DSA_KEY: u64 = 1005;
 
 /// The extension fields of one roster version, except for its partners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RosterExtensions {
     /// How hubs renew their certificates. `None` if the officers have never chosen.
     pub renewal: Option<CertificateRenewal>,

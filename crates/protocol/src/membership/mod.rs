@@ -20,7 +20,6 @@ pub mod renewal;
 mod request_checks;
 pub mod rescue;
 pub mod root_handover;
-mod root_history;
 pub mod root_key;
 pub mod roster;
 pub mod rules;

@@ -9,7 +9,7 @@ use super::chain::RosterChain;
 use super::digest::p384_spki_digest;
 use super::enrolment::{PossessionProofs, possession_bytes};
 use super::renewal::{NextLogKeys, RenewalError, check_log_accepts_new_keys, check_new_encryption_periods};
-use super::request_checks::{check_age, require_all_keys_proven};
+use super::request_checks::check_age;
 use super::roster::{EncryptionKeyEntry, HubEntry, PqCustody};
 use super::rules::{RosterBodyError, check_body};
 use super::snapshot::VerifiedRoster;
@@ -23,7 +23,6 @@ use crate::signing::{LogKeys, MlDsa65PublicKey, P384PublicKey, SignatureVerifier
 /// The content of a recovery request: the keys on the hub's new token.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct RecoveryBody {
     #[n(0)]
     pub consortium: ConsortiumId,
@@ -213,13 +212,9 @@ impl RecoveryRequest {
         check_age(body.created, now).map_err(|_| RenewalError::Age)?;
 
         let message = signing_bytes(self.body.bytes());
-        let PossessionProofs { tls, authentication, log } = &self.possession;
-        let proofs = [
-            ("tls", verifier.verify_p384(&body.tls_key, &message, tls)),
-            ("authentication", verifier.verify_ml_dsa_65(&body.authentication_key, &message, authentication)),
-            ("log", body.log.verify(verifier, &message, log)),
-        ];
-        require_all_keys_proven(&proofs).map_err(RenewalError::Possession)?;
+        self.possession
+            .verify(&body.tls_key, &body.authentication_key, &body.log, &message, verifier)
+            .map_err(RenewalError::Possession)?;
         Ok(hub)
     }
 

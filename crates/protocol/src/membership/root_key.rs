@@ -131,7 +131,6 @@ impl EndorsementFile {
 /// The old root's consent to its successor, as a file. That of a classical root has the bytes of a [`RootHandover`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
-#[non_exhaustive]
 pub struct HandoverFile {
     /// The signed terms.
     #[n(0)]

@@ -15,7 +15,6 @@ use crate::signing::MlDsa65PublicKey;
 /// One roster, reduced to its identity and to what it changed. A few kilobytes stand for megabytes.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
-#[non_exhaustive]
 pub struct RosterSummary {
     #[n(0)]
     pub version: RosterVersion,
@@ -57,7 +56,6 @@ pub struct RosterSummary {
 /// The long-term keys of a hub's entry. Log keys are not among them, because every version lists all earlier ones.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(array)]
-#[non_exhaustive]
 pub struct HubKeys {
     #[n(0)]
     pub hub: HubId,
@@ -76,7 +74,6 @@ pub struct HubKeys {
 
 /// A hub's keys, with the version in force that first listed them together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KeyListing {
     pub version: RosterVersion,
     /// When it was issued.

@@ -7,16 +7,16 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::{panic, thread};
 
+use super::tree_leaf::{SubtreeNode, Subtrees, padding_hash, split_into_subtrees};
 use crate::ids::{NodeHash, ObjectRoot};
 use crate::object::cti::CtiObject;
 use crate::object::layout::{ObjectError, SYSTEM_LEAVES, TreeLayout};
 use crate::object::publish_share::{PublishShare, PublishedObject};
-use crate::object::seed_tree::{padding_hash, split_into_subtrees};
-use crate::object::subtrees::{SubtreeNode, Subtrees};
-pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
 use crate::object::unit::{Attribute, Unit};
 use crate::object::units::{UnitRef, Units};
+
+pub use crate::object::tree_leaf::AttributeSeed;
 
 /// From this many leaves on, two threads share the hashing.
 const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;

@@ -9,6 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use thiserror::Error;
 
+use super::marking::MarkingInterner;
 use crate::codec::encode;
 use crate::diagnostic::ensure;
 use crate::hash::sha256;
@@ -18,7 +19,6 @@ use crate::limits::{
 };
 use crate::object::coarser::{self, ValueNeeded};
 use crate::object::marking::{Marking, MarkingError};
-use crate::object::marking_interner::MarkingInterner;
 use crate::object::unit::{Attribute, Unit, path_bytes};
 use crate::object::units::Units;
 

@@ -1,11 +1,14 @@
 //! Markings: all handling data of a unit, and their lattice (FIRST TLP 2.0, PAP, releasability).
 //!
-//! [`HandlingRules`] is the editable set of rules that an owner declares; [`Marking`] is its immutable form. A marking can only be
-//! created, decoded or merged, and a merge is at least as strict as both inputs. Nobody can widen another hub's marking, because
-//! the attribute tree in the owner's log commits to it.
+//! [`HandlingRules`] is the editable set of rules that an owner declares; [`Marking`] is its immutable form. A marking can only
+//! be created, decoded or merged, and a merge is at least as strict as both inputs. Nobody can widen another hub's marking,
+//! because the attribute tree in the owner's log commits to it.
+
+#[cfg(test)]
+mod tests;
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{Deref, Not};
 use std::sync::Arc;
 
@@ -13,11 +16,7 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
 
 use crate::ids::{Country, GroupId, HubId, UnixSeconds};
-use crate::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX};
-
-mod labels;
-
-pub use labels::{HeldReason, IdentifierRole, Pap, Tlp};
+use crate::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX, OBJECT_MARKINGS_MAX};
 
 /// All handling data of one unit, as its owner states it.
 ///
@@ -184,12 +183,12 @@ pub struct Marking(Arc<HandlingRules>);
 
 impl Marking {
     /// The pointer address, which identifies the marking for as long as a clone of it is alive.
-    pub(in crate::object) fn pointer_address(&self) -> usize {
+    fn pointer_address(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 
     /// Whether its address can be met again.
-    pub(in crate::object) fn has_clones(&self) -> bool {
+    fn has_clones(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
 
@@ -327,5 +326,202 @@ pub enum MarkingError {
     TooLong { field: &'static str },
 }
 
-#[cfg(test)]
-mod tests;
+/// Traffic Light Protocol 2.0 (FIRST, August 2022), ascending by strictness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Tlp {
+    /// No limit on disclosure.
+    #[n(0)]
+    Clear,
+    /// The community.
+    #[n(1)]
+    Green,
+    /// The organisation and its clients, on a need-to-know basis.
+    #[n(2)]
+    Amber,
+    /// The organisation only.
+    #[n(3)]
+    AmberStrict,
+    /// Named recipients only.
+    #[n(4)]
+    Red,
+}
+
+impl Tlp {
+    /// Every label, ascending by strictness.
+    pub const ALL: [Self; 5] = [Self::Clear, Self::Green, Self::Amber, Self::AmberStrict, Self::Red];
+
+    /// Parses a label that a user gives in an option, a query or a form, such as `amber` or `TLP:AMBER+STRICT`.
+    ///
+    /// Case and spaces are ignored, and TLP 1.0's `white` is CLEAR. This is too lenient for labels in documents and
+    /// policies, where an unknown spelling must not permit sharing.
+    pub fn from_user_input(text: &str) -> Option<Self> {
+        let name = text.trim().to_uppercase().replace(' ', "");
+        match name.trim_start_matches("TLP:") {
+            "CLEAR" | "WHITE" => Some(Self::Clear),
+            "GREEN" => Some(Self::Green),
+            "AMBER" => Some(Self::Amber),
+            // In a query string, an unescaped `+` arrives as a space.
+            "AMBER+STRICT" | "AMBER-STRICT" | "AMBERSTRICT" => Some(Self::AmberStrict),
+            "RED" => Some(Self::Red),
+            _ => None,
+        }
+    }
+
+    /// The label as FIRST writes it.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Clear => "TLP:CLEAR",
+            Self::Green => "TLP:GREEN",
+            Self::Amber => "TLP:AMBER",
+            Self::AmberStrict => "TLP:AMBER+STRICT",
+            Self::Red => "TLP:RED",
+        }
+    }
+}
+
+impl std::fmt::Display for Tlp {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.label())
+    }
+}
+
+/// Permissible Actions Protocol, ascending by strictness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Pap {
+    /// No limit on use.
+    #[n(0)]
+    Clear,
+    /// Active actions allowed (ping, block).
+    #[n(1)]
+    Green,
+    /// Passive cross-checks.
+    #[n(2)]
+    Amber,
+    /// Undetectable, passive actions only.
+    #[n(3)]
+    Red,
+}
+
+impl Pap {
+    /// Every label, ascending by strictness.
+    pub const ALL: [Self; 4] = [Self::Clear, Self::Green, Self::Amber, Self::Red];
+
+    /// The label as the PAP taxonomy writes it.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Clear => "PAP:CLEAR",
+            Self::Green => "PAP:GREEN",
+            Self::Amber => "PAP:AMBER",
+            Self::Red => "PAP:RED",
+        }
+    }
+}
+
+impl std::fmt::Display for Pap {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.label())
+    }
+}
+
+/// Whom an identifier belongs to; decides about personal data. Ascending by how much it needs protecting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(index_only)]
+pub enum IdentifierRole {
+    /// Attacker infrastructure or nothing personal.
+    #[default]
+    #[n(0)]
+    Attacker,
+    /// Unspecified, and possibly personal data.
+    #[n(1)]
+    Unknown,
+    /// An uninvolved or incidental third party.
+    #[n(2)]
+    Bystander,
+    #[n(3)]
+    Victim,
+}
+
+impl IdentifierRole {
+    /// The tags with which analysts declare an identifier's role.
+    const TAGS: [(&str, Self); 3] = [
+        ("cresset:identifier=\"attacker\"", Self::Attacker),
+        ("cresset:identifier=\"bystander\"", Self::Bystander),
+        ("cresset:identifier=\"victim\"", Self::Victim),
+    ];
+
+    /// The tag that declares this role. `Unknown` has none.
+    pub fn tag(self) -> Option<&'static str> {
+        Self::TAGS.into_iter().find(|(_, role)| *role == self).map(|(tag, _)| tag)
+    }
+
+    /// Parses a role tag.
+    pub fn of_tag(tag: &str) -> Option<Self> {
+        Self::TAGS.into_iter().find(|(known, _)| *known == tag).map(|(_, role)| role)
+    }
+}
+
+/// Why a unit is held for manual review, in ascending severity.
+///
+/// A merge keeps the more severe reason. The other appears when the corrected object is published again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(index_only)]
+pub enum HeldReason {
+    /// An identifier whose role nobody stated.
+    #[n(3)]
+    UnknownRole,
+    /// A `tlp:*` label that is not in TLP 2.0.
+    #[n(0)]
+    UnknownLabel,
+    /// A label with look-alike letters, odd case or spacing.
+    #[n(1)]
+    LookAlikeLabel,
+    /// A classification mark.
+    #[n(2)]
+    Classified,
+}
+
+/// Interns markings. Looks up by pointer first, because millions of units share a few markings that can be costly to compare.
+#[derive(Clone, Default)]
+pub(super) struct MarkingInterner {
+    by_content: BTreeMap<Marking, u32>,
+    /// Cache by pointer address. Each entry keeps its marking alive, so that the address cannot be reused.
+    by_address: HashMap<usize, (Marking, u32)>,
+    /// The marking that was cached last. A parser gives each unit its own copy, which mostly equals that one.
+    last: Option<(Marking, u32)>,
+}
+
+impl MarkingInterner {
+    pub(super) fn look_up_and_cache_number(&mut self, marking: &Marking) -> Option<u32> {
+        if let Some((_, number)) = self.by_address.get(&marking.pointer_address()) {
+            return Some(*number);
+        }
+        if let Some((last, number)) = &self.last
+            && last == marking
+            && !marking.has_clones()
+        {
+            return Some(*number);
+        }
+
+        let number = *self.by_content.get(marking)?;
+        self.cache_address(marking, number);
+        Some(number)
+    }
+
+    /// Assigns the next number to a marking for which [`Self::look_up_and_cache_number`] returned `None`.
+    pub(super) fn assign_next_number(&mut self, marking: &Marking) -> u32 {
+        let number = self.by_content.len() as u32;
+        self.by_content.insert(marking.clone(), number);
+        self.cache_address(marking, number);
+        number
+    }
+
+    fn cache_address(&mut self, marking: &Marking, number: u32) {
+        if self.by_address.len() >= OBJECT_MARKINGS_MAX {
+            self.by_address.clear();
+        }
+        self.last = Some((marking.clone(), number));
+        self.by_address.insert(marking.pointer_address(), (marking.clone(), number));
+    }
+}

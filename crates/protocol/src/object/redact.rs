@@ -1,18 +1,18 @@
 //! Redaction by anyone who holds a view: needs no key and can only remove.
 
+use super::tree_leaf::{SubtreeNode, Subtrees};
+use super::view::read::{DisclosedLeafHasher, compute_root};
+use super::view::wire::{SeededLeaves, SeededPartBuilder};
 use crate::codec::encode;
 use crate::diagnostic::ensure;
 use crate::ids::NodeHash;
 use crate::object::attribute_tree::AttributeTree;
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
-use crate::object::subtrees::{SubtreeNode, Subtrees};
 use crate::object::tree_leaf::Salt;
 use crate::object::unit::{Attribute, Unit};
 use crate::object::view::ViewError;
-use crate::object::view::disclosed::{DisclosedLeafHasher, compute_root};
 use crate::object::view::read::{ParsedView, ProofPart, narrow_read_error, read_verified_with_proof};
-use crate::object::view::seeded::{SeededLeaves, SeededPartBuilder};
 use crate::object::view::wire::{FullPart, RedactedPart, UnitOpening, ViewPayload, ViewUnit};
 
 /// Keeps the units for which `keep` returns true, and replaces the others with hashes.

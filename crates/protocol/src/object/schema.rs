@@ -174,7 +174,6 @@ pub enum UnitRole {
 
 /// The type of the value that a unit is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ValueType {
     /// The kind of the value, or of the first part of a pair.
     pub kind: ValueKind,

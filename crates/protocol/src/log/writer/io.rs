@@ -1,7 +1,6 @@
 //! The inputs and outputs of the log writer.
 
-use super::gate::{GateOpenReason, PeerHeadReport};
-use super::start::{FenceValue, Head};
+use super::gate::{FenceValue, GateOpenReason, Head, PeerHeadReport};
 use crate::ids::{HubId, LeafIndex, NodeHash, TreeSize, UnixSeconds};
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::merkle::Frontier;

@@ -8,26 +8,25 @@
 //!
 //! Knows nothing about entries, databases, tokens or peers' addresses: a leaf is its hash, a caller is an [`AppendTicket`].
 
-mod callers;
-mod flush;
 mod gate;
 mod io;
 mod lanes;
-mod start;
 
 use std::collections::BTreeMap;
 
-use crate::ids::{HubId, LeafIndex};
+use crate::ids::{HubId, LeafIndex, TreeSize};
+use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
+use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
 use crate::log::merkle::Frontier;
-
-pub use gate::{GateOpenReason, PeerHeadReport, answers_needed};
-pub use io::{AppendOutcome, AppendTicket, Durability, Flush, Lane, LogWriterInput, LogWriterOutput, WriterStep};
-pub use start::{BootId, FenceValue, Head, UnsignedHead, WriterConfig, WriterResumeState, WriterTime, WriterTiming};
-
-use crate::log::checkpoint::SignedCheckpoint;
 use gate::{GateVerdict, StartupGate};
 use lanes::{LaneQueues, QueuedAppend};
+
+pub use self::gate::{
+    BootId, FenceValue, GateOpenReason, Head, PeerHeadReport, UnsignedHead, WriterConfig, WriterResumeState,
+    WriterTime, WriterTiming, answers_needed,
+};
+pub use io::{AppendOutcome, AppendTicket, Durability, Flush, Lane, LogWriterInput, LogWriterOutput, WriterStep};
 
 enum FlushStage {
     Idle,
@@ -282,5 +281,300 @@ impl Writer {
         }
         self.retry_failed_command(now, out);
         self.answer_or_queue_overdue_appends(now, out);
+    }
+
+    /// Queues a caller's log entries (leaves) for the next flush, which stores and signs them as a batch.
+    ///
+    /// Refuses them at once if they cannot fit in one flush, or if too many leaves already await a signature.
+    /// Answers and I/O commands go to `out`.
+    fn enqueue_or_refuse_append(
+        &mut self,
+        now: WriterTime,
+        append: QueuedAppend,
+        durability: Durability,
+        out: &mut Vec<LogWriterOutput>,
+    ) {
+        let ticket = append.ticket;
+        let leaves = append.leaves.len();
+        if leaves == 0 || leaves > FLUSH_LEAVES_MAX || append.announced_bytes > FLUSH_BYTES_MAX {
+            return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::TooLarge });
+        }
+
+        // The limit applies only to volatile appends, because durable ones were already acknowledged in an earlier run.
+        if durability == Durability::Volatile && self.outstanding + leaves > outstanding_leaves_max(append.lane) {
+            return out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Busy });
+        }
+
+        let state = self.choose_state_and_request_storage(ticket, durability, out);
+
+        let answered = durability == Durability::Queued;
+        self.track_pending(ticket, PendingAppend { since: now.millis, leaves, state, answered });
+        self.lanes.push(now, append);
+    }
+
+    /// Returns the state in which an accepted append begins, and asks for it to be stored if it cannot be signed yet.
+    fn choose_state_and_request_storage(
+        &self,
+        ticket: AppendTicket,
+        durability: Durability,
+        out: &mut Vec<LogWriterOutput>,
+    ) -> AppendState {
+        match durability {
+            Durability::Queued => AppendState::Queued,
+            Durability::Volatile if self.gate.is_open() => AppendState::Volatile,
+            Durability::Volatile => {
+                // Signing may stay blocked for long, so write the append to the durable queue now.
+                out.push(LogWriterOutput::Queue(ticket));
+                AppendState::Queueing
+            }
+        }
+    }
+
+    /// Registers an append that awaits its signature.
+    fn track_pending(&mut self, ticket: AppendTicket, pending: PendingAppend) {
+        // Remember the oldest caller without an answer, so that the writer wakes up in time to give one.
+        if !pending.answered {
+            let oldest = self.unanswered_since.unwrap_or(pending.since);
+            self.unanswered_since = Some(oldest.min(pending.since));
+        }
+
+        self.outstanding += pending.leaves;
+        self.waiting.insert(ticket, pending);
+    }
+
+    /// Reports whether queueing succeeded. After a failure, the leaves stay in the lane and may still be written.
+    fn record_and_report_queueing_result(
+        &mut self,
+        ticket: AppendTicket,
+        is_queued: bool,
+        out: &mut Vec<LogWriterOutput>,
+    ) {
+        let Some(waiting) = self.waiting.get_mut(&ticket) else { return };
+        if waiting.state == AppendState::Queueing {
+            waiting.state = if is_queued { AppendState::Queued } else { AppendState::Volatile };
+        }
+        if !waiting.answered {
+            waiting.answered = true;
+            let answer = if is_queued { AppendOutcome::Queued } else { AppendOutcome::Unavailable };
+            out.push(LogWriterOutput::Answer { ticket, answer });
+        }
+    }
+
+    /// Reports the status to each caller that has waited for `sign_wait_ms`, or first queues its append durably.
+    fn answer_or_queue_overdue_appends(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+        for (ticket, append) in &mut self.waiting {
+            if append.answered || append.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {
+                continue;
+            }
+
+            let answer = match append.state {
+                AppendState::Flushing { first, persisted: true } => AppendOutcome::Pending { first },
+                // The write to disk did not finish in time.
+                AppendState::Flushing { persisted: false, .. } | AppendState::Queueing => AppendOutcome::Unavailable,
+                AppendState::Queued => AppendOutcome::Queued,
+                AppendState::Volatile => {
+                    // Make the append durable first. The caller is answered when that ends.
+                    append.state = AppendState::Queueing;
+                    append.since = now.millis;
+                    out.push(LogWriterOutput::Queue(*ticket));
+                    continue;
+                }
+            };
+
+            append.answered = true;
+            out.push(LogWriterOutput::Answer { ticket: *ticket, answer });
+        }
+    }
+
+    fn finish_append(&mut self, ticket: AppendTicket, size: TreeSize, out: &mut Vec<LogWriterOutput>) {
+        let Some(waiting) = self.waiting.remove(&ticket) else { return };
+        self.outstanding = self.outstanding.saturating_sub(waiting.leaves);
+        if !waiting.answered
+            && let AppendState::Flushing { first, .. } = waiting.state
+        {
+            out.push(LogWriterOutput::Answer { ticket, answer: AppendOutcome::Signed { first, size } });
+        }
+    }
+
+    /// Begins to persist the queued appends, if they are due, signing is allowed, and no other flush is running.
+    fn start_flush_if_due(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+        if !self.gate.is_open() || !matches!(self.stage, FlushStage::Idle) {
+            return;
+        }
+        let Some(appends) = self.lanes.take_batch_if_due(now) else { return };
+
+        let flush = self.sequence_appends(appends);
+        out.push(LogWriterOutput::Persist(flush.clone()));
+        self.stage = FlushStage::Persisting(InFlightFlush { flush, retry_at: None });
+    }
+
+    /// Gives the leaves of `appends` their positions in the log, and computes the resulting head.
+    fn sequence_appends(&mut self, appends: Vec<QueuedAppend>) -> Flush {
+        // Extend a copy of the tree's frontier. The writer adopts it only after the leaves are on disk.
+        let before = self.frontier.clone();
+        let first = LeafIndex(before.size().0);
+        let mut after = before.clone();
+        let mut tickets = Vec::with_capacity(appends.len());
+        for append in appends {
+            let index = LeafIndex(after.size().0);
+            for leaf in append.leaves {
+                after.append(leaf);
+            }
+            if let Some(pending) = self.waiting.get_mut(&append.ticket) {
+                pending.state = AppendState::Flushing { first: index, persisted: false };
+            }
+            tickets.push(append.ticket);
+        }
+
+        let head = Head { size: after.size(), root: after.root() };
+        Flush { first, tickets, head, before, after }
+    }
+
+    fn advance_to_fencing(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::Persisting(flight) if flight.flush.head == head => {
+                self.frontier = flight.flush.after.clone();
+                for ticket in &flight.flush.tickets {
+                    if let Some(PendingAppend { state: AppendState::Flushing { persisted, .. }, .. }) =
+                        self.waiting.get_mut(ticket)
+                    {
+                        *persisted = true;
+                    }
+                }
+                out.push(self.build_fence_command(head));
+                FlushStage::Fencing(InFlightFlush { retry_at: None, ..flight })
+            }
+            other => other,
+        };
+    }
+
+    fn advance_to_signing(&mut self, now: WriterTime, head: Head, out: &mut Vec<LogWriterOutput>) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::Fencing(flight) if flight.flush.head == head => {
+                self.fence =
+                    Some(FenceValue { generation: self.config.origin.generation(), head, boot: self.config.boot });
+                out.push(self.build_sign_command(now, head));
+                FlushStage::Signing(InFlightFlush { retry_at: None, ..flight })
+            }
+            other => other,
+        };
+    }
+
+    fn persist_signature_or_schedule_retry(
+        &mut self,
+        now: WriterTime,
+        note: SignedCheckpoint,
+        out: &mut Vec<LogWriterOutput>,
+    ) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::Signing(flight) if self.is_valid_checkpoint_for_head(&note, flight.flush.head) => {
+                out.push(LogWriterOutput::PersistNote(note.clone()));
+                FlushStage::PersistingNote(InFlightFlush { retry_at: None, ..flight }, note)
+            }
+            FlushStage::Signing(mut flight) => {
+                // Never publish an invalid signature from a faulty token. Retry later instead.
+                flight.retry_at = Some(now.millis.saturating_add(self.config.pace.retry_ms));
+                FlushStage::Signing(flight)
+            }
+            other => other,
+        };
+    }
+
+    /// Whether `note` states `head` for this log, and is signed by the keys for its time stamp.
+    fn is_valid_checkpoint_for_head(&self, note: &SignedCheckpoint, head: Head) -> bool {
+        let checkpoint = &note.checkpoint;
+        if checkpoint.origin != self.config.origin || checkpoint.size != head.size || checkpoint.root != head.root {
+            return false;
+        }
+
+        let keys = LogKeyPeriod::keys_at(&self.config.keys, note.timestamp);
+        keys.is_some_and(|keys| note.verify(keys, &*self.config.verifier).is_ok())
+    }
+
+    fn finish_and_announce_flush(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+            FlushStage::PersistingNote(flight, note) if flight.flush.head == head => {
+                self.signed = Some(head);
+                for ticket in &flight.flush.tickets {
+                    self.finish_append(*ticket, head.size, out);
+                }
+                out.push(LogWriterOutput::Announce {
+                    checkpoint: note,
+                    first: flight.flush.first,
+                    before: flight.flush.before,
+                });
+                FlushStage::Idle
+            }
+            other => other,
+        };
+    }
+
+    fn handle_failed_command(&mut self, now: WriterTime, step: WriterStep, out: &mut Vec<LogWriterOutput>) {
+        let retry_at = now.millis.saturating_add(self.config.pace.retry_ms);
+        let flight = match (&mut self.stage, step) {
+            (_, WriterStep::FenceConflict) => return self.halt(out),
+            (_, WriterStep::Queue(ticket)) => return self.record_and_report_queueing_result(ticket, false, out),
+            (FlushStage::Persisting(flight), WriterStep::Persist)
+            | (FlushStage::Fencing(flight), WriterStep::Fence)
+            | (FlushStage::Signing(flight), WriterStep::Sign)
+            | (FlushStage::PersistingNote(flight, _), WriterStep::PersistNote) => flight,
+            _ => return,
+        };
+        flight.retry_at = Some(retry_at);
+    }
+
+    fn retry_failed_command(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+        let Some(flight) = self.current_flush_mut() else { return };
+        if flight.retry_at.is_none_or(|at| at > now.millis) {
+            return;
+        }
+
+        flight.retry_at = None;
+        let command = match &self.stage {
+            FlushStage::Persisting(flight) => LogWriterOutput::Persist(flight.flush.clone()),
+            FlushStage::Fencing(flight) => self.build_fence_command(flight.flush.head),
+            FlushStage::Signing(flight) => self.build_sign_command(now, flight.flush.head),
+            FlushStage::PersistingNote(_, note) => LogWriterOutput::PersistNote(note.clone()),
+            FlushStage::Idle | FlushStage::Halted => return,
+        };
+        out.push(command);
+    }
+
+    fn build_fence_command(&self, head: Head) -> LogWriterOutput {
+        let new = FenceValue { generation: self.config.origin.generation(), head, boot: self.config.boot };
+        LogWriterOutput::Fence { old: self.fence, new }
+    }
+
+    fn build_sign_command(&self, now: WriterTime, head: Head) -> LogWriterOutput {
+        let checkpoint = Checkpoint { origin: self.config.origin.clone(), size: head.size, root: head.root };
+        LogWriterOutput::Sign { checkpoint, timestamp: now.wall }
+    }
+
+    fn current_flush(&self) -> Option<&InFlightFlush> {
+        match &self.stage {
+            FlushStage::Persisting(f)
+            | FlushStage::Fencing(f)
+            | FlushStage::Signing(f)
+            | FlushStage::PersistingNote(f, _) => Some(f),
+            FlushStage::Idle | FlushStage::Halted => None,
+        }
+    }
+
+    fn current_flush_mut(&mut self) -> Option<&mut InFlightFlush> {
+        match &mut self.stage {
+            FlushStage::Persisting(f)
+            | FlushStage::Fencing(f)
+            | FlushStage::Signing(f)
+            | FlushStage::PersistingNote(f, _) => Some(f),
+            FlushStage::Idle | FlushStage::Halted => None,
+        }
+    }
+}
+
+/// How many leaves may await a signature. The normal lane leaves a reserve for urgent appends.
+const fn outstanding_leaves_max(lane: Lane) -> usize {
+    match lane {
+        Lane::Urgent | Lane::Barrier => WRITER_OUTSTANDING_MAX,
+        Lane::Normal => WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE,
     }
 }

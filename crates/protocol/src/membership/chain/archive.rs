@@ -17,8 +17,7 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 
-use super::archived_versions::{ArchivedVersions, Milestone};
-use super::{ChainError, RosterChain};
+use super::{ArchivedVersions, ChainError, Milestone, RosterChain};
 use crate::codec;
 use crate::ids::{ConsortiumId, RosterDigest, RosterVersion, UnixSeconds};
 use crate::limits::ROSTER_CHAIN_BYTES_MAX;

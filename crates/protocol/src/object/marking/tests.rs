@@ -5,6 +5,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::Tlp;
 use super::*;
 use crate::codec::{self, CodecError};
 
@@ -125,4 +126,32 @@ fn what_is_false_or_empty_is_absent() {
     for spelt_out in [[0xa3, 0x00, 0x01, 0x01, 0x02, 0x09, 0xf4], [0xa3, 0x00, 0x01, 0x01, 0x02, 0x03, 0x80]] {
         assert_eq!(codec::decode::<Marking>(&spelt_out, 64), Err(CodecError::UnknownContent));
     }
+}
+
+#[test]
+fn user_input_names_exactly_one_label_in_any_usual_spelling() {
+    for tlp in Tlp::ALL {
+        assert_eq!(Tlp::from_user_input(tlp.label()), Some(tlp));
+    }
+    assert_eq!(Tlp::from_user_input("tlp:white"), Some(Tlp::Clear));
+    for text in ["amber+strict", "amber-strict", "Amber Strict", " TLP: amber + strict "] {
+        assert_eq!(Tlp::from_user_input(text), Some(Tlp::AmberStrict), "{text}");
+    }
+    for text in ["", "tlp:", "amber+", "amber strct", "green red", "pap:green"] {
+        assert_eq!(Tlp::from_user_input(text), None, "{text}");
+    }
+}
+
+#[test]
+fn equal_markings_have_one_number_wherever_they_stand() {
+    let mut numbers = MarkingInterner::default();
+    let green = Marking::new(Tlp::Green);
+    assert_eq!(numbers.look_up_and_cache_number(&green), None);
+    assert_eq!((numbers.assign_next_number(&green), numbers.assign_next_number(&Marking::new(Tlp::Red))), (0, 1));
+    // Each marking is a new allocation, which may reuse an earlier address.
+    for round in 0..2 * OBJECT_MARKINGS_MAX {
+        let (tlp, number) = if round % 2 == 0 { (Tlp::Green, 0) } else { (Tlp::Red, 1) };
+        assert_eq!(numbers.look_up_and_cache_number(&Marking::new(tlp)), Some(number));
+    }
+    assert_eq!(numbers.look_up_and_cache_number(&green), Some(0));
 }

@@ -8,7 +8,7 @@ use crate::object::cti::{Attribute, CtiObject, Unit};
 use crate::object::marking::Tlp;
 use crate::object::publish_share::{PublishShare, PublishedObject};
 use crate::object::redact::redact_attributes;
-use crate::object::seed_tree::{NodePosition, SeedTree};
+use crate::object::tree_leaf::{NodePosition, SeedTree};
 use crate::object::view::wire::{Gap, SeededPart, ViewPayload};
 use crate::object::view::{self, ViewError};
 use crate::suite::Suite;

@@ -4,12 +4,9 @@
 //! ships disclosed units with their salts or the seeds of those, and hashes of the largest subtrees that hold nothing disclosed.
 
 pub mod compressed;
-pub(in crate::object) mod disclosed;
 mod error;
-mod items;
 pub mod parts;
 pub(in crate::object) mod read;
-pub(in crate::object) mod seeded;
 pub(in crate::object) mod wire;
 mod write;
 

@@ -10,8 +10,7 @@ use std::ops::Range;
 use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Decoder, Encode, decode};
 
-use super::items::CborItemReader;
-use super::wire::{FULL, FullPart, MARKINGS, TREE_FULL, UNITS, UnitOpening, ViewUnit, encode_framing};
+use super::wire::{CborItemReader, FULL, FullPart, MARKINGS, TREE_FULL, UNITS, UnitOpening, ViewUnit, encode_framing};
 use super::write::View;
 use super::{ReadError, VerifiedView, ViewError};
 use crate::codec::{self, CodecError, encode};

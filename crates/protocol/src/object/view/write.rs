@@ -5,18 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::ViewError;
-use super::seeded::SeededPartBuilder;
 use super::wire::{
-    FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, TREE_FULL, UNITS, UnitOpening, ViewUnitRef,
-    encode_framing,
+    FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeededPart, SeededPartBuilder, TREE_FULL, UNITS,
+    UnitOpening, ViewUnitRef, encode_framing,
 };
 use crate::codec::{VecWriter, encode};
 use crate::ids::NodeHash;
 use crate::object::attribute_tree::{AttributeTree, EncodedViewBuffer, PlacedUnit};
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
-use crate::object::seed_tree::NodePosition;
-use crate::object::tree_leaf::Salts;
+use crate::object::tree_leaf::{NodePosition, Salts};
 use crate::object::unit::{Attribute, Unit};
 
 /// Encoded payloads up to this size are cached.

@@ -1,15 +1,13 @@
-//! The in-memory state of the verified copy of another hub's log.
+//! What the engine keeps in memory about another hub's log: its verified copy, rate limits, and any fork.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::budget::{CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S, SyncTokenBucket};
-use super::fork_search::ForkSearch;
-use super::{MirrorCommit, MirrorState, SyncEngineOutput};
-use crate::ids::{HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
+use super::{MirrorCommit, MirrorState, StoredLogTrees, SyncEngineOutput};
+use crate::ids::{HubId, LeafIndex, LogId, NodeHash, SECONDS_PER_DAY, TreeSize, UnixSeconds};
 use crate::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
-use crate::log::evidence::EvidenceShare;
+use crate::log::evidence::{EvidenceShare, ForkPoint, LeafPath};
 use crate::log::merkle::Frontier;
 use crate::log::package::VerifiedPackage;
 use crate::sync::announcement::VerifiedAnnouncement;
@@ -238,5 +236,223 @@ impl Mirror {
     pub(super) fn entries_behind_target(&self) -> u64 {
         let target = self.target.as_ref().map_or(0, |target| target.checkpoint.size.0);
         target.saturating_sub(self.frontier.size().0)
+    }
+}
+
+/// Time limit of a fork search, in seconds.
+pub const INQUIRY_S: u64 = 60;
+
+pub(super) struct ForkSearch {
+    /// A checkpoint whose leaves are all stored locally.
+    pub(super) local: Arc<SignedCheckpoint>,
+    /// The conflicting checkpoint.
+    pub(super) other: Arc<SignedCheckpoint>,
+    /// Lower bound on the length of the common prefix.
+    pub(super) common: u64,
+    /// A size at which the histories are known to differ. `None` while the other may simply be longer.
+    pub(super) differing: Option<u64>,
+    /// The inclusion proof of leaf `common` in the other history.
+    pub(super) path: Option<LeafPath>,
+    /// The peer that sent an invalid package. It is blamed if there is no fork.
+    pub(super) accused: Option<HubId>,
+    pub(super) request: PendingProofRequest,
+    pub(super) started_at: UnixSeconds,
+    /// Peers that lack the other history or did not respond.
+    pub(super) failed_peers: BTreeSet<HubId>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct PendingProofRequest {
+    pub(super) to: HubId,
+    pub(super) at: UnixSeconds,
+    pub(super) index: LeafIndex,
+}
+
+pub(super) enum ForkSearchStep {
+    Ask(LeafIndex),
+    /// The first differing leaf, with its inclusion proof in the other history.
+    Found(LeafIndex, LeafPath),
+    NoFork,
+}
+
+impl ForkSearch {
+    pub(super) fn is_timed_out(&self, now: UnixSeconds) -> bool {
+        now.0.saturating_sub(self.started_at.0) >= INQUIRY_S
+    }
+
+    pub(super) fn next_step(&self) -> ForkSearchStep {
+        let Some(differing) = self.differing else {
+            // The proof of the first leaf after the shorter history shows whether it is a prefix of the longer one.
+            return ForkSearchStep::Ask(LeafIndex(self.local.checkpoint.size.0));
+        };
+
+        let range = differing.saturating_sub(self.common);
+        let index = LeafIndex(self.common + range / 2);
+        match (range, &self.path) {
+            (0, _) => ForkSearchStep::NoFork,
+            (1, Some(path)) => ForkSearchStep::Found(index, path.clone()),
+            _ => ForkSearchStep::Ask(index),
+        }
+    }
+
+    /// Narrows the search with an inclusion proof. Returns false if the proof is invalid.
+    pub(super) fn narrow_with_proof(
+        &mut self,
+        history: &dyn StoredLogTrees,
+        log: &LogId,
+        index: LeafIndex,
+        path: LeafPath,
+    ) -> bool {
+        let Ok(before) = path.frontier_before(index, &self.other.checkpoint) else { return false };
+        if history.root(log, before.size()) == Some(before.root()) {
+            // If the whole local copy matches, the other history only extends it, and the search range becomes empty.
+            self.differing.get_or_insert(index.0);
+            self.common = index.0;
+            self.path = Some(path);
+        } else {
+            self.differing = Some(index.0);
+        }
+        true
+    }
+
+    pub(super) fn build_fork_point(
+        &self,
+        history: &dyn StoredLogTrees,
+        log: &LogId,
+        index: LeafIndex,
+        other: LeafPath,
+    ) -> Option<ForkPoint> {
+        let local_path = LeafPath::of(&*history.tree(log)?, index, self.local.checkpoint.size).ok()?;
+        let (older, newer) = if self.is_local_shorter() { (local_path, other) } else { (other, local_path) };
+        Some(ForkPoint { index, older, newer })
+    }
+
+    pub(super) fn is_local_shorter(&self) -> bool {
+        self.local.checkpoint.size < self.other.checkpoint.size
+    }
+}
+
+/// The state of a log that is frozen because it forked.
+pub(super) struct FrozenLogState {
+    /// The size up to which the log remains valid.
+    pub(super) at: TreeSize,
+    /// The common prefix of both histories, if the fork point is known.
+    pub(super) common: Option<Checkpoint>,
+    pub(super) older: Arc<SignedCheckpoint>,
+    pub(super) newer: Arc<SignedCheckpoint>,
+    /// The number of fetches started, for round-robin peer selection.
+    pub(super) fetches: usize,
+    /// Back-off between rounds of asking all peers.
+    pub(super) fetch_backoff: ForkBackoff,
+    /// Back-off between searches for the fork point.
+    pub(super) search_backoff: ForkBackoff,
+    /// Evidence that has not yet been written to this hub's log.
+    pub(super) unlogged_evidence: Option<Box<EvidenceShare>>,
+    pub(super) logging_backoff: ForkBackoff,
+}
+
+impl FrozenLogState {
+    /// The signed checkpoint that covers the missing leaves, and the head to fetch up to.
+    pub(super) fn choose_fetch_target(&self) -> (Arc<SignedCheckpoint>, Checkpoint) {
+        if let Some(common) = &self.common {
+            return (self.older.clone(), common.clone());
+        }
+
+        // If the sizes are equal, alternate, because peers may have either history.
+        let same_size = self.older.checkpoint.size == self.newer.checkpoint.size;
+        let note = if same_size && !self.fetch_backoff.is_odd_attempt() { &self.older } else { &self.newer };
+        (note.clone(), note.checkpoint.clone())
+    }
+
+    /// A checkpoint that contradicts the local copy, if the point of divergence is still unknown.
+    pub(super) fn find_conflicting_checkpoint(
+        &self,
+        on_disk: impl Fn(TreeSize) -> Option<NodeHash>,
+    ) -> Option<&Arc<SignedCheckpoint>> {
+        if let Some(common) = &self.common
+            && on_disk(common.size)? == common.root
+        {
+            return None;
+        }
+
+        // Try the newer checkpoint first, because the author of the evidence has at least that history.
+        let mut notes = [&self.newer, &self.older];
+        if self.search_backoff.is_odd_attempt() {
+            notes.reverse();
+        }
+        notes.into_iter().find(|note| match on_disk(note.checkpoint.size) {
+            Some(root) => root != note.checkpoint.root,
+            // With a known common prefix, reaching this point means that the local copy matches neither history.
+            None => self.common.is_some(),
+        })
+    }
+}
+
+/// Checkpoints of one origin that are verified in a burst; refilled at [`CHECKPOINTS_PER_S`].
+pub const CHECKPOINT_BURST: u32 = 100;
+/// Checkpoints of one origin that are verified per second in the long run.
+pub const CHECKPOINTS_PER_S: u32 = 60;
+/// Burst limit for announcements per neighbour and log, valid or not. Refilled at [`CHECKPOINTS_PER_S`].
+pub const NEIGHBOUR_BURST: u32 = 200;
+/// Burst limit for verifying new fork evidence, per reporting log.
+pub const EVIDENCE_BURST: u32 = 16;
+/// Sustained rate limit for verifying fork evidence, per reporting log.
+pub const EVIDENCE_PER_S: u32 = 1;
+/// Initial back-off between repeated actions on a forked log, in seconds. It doubles each time.
+pub const FORK_PAUSE_S: u64 = 10;
+/// Maximum back-off for actions on a forked log, in seconds.
+pub const FORK_PAUSE_S_MAX: u64 = SECONDS_PER_DAY;
+/// Maximum number of accused logs with unverified evidence, per reporting log.
+pub const UNJUDGED_MAX: usize = 32;
+
+pub(super) struct SyncTokenBucket {
+    tokens: u32,
+    burst: u32,
+    per_s: u32,
+    refilled_at: UnixSeconds,
+}
+
+impl SyncTokenBucket {
+    pub(super) fn new(burst: u32, per_s: u32) -> Self {
+        Self { tokens: burst, burst, per_s, refilled_at: UnixSeconds(0) }
+    }
+
+    pub(super) fn try_take_token(&mut self, now: UnixSeconds) -> bool {
+        let elapsed = u32::try_from(now.0.saturating_sub(self.refilled_at.0)).unwrap_or(u32::MAX);
+        self.tokens = self.tokens.saturating_add(elapsed.saturating_mul(self.per_s)).min(self.burst);
+        self.refilled_at = self.refilled_at.max(now);
+
+        let granted = self.tokens > 0;
+        self.tokens = self.tokens.saturating_sub(1);
+        granted
+    }
+}
+
+/// Exponential back-off, which bounds the work that repeated forks of a log can cause.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ForkBackoff {
+    attempts: u32,
+    next: UnixSeconds,
+}
+
+impl ForkBackoff {
+    pub(super) fn is_due(&self, now: UnixSeconds) -> bool {
+        self.next <= now
+    }
+
+    pub(super) fn try_begin_attempt(&mut self, now: UnixSeconds) -> bool {
+        if !self.is_due(now) {
+            return false;
+        }
+
+        let doubled = FORK_PAUSE_S.saturating_mul(1 << self.attempts.min(32));
+        self.next = UnixSeconds(now.0.saturating_add(doubled.min(FORK_PAUSE_S_MAX)));
+        self.attempts = self.attempts.wrapping_add(1);
+        true
+    }
+
+    /// Toggles with each granted attempt.
+    fn is_odd_attempt(&self) -> bool {
+        self.attempts % 2 == 1
     }
 }

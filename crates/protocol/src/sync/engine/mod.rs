@@ -6,43 +6,33 @@
 //! The fast path is an announcement that directly extends a mirror. Gaps are fetched in packages and checked against a verified
 //! checkpoint. If two signed histories conflict, the engine finds the fork point and freezes the log there.
 
-mod budget;
 mod fetch;
-mod fork_search;
 mod freeze;
-mod frozen_log;
-mod gossip;
 mod heads;
-mod inquiry;
 mod io;
 mod mirror;
-mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use indexmap::IndexMap;
 
-use self::budget::SyncTokenBucket;
-pub use self::budget::{
-    CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S, FORK_PAUSE_S, FORK_PAUSE_S_MAX,
-    NEIGHBOUR_BURST, UNJUDGED_MAX,
-};
-use self::frozen_log::FrozenLogState;
-pub use self::inquiry::INQUIRY_STALL_S;
-pub use self::io::{
-    AnnouncementCheck, GossipVerdict, MessageId, MirrorCommit, MirrorState, ProtocolViolation, StoredLogTrees,
-    SyncEngineInput, SyncEngineOutput,
-};
-use self::mirror::Mirror;
+use self::mirror::{FrozenLogState, Mirror, SyncTokenBucket};
 use crate::ids::{HubId, LogId, TreeSize, UnixSeconds};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::signing::SignatureVerifier;
 use crate::sync::directory::LogDirectory;
 use crate::sync::steady::SteadyClock;
 
-pub use self::fork_search::INQUIRY_S;
-pub use self::mirror::FETCH_STALL_S;
+pub use self::heads::INQUIRY_STALL_S;
+pub use self::io::{
+    AnnouncementCheck, GossipVerdict, MessageId, MirrorCommit, MirrorState, ProtocolViolation, StoredLogTrees,
+    SyncEngineInput, SyncEngineOutput,
+};
+pub use self::mirror::{
+    CHECKPOINT_BURST, CHECKPOINTS_PER_S, EVIDENCE_BURST, EVIDENCE_PER_S, FETCH_STALL_S, FORK_PAUSE_S, FORK_PAUSE_S_MAX,
+    INQUIRY_S, NEIGHBOUR_BURST, UNJUDGED_MAX,
+};
 
 /// Heads are compared with each peer at this interval, in seconds.
 pub const HEADS_COMPARE_S: u64 = 60;
