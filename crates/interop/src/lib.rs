@@ -55,5 +55,5 @@ pub use formats::{
 pub use values::timestamps::{in_seconds, typed_time};
 pub use values::{
     background, dates, feature, fields, fingerprint, headline, iep, json, observable, parser, passage, sector,
-    spreadsheet, topic, words,
+    spreadsheet, timestamps, topic, words,
 };

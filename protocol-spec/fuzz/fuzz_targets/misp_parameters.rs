@@ -17,10 +17,8 @@ use axum::http::Request;
 use axum::routing::post;
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
-use cresset_interop::misp::server::{
-    CsvColumns, EventPortions, Fields, IndexEntry, Organisation, RestSearchScope, SearchCriteria, ServedEvent,
-    ServerContext, SightingCriteria, TagCriteria,
-};
+use cresset_interop::misp::served::{EventPortions, Fields, Organisation, ServedEvent, ServerContext};
+use cresset_misp_events::{CsvColumns, IndexEntry, RestSearchScope, SearchCriteria, SightingCriteria, TagCriteria};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::view::VerifiedView;

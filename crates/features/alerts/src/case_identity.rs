@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use cresset_interop::misp::server::annotation_event_uuid;
+use cresset_interop::misp::served::annotation_event_uuid;
 use cresset_protocol::ids::ObjectUuid;
 use uuid::Uuid;
 

@@ -12,7 +12,7 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::SightingService;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
-use cresset_interop::misp::server::is_annotation_event;
+use cresset_interop::misp::served::is_annotation_event;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;

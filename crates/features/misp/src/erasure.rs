@@ -7,7 +7,7 @@ use cresset_hub::access::RemovedVersion;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, redact_queued_document};
 use cresset_hub::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
-use cresset_interop::misp::server::annotation_event_uuid;
+use cresset_interop::misp::served::annotation_event_uuid;
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::contributions::{ContributionEntry, Contributions};

@@ -7,16 +7,16 @@ use cresset_gateway::accounts::Account;
 use cresset_gateway::{HubFeature, TargetStatus};
 use cresset_hub::access::{Extractor, OutputTarget};
 use cresset_hub::error::ServiceError;
-use cresset_interop::misp::server::EventName;
+use cresset_interop::misp::served::EventName;
 use cresset_protocol::ids::ObjectUuid;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::api::MountedPaths;
+use crate::api::{self, MountedPaths};
 use crate::gateway::MispGateway;
 use crate::reader::IndexExtract;
-use crate::{api, control, erasure};
+use crate::{control, erasure};
 
 impl HubFeature for MispGateway {
     fn extractors(&self) -> Vec<Extractor> {

@@ -14,7 +14,7 @@ use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
-use cresset_interop::misp::server::Taxonomy;
+use cresset_misp_events::Taxonomy;
 use cresset_protocol::ids::ObjectUuid;
 use thiserror::Error;
 use tokio::sync::Semaphore;

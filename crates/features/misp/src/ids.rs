@@ -7,7 +7,7 @@ use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::storage::IdRegistry;
 use cresset_hub::access::{Memo, ReadGrant, Reader};
-use cresset_interop::misp::server::{EventName, Numbering, Organisation, candidate_number, portable_uuid};
+use cresset_interop::misp::served::{EventName, Numbering, Organisation, candidate_number, portable_uuid};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::PathStep;
 use cresset_protocol::object::view::VerifiedView;

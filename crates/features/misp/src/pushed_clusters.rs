@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::AccountId;
-use cresset_interop::misp::server::CustomCluster;
+use cresset_misp_events::CustomCluster;
 use cresset_protocol::ids::ObjectUuid;
 use parking_lot::Mutex;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_hub::access::{AccountId, ReadCheckpoint};
-use cresset_interop::misp::server::{Page, SearchCriteria, SortKey};
+use cresset_misp_events::{Page, SearchCriteria, SortKey};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::objects::ObjectRef;
 use moka::policy::EvictionPolicy;

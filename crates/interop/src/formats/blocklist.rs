@@ -10,7 +10,7 @@ use ipnet::IpNet;
 
 use crate::formats::benign::Guard;
 use crate::formats::indicator::{Indicator, extract_observables};
-use crate::formats::misp::server::{RULE_VALUE_TYPES, build_rules_for_value, can_build_rules};
+use crate::formats::misp::suricata::{RULE_VALUE_TYPES, build_rules_for_value, can_build_rules};
 use crate::values::labelling::choose_tlp_to_write;
 use crate::values::observable::{DomainName, Observable, plain_value};
 

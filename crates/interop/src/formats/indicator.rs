@@ -1,7 +1,5 @@
 //! The indicators of an object in any format, read by the roles of its fields.
 
-mod plain_search;
-
 use std::borrow::Cow;
 use std::collections::HashMap;
 
@@ -14,13 +12,11 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::formats::format::INTELMQ_MEDIA_TYPE;
-use crate::formats::misp::server::{Fields, is_true};
+use crate::formats::misp::served::{Fields, is_true};
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::values::fields::{find_field_by_key, parse_posix_seconds, text};
 use crate::values::observable::{DomainName, Host, Observable, parse_typed_value};
 use crate::values::timestamps::{in_seconds, parse_event_time};
-
-pub use plain_search::plain_matches;
 
 /// Types of unit that hold a detection rule, named as in MISP and in STIX's `pattern_type`.
 pub const RULE_TYPES: [&str; 4] = ["yara", "sigma", "snort", "suricata"];
@@ -192,7 +188,7 @@ pub(crate) fn parse_wildcard_domain(type_name: &str, value: &str) -> Option<Doma
     DomainName::from_wildcard(value.split('|').next()?)
 }
 
-pub(crate) fn extract_observables(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
+pub fn extract_observables(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
     let mut observables =
         if RULE_TYPES.contains(&type_name) { Vec::new() } else { parse_typed_value(value_type, value) };
     observables.retain(|observable| match observable {

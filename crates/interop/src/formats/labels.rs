@@ -8,7 +8,7 @@ use crate::formats::format::ParseError;
 use crate::formats::{csaf, intelmq, misp, stix};
 use crate::values::iep;
 use crate::values::json;
-pub use crate::values::labelling::{MarkedDocument, MarkedElement, MarkingPart, WrittenLabels};
+pub use crate::values::labelling::{MarkedDocument, MarkedElement, MarkingPart, WrittenLabels, is_stricter_than_green};
 
 /// Reads the labels of a MISP (one result per event), STIX, CSAF, IntelMQ or IEP document.
 ///

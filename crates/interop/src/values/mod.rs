@@ -28,7 +28,7 @@ pub mod passage;
 pub(super) mod public_tools;
 pub mod sector;
 pub mod spreadsheet;
-pub(super) mod timestamps;
+pub mod timestamps;
 pub mod topic;
 pub(super) mod vocabulary;
 pub(super) mod warning;

@@ -12,7 +12,7 @@ use serde_json::Value;
 const SECONDS_MAX: u64 = 253_370_764_800;
 
 /// Parses a search time into POSIX seconds: a number, ISO 8601, or a duration before `now` such as `7d`.
-pub(crate) fn parse_search_time(value: &Value, now: u64) -> Option<u64> {
+pub fn parse_search_time(value: &Value, now: u64) -> Option<u64> {
     let text = match value {
         Value::Number(number) => return number.as_u64().or_else(|| to_whole_seconds(number.as_f64()?)),
         Value::String(text) => text.trim(),
@@ -49,7 +49,7 @@ pub fn typed_time(text: &str, now: u64) -> Option<u64> {
 }
 
 /// Parses an event's time into POSIX seconds: ISO 8601, or a number in seconds or a smaller unit.
-pub(crate) fn parse_event_time(value: &Value) -> Option<u64> {
+pub fn parse_event_time(value: &Value) -> Option<u64> {
     let number = match value {
         Value::String(text) => match text.trim().parse() {
             Ok(number) => number,
@@ -92,7 +92,7 @@ pub(crate) fn format_iso_time(seconds: u64) -> String {
 }
 
 /// Formats a time in UTC, as MISP's analyst data does.
-pub(crate) fn format_without_offset(seconds: u64) -> String {
+pub fn format_without_offset(seconds: u64) -> String {
     to_timestamp(seconds).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
@@ -101,14 +101,14 @@ fn to_timestamp(seconds: u64) -> Timestamp {
 }
 
 /// Parses a UTC date and time of day into POSIX seconds.
-pub(crate) fn parse_day_and_time(day: &str, time: &str) -> Option<u64> {
+pub fn parse_day_and_time(day: &str, time: &str) -> Option<u64> {
     let moment =
         day.parse::<Date>().ok()?.to_datetime(time.parse::<Time>().ok()?).to_zoned_datetime(TimeZone::UTC).ok()?;
     u64::try_from(moment.timestamp().as_second()).ok()
 }
 
 /// Formats the UTC date, as in MISP events.
-pub(crate) fn format_utc_date(seconds: u64) -> String {
+pub fn format_utc_date(seconds: u64) -> String {
     to_timestamp(seconds).to_zoned_datetime(TimeZone::UTC).date().to_string()
 }
 

@@ -2,7 +2,7 @@
 
 use cresset_interop::convert::{MispEvent, StixObjects, is_converted_copy, to_misp, to_misp_for_server, to_stix};
 use cresset_interop::misp::MispFormat;
-use cresset_interop::misp::server::{EventPortions, Organisation, ServedEvent, ServerContext};
+use cresset_interop::misp::served::{EventPortions, Organisation, ServedEvent, ServerContext};
 use cresset_interop::stix::validate;
 use cresset_interop::{Format, Formats, json};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};

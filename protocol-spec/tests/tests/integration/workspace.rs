@@ -68,6 +68,8 @@ fn may_depend(member: &str, name: &str) -> bool {
     match member.rsplit_once('/').unwrap_or(("", member)) {
         ("crates/platform", _) => is_in("crates") || name == "gateway",
         ("crates/features", "alerts" | "analysis") => up_to_platform,
+        ("crates/features", "misp-events") => matches!(name, "protocol" | "interop"),
+        ("crates/features", "misp") if name == "misp-events" => true,
         ("crates/features", "notify" | "report") if name == "constituents" => true,
         ("crates/features", _) => up_to_platform || matches!(name, "alerts" | "analysis"),
         ("crates/app", _) => up_to_features || name == "control",

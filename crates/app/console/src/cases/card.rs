@@ -6,7 +6,7 @@ use cresset_alerts::cases::{NoteList, find_annotated_object, has_red_notes, is_c
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::is_annotation_event;
+use cresset_interop::misp::served::is_annotation_event;
 use cresset_protocol::object::cti::{ObjectKind, UnitKind};
 use cresset_ui::{Page, PageError, Viewer};
 

@@ -2,7 +2,7 @@
 
 use cresset_alerts::cases::DESCRIPTION_REPORT;
 use cresset_interop::alert::{TEXT_CHARS_MAX, TITLE_CHARS_MAX};
-use cresset_interop::misp::server::is_true;
+use cresset_interop::misp::served::is_true;
 use cresset_interop::observable::plain_value;
 use cresset_interop::typed_time;
 use cresset_protocol::object::marking::{Pap, Tlp};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::ListLayout;
-use cresset_interop::misp::server::indicators;
+use cresset_interop::misp::freetext::indicators;
 use cresset_ui::{FormFields, Viewer};
 use data_encoding::HEXLOWER;
 use serde_json::Value;

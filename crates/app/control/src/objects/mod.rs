@@ -19,7 +19,7 @@ use cresset_hub::publish::response::{LeafPosition, UnitLabel};
 use cresset_interop::convert::{MispEvent, StixObjects, to_misp, to_stix};
 use cresset_interop::fields::{labels, texts};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{EventPortions, Organisation, ServedEvent, ServerContext};
+use cresset_interop::misp::served::{EventPortions, Organisation, ServedEvent, ServerContext};
 use cresset_interop::{FormatCategory, Formats, Loss, RebuildError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};

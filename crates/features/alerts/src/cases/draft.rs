@@ -12,7 +12,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::alert::{FieldErrors, TEXT_CHARS_MAX};
 use cresset_interop::matching::MATCHABLE_PURPOSE;
-use cresset_interop::misp::server::is_annotation_event;
+use cresset_interop::misp::served::is_annotation_event;
 use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::ObjectKind;

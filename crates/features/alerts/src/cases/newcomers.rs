@@ -8,7 +8,7 @@ use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::intake::{IntakeOptions, prepare_document};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::is_annotation_event;
+use cresset_interop::misp::served::is_annotation_event;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::notes::{find_annotated_object, list_annotations};

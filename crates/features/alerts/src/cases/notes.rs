@@ -10,7 +10,7 @@ use cresset_hub::access::{AuthorisedView, ObjectHandle, Query, ReadGrant, Reader
 use cresset_hub::error::ServiceError;
 use cresset_interop::alert::tlp_label;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{annotation_events, is_annotation_event, is_true};
+use cresset_interop::misp::served::{annotation_events, is_annotation_event, is_true};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use jiff::civil::DateTime;

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{OriginalUri, Path, State};
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{
-    Annotation, AnnotationTarget, Annotator, ElementKind, EventName, Fields, NewAnnotation,
-};
+use cresset_interop::misp::served::{ElementKind, EventName, Fields};
+use cresset_misp_events::{Annotation, AnnotationTarget, Annotator, NewAnnotation};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 

@@ -10,9 +10,8 @@ use axum::Json;
 use axum::extract::{OriginalUri, Path, State};
 use axum::http::HeaderMap;
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{
-    CustomCluster, ElementKind, EventName, Fields, Galaxies, IndexSelection, Revision, is_true,
-};
+use cresset_interop::misp::served::{ElementKind, EventName, Fields, is_true};
+use cresset_misp_events::{CustomCluster, Galaxies, IndexSelection, Revision, WithClusters};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};

@@ -7,10 +7,10 @@ use std::borrow::Cow;
 
 use cresset_hub::access::AccountId;
 use cresset_interop::misp::intake;
-use cresset_interop::misp::server::{
-    Annotation, AnnotationError, AnnotationTarget, ElementKind, EventName, MergeContext, MergeError, MergedEvent,
-    NewAnnotation, PackedEvent, PackedServedEvent, Revision, ServedEvent, annotation_event_uuid, merge_packed,
-    new_annotation_event, stated_version,
+use cresset_interop::misp::served::{ElementKind, EventName, ServedEvent, annotation_event_uuid};
+use cresset_misp_events::{
+    Annotation, AnnotationError, AnnotationTarget, MergeContext, MergeError, MergedEvent, NewAnnotation, PackedEvent,
+    PackedServedEvent, Revision, merge_packed, new_annotation_event, stated_version,
 };
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 

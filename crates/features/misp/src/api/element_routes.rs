@@ -8,10 +8,10 @@ use axum::extract::{OriginalUri, State};
 use cresset_gateway::Caller;
 use cresset_hub::access::SearchTerm;
 use cresset_interop::benign::Guard;
-use cresset_interop::misp::server::{
-    Element, ElementEdit, ElementKind, EventName, Fields, IndexSelection, Indicator, ServedEvent, indicators, is_true,
-};
+use cresset_interop::misp::freetext::{Indicator, indicators};
+use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, ServedEvent, is_true};
 use cresset_interop::signs;
+use cresset_misp_events::{ElementEdit, IndexSelection};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde_json::{Value, json};

@@ -10,9 +10,8 @@ use axum::Json;
 use cresset_gateway::Caller;
 use cresset_hub::access::SearchTerm;
 use cresset_hub::activity::WriteAction;
-use cresset_interop::misp::server::{
-    Element, ElementAddition, ElementEdit, ElementKind, EventName, Fields, Revision, ServedEvent, is_true,
-};
+use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, ServedEvent, is_true};
+use cresset_misp_events::{Editable, ElementAddition, ElementEdit, Revision};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::{Value, json};
 

@@ -9,7 +9,7 @@ use cresset_gateway::HttpError;
 use cresset_hub::error::ServiceError;
 use cresset_interop::ParseError;
 use cresset_interop::misp::intake::IntakeError;
-use cresset_interop::misp::server::CriteriaError;
+use cresset_misp_events::CriteriaError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 

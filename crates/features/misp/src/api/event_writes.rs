@@ -15,9 +15,8 @@ use cresset_gateway::forwarding::ReadOnlyProcess;
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_copy;
 use cresset_interop::misp::intake;
-use cresset_interop::misp::server::{
-    Contribution as SubmittedEvent, Creator, EventName, Revision, is_annotation_event,
-};
+use cresset_interop::misp::served::{EventName, is_annotation_event};
+use cresset_misp_events::{Contribution as SubmittedEvent, Creator, Revision};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde::Deserialize;

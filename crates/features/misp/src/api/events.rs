@@ -9,9 +9,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_hub::access::OutputTarget;
-use cresset_interop::misp::server::{
-    DocumentWriter, EventName, Fields, SearchCriteria, ServedEvent, SightingsByAttribute, is_true,
-};
+use cresset_interop::misp::served::{EventName, Fields, ServedEvent, is_true};
+use cresset_misp_events::{Annotated, DocumentWriter, SearchCriteria, SightingsByAttribute, WithSightings};
 use cresset_policy::ExportSurface;
 use serde_json::Value;
 use tokio::time::Instant;

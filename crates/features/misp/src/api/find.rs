@@ -7,7 +7,7 @@ use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{ObjectHandle, SearchTerm, TermMatcher};
-use cresset_interop::misp::server::{Fields, ServedEvent, is_true};
+use cresset_interop::misp::served::{Fields, ServedEvent, is_true};
 use cresset_interop::observable::{SearchValue, in_text, of_value};
 use cresset_protocol::object::schema::{MispSchema, ValueKind};
 use serde::Serialize;

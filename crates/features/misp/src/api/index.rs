@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::{ObjectHandle, Visibility};
-use cresset_interop::misp::server::{IndexEntry, ResultOrder, SearchCriteria, SortKey};
+use cresset_misp_events::{IndexEntry, ResultOrder, SearchCriteria, SortKey};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::error::{ApiError, Result};

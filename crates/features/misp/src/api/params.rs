@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use cresset_gateway::body::read_body;
 use cresset_interop::json::marks;
-use cresset_interop::misp::server::Fields;
+use cresset_interop::misp::served::Fields;
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

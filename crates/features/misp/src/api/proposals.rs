@@ -8,9 +8,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{OriginalUri, RawPathParams, State};
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{
-    Annotation, AnnotationTarget, Annotator, ElementAddition, ElementEdit, ElementKind, EventName, Fields,
-    NewAnnotation, Page, ServedEvent, is_true,
+use cresset_interop::misp::served::{ElementKind, EventName, Fields, ServedEvent, is_true};
+use cresset_misp_events::{
+    Annotated, Annotation, AnnotationTarget, Annotator, ElementAddition, ElementEdit, NewAnnotation, Page,
 };
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};

@@ -14,9 +14,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::Caller;
 use cresset_hub::access::{CarriedMarkings, OutputTarget, Query};
-use cresset_interop::misp::server::{
-    EventName, Fields, ServedEvent, ServedSighting, is_unexported, lower_distribution, portable_uuid,
-};
+use cresset_interop::misp::served::{EventName, Fields, ServedEvent, is_unexported, portable_uuid};
+use cresset_misp_events::{Annotated, Placeholders, ServedSighting, lower_distribution};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};

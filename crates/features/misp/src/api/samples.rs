@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::{Caller, sanitise_file_name};
-use cresset_interop::misp::server::{ElementKind, EventName, Fields, ServedEvent, is_true};
+use cresset_interop::misp::served::{ElementKind, EventName, Fields, ServedEvent, is_true};
 use cresset_interop::signs::{AttachmentScanner, RestrictionSigns};
 use cresset_protocol::object::marking::{Pap, Tlp};
 use data_encoding::{BASE64, BASE64_MIME_PERMISSIVE, HEXLOWER};

@@ -13,7 +13,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::publish::PublishDocument;
 use cresset_hub::publish::response::{PublishResponse, PublishedObject};
 use cresset_hub::review::quality::report::QualityFindings;
-use cresset_interop::misp::server::{EventName, Fields, ServedEvent};
+use cresset_interop::misp::served::{EventName, Fields, ServedEvent};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;

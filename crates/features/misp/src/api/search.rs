@@ -20,7 +20,8 @@ use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::access::ReadLane;
 use cresset_hub::publish::Publisher;
-use cresset_interop::misp::server::{Fields, IndexFeature, RestSearchScope, SearchCriteria};
+use cresset_interop::misp::served::Fields;
+use cresset_misp_events::{IndexFeature, RestSearchScope, SearchCriteria};
 use tokio::time::Instant;
 
 use self::detection::DetectionResultFilter;

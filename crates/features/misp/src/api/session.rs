@@ -11,7 +11,7 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderName};
 use cresset_gateway::Caller;
 use cresset_gateway::accounts::Account;
 use cresset_interop::misp::default_category;
-use cresset_interop::misp::server::{EventName, Organisation, number_of, portable_uuid};
+use cresset_interop::misp::served::{EventName, Organisation, number_of, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::roster::GroupDocument;
 use serde_json::{Value, json};

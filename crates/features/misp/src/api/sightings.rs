@@ -11,9 +11,8 @@ use cresset_gateway::body::read_body;
 use cresset_gateway::limits::pad_latency;
 use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_hub::access::SearchTerm;
-use cresset_interop::misp::server::{
-    EventName, ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, portable_uuid, pushed_sightings,
-};
+use cresset_interop::misp::served::{EventName, portable_uuid};
+use cresset_misp_events::{ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, pushed_sightings};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 use tokio::time::Instant;

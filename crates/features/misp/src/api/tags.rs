@@ -11,9 +11,8 @@ use axum::Json;
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Path, Request, State};
 use cresset_gateway::Caller;
 use cresset_gateway::body::read_body;
-use cresset_interop::misp::server::{
-    Element, ElementEdit, ElementKind, EventName, Fields, IndexSelection, TagCriteria, is_true, number_of_name,
-};
+use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, is_true, number_of_name};
+use cresset_misp_events::{ElementEdit, IndexSelection, TagCriteria};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 

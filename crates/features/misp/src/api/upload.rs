@@ -8,10 +8,9 @@ use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use cresset_gateway::Caller;
 use cresset_gateway::body::read_body;
-use cresset_interop::misp::server::{
-    ElementKind, EventName, Fields, has_push_mark, is_true, restore_pushed_distribution,
-};
+use cresset_interop::misp::served::{ElementKind, EventName, Fields, is_true};
 use cresset_interop::misp::{intake, resolve_groups};
+use cresset_misp_events::{has_push_mark, restore_pushed_distribution};
 use cresset_policy::ClientKind;
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;

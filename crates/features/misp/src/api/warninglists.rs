@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::body::read_body;
-use cresset_interop::misp::server::number_of_name;
+use cresset_interop::misp::served::number_of_name;
 use cresset_interop::misp::warninglist::{WarningList, WarningLists};
 use serde_json::{Map, Value, json};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_hub::access::ReadCheckpoint;
-use cresset_interop::misp::server::{Fields, ServedEvent};
+use cresset_interop::misp::served::{Fields, ServedEvent};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::Value;

@@ -13,7 +13,8 @@ use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::{KnownVersion, PublishError};
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_copy;
-use cresset_interop::misp::server::{Contribution, Creator, CustomCluster, Organisation, Revision, forget_deleted};
+use cresset_interop::misp::served::Organisation;
+use cresset_misp_events::{Contribution, Creator, CustomCluster, Revision, forget_deleted};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 

@@ -7,7 +7,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io::{self, Write};
 
 use cresset_hub::compressed::CompressedBuffer;
-use cresset_interop::misp::server::{DELETABLE, DocumentWriter, Fields, ServedEvent, lower_distribution};
+use cresset_interop::misp::served::{DELETABLE, Fields, ServedEvent};
+use cresset_misp_events::{DocumentWriter, ForServer, lower_distribution};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_provenance::StoreError;

@@ -11,7 +11,7 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{EarlierVersion, PublishResponse};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
-use cresset_interop::misp::server::{Contribution, Creator, forget_all};
+use cresset_misp_events::{Contribution, Creator, forget_all};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
 use super::error::FailureCounter;

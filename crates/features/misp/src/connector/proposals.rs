@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_gateway::Caller;
-use cresset_interop::misp::server::{Annotation, Fields, is_true};
+use cresset_interop::misp::served::{Fields, is_true};
+use cresset_misp_events::Annotation;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 
 use super::server::{MispServerClient, PROPOSALS_PAGE, field_to_string};

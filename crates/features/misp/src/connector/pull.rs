@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_hub::catalog::ownership::Owner;
-use cresset_interop::misp::server::{is_misp_uuid, portable_uuid};
+use cresset_interop::misp::served::{is_misp_uuid, portable_uuid};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 use data_encoding::HEXLOWER;

@@ -5,7 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_hub::access::{ReadCheckpoint, Unavailability};
-use cresset_interop::misp::server::{Annotation, ElementKind, Fields, in_seconds, lower_distribution};
+use cresset_interop::in_seconds;
+use cresset_interop::misp::served::{ElementKind, Fields};
+use cresset_misp_events::{Annotation, lower_distribution};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 

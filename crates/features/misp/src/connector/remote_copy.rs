@@ -7,7 +7,8 @@ use std::ops::Deref;
 use std::sync::LazyLock;
 
 use cresset_interop::json::marks;
-use cresset_interop::misp::server::{DELETED, has_file};
+use cresset_interop::misp::served::DELETED;
+use cresset_misp_events::has_file;
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Visitor};

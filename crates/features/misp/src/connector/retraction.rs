@@ -5,7 +5,7 @@
 //! allow again is emptied instead.
 
 use cresset_hub::access::Unavailability;
-use cresset_interop::misp::server::DELETED;
+use cresset_interop::misp::served::DELETED;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::error::FailureCounter;

@@ -11,7 +11,7 @@ use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderValue,
 use axum::http::{Method, StatusCode};
 use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{OutboundClient, OutboundError, OutboundResponse};
-use cresset_interop::misp::server::{Fields, is_true, portable_uuid};
+use cresset_interop::misp::served::{Fields, is_true, portable_uuid};
 use cresset_protocol::ids::ObjectUuid;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_gateway::outbound::OutboundError;
-use cresset_interop::misp::server::{EventName, ServedSighting, pushed_sightings};
+use cresset_interop::misp::served::EventName;
 use cresset_interop::sightings::Sighting;
+use cresset_misp_events::{ServedSighting, pushed_sightings};
 use cresset_protocol::ids::ObjectUuid;
 use serde::Deserialize;
 use serde_json::Value;

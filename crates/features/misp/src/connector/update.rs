@@ -5,9 +5,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use cresset_interop::misp::server::{
-    DELETABLE, DELETED, Fields, empty_file, is_true, nothing_said, portable_uuid, unstamp_deleted_objects,
-};
+use cresset_interop::misp::served::{DELETABLE, DELETED, Fields, is_true, portable_uuid};
+use cresset_misp_events::{empty_file, nothing_said, unstamp_deleted_objects};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 

@@ -9,10 +9,10 @@ use std::ops::RangeInclusive;
 
 use cresset_hub::access::{DraftProfile, SearchTerm};
 use cresset_interop::fields::texts;
-use cresset_interop::misp::server::{ElementList, EventMember, SplitEvent, member_of};
 use cresset_interop::observable::{Observable, of_unit_in, readings, values_in};
 use cresset_interop::passage::passages;
 use cresset_interop::words::{beginning, each_word};
+use cresset_misp_events::{ElementList, EventMember, SplitEvent, member_of};
 use cresset_protocol::codec;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};

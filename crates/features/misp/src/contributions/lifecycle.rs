@@ -17,7 +17,7 @@ use cresset_hub::publish::{PublishDocument, Publisher};
 use cresset_hub::review::GatewayDrafts;
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
-use cresset_interop::misp::server::PackedEvent;
+use cresset_misp_events::PackedEvent;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_gateway::storage::DocumentQueue;
-use cresset_interop::misp::server::annotation_events;
+use cresset_interop::misp::served::annotation_events;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;

@@ -5,9 +5,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_hub::access::Query;
-use cresset_interop::misp::server::{
-    Annotation, ElementKind, EventName, IndexFeature, IndexSelection, annotation_events,
-};
+use cresset_interop::misp::served::{ElementKind, EventName, annotation_events};
+use cresset_misp_events::{Annotated, Annotation, IndexFeature, IndexSelection};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::{EventReader, EventView, ListingScope};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cresset_gateway::endings::{ClientCopy, CurrentView, Location, ServedElement};
 use cresset_hub::access::{ObjectHandle, OutputTarget, Query, ReadGrant, ReadLane};
-use cresset_interop::misp::server::{ServedEvent, ServerContext};
+use cresset_interop::misp::served::{ServedEvent, ServerContext};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;

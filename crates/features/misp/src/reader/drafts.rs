@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
 use cresset_hub::access::{ALL_OBJECTS, AuthorisedView, Memo, ObjectHandle, Query, SearchTerm};
-use cresset_interop::misp::server::{EventName, IndexEntry, PackedEntry, ServedEvent};
+use cresset_interop::misp::served::{EventName, ServedEvent};
+use cresset_misp_events::{Draft, IndexEntry, PackedEntry};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;

@@ -13,7 +13,7 @@ use cresset_hub::datasets::Dataset;
 use cresset_hub::sightings::SightingService;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
+use cresset_interop::misp::served::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use tokio::sync::OwnedSemaphorePermit;

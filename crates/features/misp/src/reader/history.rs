@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::access::{ObjectHandle, ReadGrant, Visibility};
-use cresset_interop::misp::server::{
-    EventHistory, EventName, EventOutline, ServedEvent, ServedSighting, ServerContext, in_seconds,
-};
+use cresset_interop::in_seconds;
+use cresset_interop::misp::served::{EventName, ServedEvent, ServerContext};
+use cresset_misp_events::{EventHistory, EventOutline, ForServer, Placeholders, ServedSighting};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;

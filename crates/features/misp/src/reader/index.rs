@@ -9,11 +9,10 @@ use cresset_hub::access::{
 use cresset_interop::Formats;
 use cresset_interop::convert::to_misp;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{
-    EventName, IndexEntry, IndexFeature, IndexPart, IndexSelection, SearchCriteria, ServerContext,
-};
+use cresset_interop::misp::served::{EventName, ServerContext};
 use cresset_interop::sightings::SIGHTINGS_MEDIA_TYPE;
 use cresset_interop::words::NormalisedWords;
+use cresset_misp_events::{IndexEntry, IndexFeature, IndexPart, IndexSelection, SearchCriteria};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;

@@ -9,10 +9,8 @@ use std::sync::LazyLock;
 use std::thread::{Builder, Scope, ScopedJoinHandle, available_parallelism, scope};
 
 use cresset_hub::access::{ObjectHandle, Query, READERS_MAX};
-use cresset_interop::misp::server::{
-    AnnotationTarget, Element, ElementKind, EventName, IndexEntry, IndexFeature, IndexSelection, ResultOrder,
-    ServedEvent, SortKey,
-};
+use cresset_interop::misp::served::{Element, ElementKind, EventName, ServedEvent};
+use cresset_misp_events::{AnnotationTarget, IndexEntry, IndexFeature, IndexSelection, ResultOrder, SortKey};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 

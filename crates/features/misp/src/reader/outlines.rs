@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant};
-use cresset_interop::misp::server::EventOutline;
+use cresset_misp_events::EventOutline;
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;

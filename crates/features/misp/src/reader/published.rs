@@ -15,12 +15,12 @@ use cresset_hub::access::{
     AnchoringSummary, AuthorisedView, Memo, ObjectHandle, Query, SearchTerm, TermMatcher, ValueMatches, Visibility,
 };
 use cresset_interop::convert::{to_misp, to_misp_for_server};
-use cresset_interop::indicator::{Indicator, plain_matches};
+use cresset_interop::indicator::Indicator;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
-use cresset_interop::misp::server::{
-    EventName, EventPortions, IndexEntry, IndexSelection, SearchCriteria, ServedEvent, ServerContext,
-    annotation_events, portable_uuid,
+use cresset_interop::misp::served::{
+    EventName, EventPortions, ServedEvent, ServerContext, annotation_events, portable_uuid,
 };
+use cresset_misp_events::{IndexEntry, IndexSelection, SearchCriteria, plain_matches};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;

@@ -6,11 +6,10 @@ use std::ops::ControlFlow;
 use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, SearchTerm};
 use cresset_hub::detection::{IndicatorAssessor, Use};
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
-use cresset_interop::misp::server::{
-    ElementKind, EventName, Fields, Organisation, ServedSighting, SightingReport, portable_uuid,
-};
+use cresset_interop::misp::served::{ElementKind, EventName, Fields, Organisation, portable_uuid};
 use cresset_interop::observable::spellings;
 use cresset_interop::sightings::Sighting;
+use cresset_misp_events::{ServedSighting, SightingReport};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use serde_json::Value;

@@ -6,9 +6,8 @@ use std::ops::RangeInclusive;
 use cresset_hub::access::{ObjectHandle, Query, ReadCheckpoint, ReadGrant, Unavailability, UnitHistory, Visibility};
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_element;
-use cresset_interop::misp::server::{
-    Annotation, CustomCluster, ElementKind, annotation_events, is_annotation_event, portable_uuid,
-};
+use cresset_interop::misp::served::{ElementKind, annotation_events, is_annotation_event, portable_uuid};
+use cresset_misp_events::{Annotated, Annotation, CustomCluster, WithClusters};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant};
-use cresset_interop::misp::server::in_seconds;
+use cresset_interop::in_seconds;
 use cresset_policy::ExportSurface;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};

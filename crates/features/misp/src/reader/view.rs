@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use cresset_interop::RebuildError;
-use cresset_interop::misp::server::{EventPortions, IndexEntry, ServedEvent};
+use cresset_interop::misp::served::{EventPortions, ServedEvent};
+use cresset_misp_events::{Draft, IndexEntry};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::Value;
 

@@ -12,7 +12,7 @@ use cresset_interop::dates::StatedDates;
 use cresset_interop::feature::citations;
 use cresset_interop::fields::texts;
 use cresset_interop::indicator::{Indicator, located_indicators};
-use cresset_interop::misp::server::is_annotation_event;
+use cresset_interop::misp::served::is_annotation_event;
 use cresset_interop::observable::Observable;
 use cresset_interop::sector::Sectors;
 use cresset_interop::topic::{Topic, TopicKind, topics};

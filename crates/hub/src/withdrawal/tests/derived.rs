@@ -361,7 +361,7 @@ async fn a_note_that_names_no_input_follows_its_subject() {
     share(at, 1, GREEN, None, &[]).await;
     replicate(at, &ee);
 
-    let note = cresset_interop::misp::server::annotation_event_uuid(&id(1), &id(2), &id(3));
+    let note = cresset_interop::misp::served::annotation_event_uuid(&id(1), &id(2), &id(3));
     let document = json!({ "Event": {
         "uuid": note.hyphenated(), "extends_uuid": list(&[1]), "info": "Notes", "timestamp": "100",
         "distribution": "3", "published": true, "Tag": [{ "name": GREEN }],

@@ -8,7 +8,7 @@ use ipnet::Ipv4Net;
 use psl::Psl;
 
 use super::hint::{TypeHint, has_word};
-use crate::formats::misp::server::parse_indicator;
+use crate::formats::misp::freetext::parse_indicator;
 use crate::values::observable::{DomainName, clean_and_refang, plain_value, strip_surrounding_marks};
 
 const VALUE_BYTES_MAX: usize = 8 << 10;

@@ -8,7 +8,7 @@ use cresset_protocol::ids::ObjectUuid;
 use uuid::Builder;
 
 use crate::formats::indicator::derive_name_based_uuid;
-use crate::formats::misp::server::portable_uuid;
+use crate::formats::misp::served::portable_uuid;
 
 /// The last group of a UUID.
 type UuidSuffix = [u8; 6];

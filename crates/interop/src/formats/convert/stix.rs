@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::misp::{ConversionTarget, EventUnits, build_event_view, strictest_marking};
 use crate::formats::format::{Loss, RebuildError};
 use crate::formats::misp::MISP_MEDIA_TYPE;
-use crate::formats::misp::server::{EventPortions, Organisation, ServerContext, is_annotation_event};
+use crate::formats::misp::served::{EventPortions, Organisation, ServerContext, is_annotation_event};
 use crate::formats::registry::Formats;
 use crate::formats::stix::{
     DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, is_observable, rebuild_and_visit_valid_objects,

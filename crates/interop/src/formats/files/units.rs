@@ -11,7 +11,7 @@ use super::document::{FileKind, KIND_KEY, WrappedFile, derive_uuid};
 use super::marked::{MarkedFile, strictest_tlp};
 use super::part::{FilePart, PARTS_MAX, PartKind, REFERENCES_MAX};
 use crate::formats::format::{ParseError, RebuildError};
-use crate::formats::misp::server::indicators;
+use crate::formats::misp::freetext::indicators;
 use crate::values::fields;
 
 /// Maximum `needs` entries per file: references, plus each rule's imports, template and global rules.

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 
-use super::WRAPPER;
 use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::MispModel;
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError, format_kept_tags_advice};
+use crate::formats::misp::wrapper::strip_event_wrapper;
 use crate::values::json::{self, Kind, Value, quote_json_string};
 use crate::values::labelling::{Label, StatedHandling, escape_for_display, lowercase_and_remove_whitespace};
 
@@ -20,7 +20,7 @@ use crate::values::labelling::{Label, StatedHandling, escape_for_display, lowerc
 /// The correction cannot be applied here and must be made at the source.
 pub fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
     let document = json::parse(native)?;
-    let event = document.get(WRAPPER).unwrap_or(&document);
+    let event = strip_event_wrapper(&document);
     let mut edits = TokenEdits { native, edits: Vec::new() };
     let at_the_source = match correction {
         Correction::Label(tlp) => edits.set_missing_or_unclear_tlp(event, *tlp)?,

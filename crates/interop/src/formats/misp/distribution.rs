@@ -37,7 +37,7 @@ impl Distribution {
         }
     }
 
-    pub(super) fn to_level_string(self) -> String {
+    pub fn to_level_string(self) -> String {
         self.level().to_string()
     }
 

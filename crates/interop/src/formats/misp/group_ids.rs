@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 
-use super::server::portable_uuid;
+use super::served::portable_uuid;
 
 /// Characters of a hyphenated UUID.
 const UUID_CHARS: usize = 36;

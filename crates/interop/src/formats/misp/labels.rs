@@ -114,11 +114,11 @@ pub(super) fn is_empty_value(value: &Value<'_>) -> bool {
     }
 }
 
-pub(super) fn is_true(value: Option<&Value<'_>>) -> bool {
+pub fn is_true(value: Option<&Value<'_>>) -> bool {
     value.is_some_and(|value| matches!(value.raw, "true" | "1" | "\"1\"" | "\"true\""))
 }
 
-pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
+pub fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(&element.get(field)?.text()?).ok()
 }
 
@@ -171,9 +171,9 @@ pub(super) fn read_sharing_group(element: &Value<'_>) -> Option<GroupId> {
 }
 
 /// The keys of an element's tag list, in current and older MISP versions.
-pub(super) const TAG_KEYS: [&str; 4] = ["Tag", "EventTag", "AttributeTag", "GalaxyClusterRelationTag"];
+pub const TAG_KEYS: [&str; 4] = ["Tag", "EventTag", "AttributeTag", "GalaxyClusterRelationTag"];
 
-pub(super) fn tag_names(element: &Value<'_>) -> impl Iterator<Item = String> {
+pub fn tag_names(element: &Value<'_>) -> impl Iterator<Item = String> {
     let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(list_tags);
     tags.filter_map(|tag| tag.as_deref().and_then(tag_name))
 }
@@ -188,7 +188,7 @@ fn list_tags<'v, 'a>(list: &'v Value<'a>) -> Vec<Option<Cow<'v, Value<'a>>>> {
 }
 
 /// Name of a tag: `{"name": ..}`, `{"Tag": {"name": ..}}`, or the bare name.
-pub(super) fn tag_name(tag: &Value<'_>) -> Option<String> {
+pub fn tag_name(tag: &Value<'_>) -> Option<String> {
     let inner = tag.get("Tag").unwrap_or(tag);
     inner.get("name").unwrap_or(inner).text().map(|name| name.into_owned())
 }

@@ -7,21 +7,23 @@ mod correct;
 mod distribution;
 mod element_labels;
 mod foreign;
+pub mod freetext;
 mod generalised;
 mod group_ids;
 pub mod intake;
-mod labels;
-mod portions;
+pub mod labels;
+pub mod portions;
 mod references;
 mod roles;
 mod schema;
-pub mod server;
+pub mod served;
 mod steps;
+pub mod suricata;
 mod types;
 mod units;
 mod victims;
 pub mod warninglist;
-mod wrapper;
+pub mod wrapper;
 
 use std::collections::BTreeMap;
 
@@ -43,8 +45,8 @@ use crate::formats::misp::portions::PortionPlan;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement};
 use wrapper::{
-    EVENT_FIELDS, TITLE_WITHHELD, WRAPPER, build_event_document, has_event_wrapper, not_misp_error,
-    require_single_event,
+    EVENT_FIELDS, WRAPPER, build_event_document, has_event_wrapper, not_misp_error, require_single_event,
+    strip_event_wrapper,
 };
 
 pub use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
@@ -54,9 +56,11 @@ pub use distribution::Distribution;
 pub use group_ids::resolve_groups;
 pub(crate) use labels::non_tlp_marking_tags;
 pub use labels::{MispLabels, MispReceiver, SAYABLE, write_labels};
+pub use references::{COPIES, embedded_uuids};
 pub(crate) use roles::UNKNOWN_ROLE_TAG;
 pub use types::default_category;
 pub(crate) use types::find_known_type_name;
+pub use victims::object_references_attack_target;
 pub(crate) use wrapper::FOREIGN_JSON;
 
 /// Media type of MISP events.
@@ -160,7 +164,7 @@ pub fn superseded(uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -
     Ok(CtiObject { marking: marking.clone(), ..object })
 }
 
-fn require_misp_media_type(view: &VerifiedView) -> Result<(), RebuildError> {
+pub fn require_misp_media_type(view: &VerifiedView) -> Result<(), RebuildError> {
     check_media_type(view, MISP_MEDIA_TYPE)
 }
 
@@ -218,9 +222,9 @@ fn for_each_event<'a>(
 }
 
 fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
-    let event = document.get(WRAPPER).unwrap_or(document);
+    let event = strip_event_wrapper(document);
     let uuid = labels::uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
-    let identity = foreign::EventIdentity::from_event(event, server::number_of(&uuid).to_string());
+    let identity = foreign::EventIdentity::from_event(event, served::number_of(&uuid).to_string());
 
     let mut splitter = units::EventSplitter::default();
     let marking = splitter.split_document(document, event, uuid, identity)?;

@@ -16,7 +16,7 @@ use crate::formats::format::RebuildError;
 use crate::values::json::DocumentBuilder;
 
 /// The lists that are split across portions, in order. All other fields are event-level.
-pub(super) const CONTENT: [&str; 6] =
+pub const CONTENT: [&str; 6] =
     ["Attribute", "Object", "ShadowAttribute", "RelatedEvent", "EventReport", "CryptographicKey"];
 
 /// Bits needed for an index into `CONTENT`.
@@ -31,7 +31,7 @@ const ELEMENT_BYTES: usize = 2 << 10;
 
 /// Assigns the units of a view to portions.
 #[derive(Clone, Debug)]
-pub(super) struct PortionPlan {
+pub struct PortionPlan {
     is_wrapped: bool,
     /// The event-level units.
     event_units: Units,
@@ -86,14 +86,14 @@ impl PortionPlan {
     ///
     /// # Errors
     /// A unit spans several elements, so its labels would be ambiguous.
-    pub(super) fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
+    pub fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
         Self::plan_within_byte_budget(view, PORTION_BYTES)
     }
 
     /// Plans how to rebuild a large MISP event in portions of about `budget` bytes, since rebuilding it at once
     /// takes too much memory. The event (`view`) is stored as small pieces called units. Those of one element, such
     /// as an attribute and its tags, stay in one portion, and the event's own fields are repeated in every portion.
-    pub(super) fn plan_within_byte_budget(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
+    pub fn plan_within_byte_budget(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
         // Record whether the JSON has the outer `{"Event": ...}`, which adds a step to every path.
         let is_wrapped = has_event_wrapper(view.units());
         let mut event_units = Units::default();
@@ -124,7 +124,7 @@ impl PortionPlan {
     }
 
     /// The number of portions, at least one.
-    pub(super) fn portion_count(&self) -> u32 {
+    pub fn portion_count(&self) -> u32 {
         self.placements.last().map_or(1, |(last, _)| last + 1)
     }
 
@@ -134,7 +134,7 @@ impl PortionPlan {
     }
 
     /// Builds the document of one portion. `view` must be the view that was planned.
-    pub(super) fn build_document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
+    pub fn build_document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
         let start = self.placements.partition_point(|(unit_portion, _)| *unit_portion < portion);
         let placed = self.placements.get(start..).unwrap_or_default().iter();
         let numbers =

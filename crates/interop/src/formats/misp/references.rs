@@ -7,7 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use crate::formats::format::ParseError;
 use crate::formats::misp::element_labels::{ListContext, read_member_labels};
-pub(super) use crate::formats::misp::labels::uuid_at;
+use crate::formats::misp::labels::uuid_at;
 use crate::formats::misp::schema::MispModel;
 use crate::values::json::Value;
 use crate::values::labelling::StatedHandling;
@@ -23,7 +23,7 @@ pub(super) struct ReferencedLabels {
 const NAMES: [&str; 5] = ["referenced_uuid", "related_object_uuid", "attribute_uuid", "old_uuid", "object_uuid"];
 /// The reference fields whose target may be embedded. `COPIES` lists the keys of the embedded copies.
 const COPIED: [&str; 2] = ["referenced_uuid", "related_object_uuid"];
-pub(super) const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
+pub const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
 
 impl ReferencedLabels {
     pub(super) fn from_event(event: &ListContext<'_>) -> Result<Self, ParseError> {
@@ -87,6 +87,6 @@ fn collect_referenced_uuids(value: &Value<'_>, named: &mut BTreeSet<ObjectUuid>)
 }
 
 /// The UUIDs of the elements that may be embedded in this one.
-pub(super) fn embedded_uuids(element: &Value<'_>) -> impl Iterator<Item = ObjectUuid> {
+pub fn embedded_uuids(element: &Value<'_>) -> impl Iterator<Item = ObjectUuid> {
     COPIED.iter().filter_map(|name| uuid_at(element, name))
 }

@@ -34,12 +34,6 @@ impl AttackTargets {
         attacked
     }
 
-    /// Whether an object names another element as a target.
-    pub(super) fn object_references_attack_target(object: &Value<'_>) -> bool {
-        members(object, "ObjectReference")
-            .any(|reference| ATTACKS.contains(&read_text_field(&reference, "relationship_type").as_str()))
-    }
-
     fn contains(&self, element: &Value<'_>) -> bool {
         !self.0.is_empty() && uuid_at(element, "uuid").is_some_and(|uuid| self.0.contains(&uuid))
     }
@@ -132,6 +126,12 @@ fn members<'v, 'a>(element: &'v Value<'a>, key: &str) -> impl Iterator<Item = Co
 
 fn read_text_field(element: &Value<'_>, field: &str) -> String {
     element.text_at(field).unwrap_or_default().into_owned()
+}
+
+/// Whether an object names another element as a target.
+pub fn object_references_attack_target(object: &Value<'_>) -> bool {
+    members(object, "ObjectReference")
+        .any(|reference| ATTACKS.contains(&read_text_field(&reference, "relationship_type").as_str()))
 }
 
 #[cfg(test)]

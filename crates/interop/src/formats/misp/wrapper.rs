@@ -8,7 +8,7 @@ use super::generalised::GeneralisedValues;
 use crate::formats::format::{ParseError, RebuildError};
 use crate::values::json::{DocumentBuilder, Kind, Value};
 
-pub(super) const WRAPPER: &str = "Event";
+pub const WRAPPER: &str = "Event";
 
 /// Every event has at least one of these fields, and no other MISP or STIX document has any at the top level.
 pub(super) const EVENT_FIELDS: [&str; 3] = ["info", "threat_level_id", "analysis"];
@@ -20,7 +20,7 @@ const ELEMENTS: [&str; 8] =
 /// The rejection reason for a JSON object without any MISP field.
 pub(crate) const FOREIGN_JSON: &str = "neither an `Event` nor the fields of one";
 
-pub(super) fn require_single_event<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
+pub fn require_single_event<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
     match (&value.kind, value.get(WRAPPER)) {
         (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
         (_, Some(_)) => Err(not_misp_error("`Event` is not an object")),
@@ -36,7 +36,7 @@ pub(super) fn require_single_event<'d, 'a>(value: &'d Value<'a>) -> Result<&'d V
     }
 }
 
-pub(super) fn not_misp_error(reason: &'static str) -> ParseError {
+pub fn not_misp_error(reason: &'static str) -> ParseError {
     ParseError::NotThisFormat { format: "MISP", reason }
 }
 
@@ -77,11 +77,24 @@ pub(super) fn build_event_document<'u>(
     Ok(document)
 }
 
-pub(super) const TITLE_WITHHELD: &str = "(title withheld)";
+pub const TITLE_WITHHELD: &str = "(title withheld)";
 
 pub(super) fn has_event_wrapper(units: &Units) -> bool {
     let is_inside = |attribute: &Attribute| {
         matches!(attribute.path.first(), Some(PathStep::Key(key)) if key == WRAPPER) && attribute.path.len() > 1
     };
     units.iter().any(|unit| unit.attributes.iter().any(is_inside))
+}
+
+/// The event of a document, with or without its wrapper.
+pub fn strip_event_wrapper<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {
+    document.get(WRAPPER).unwrap_or(document)
+}
+
+/// A field's path without the wrapper around the event.
+pub fn path_without_wrapper(field: &Attribute) -> &[PathStep] {
+    match field.path.as_slice() {
+        [PathStep::Key(wrapper), inside @ ..] if wrapper == WRAPPER => inside,
+        path => path,
+    }
 }

@@ -304,7 +304,7 @@ fn pap_red_in_a_tag_is_served_as_a_marking() {
         }],
     });
     let parsed = crate::Format::parse_one(&super::StixFormat, bundle.to_string().as_bytes()).unwrap();
-    let view = crate::formats::misp::server::tests::view_of(&parsed, &|_| true);
+    let view = crate::formats::misp::served::tests::view_of(&parsed, &|_| true);
 
     let served = crate::formats::convert::to_stix(&crate::Formats::default(), &view).unwrap().objects;
     let definition = served.iter().find(|it| it.json.contains(r#""statement":"PAP:RED""#)).unwrap();

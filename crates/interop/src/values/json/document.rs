@@ -157,7 +157,7 @@ fn write_node(node: &JsonNode, out: &mut String) {
     out.push(close);
 }
 
-pub(crate) fn write_key(key: &str, out: &mut String) {
+pub fn write_key(key: &str, out: &mut String) {
     if key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b' ')) {
         out.extend(["\"", key, "\""]);
     } else {
@@ -165,6 +165,6 @@ pub(crate) fn write_key(key: &str, out: &mut String) {
     }
 }
 
-pub(crate) fn quote_json_string(text: &str) -> String {
+pub fn quote_json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

@@ -14,8 +14,7 @@ mod steps;
 mod units;
 
 pub use crate::values::error::{JsonError, JsonErrorKind};
-pub use document::DocumentBuilder;
-pub(crate) use document::{quote_json_string, write_key};
+pub use document::{DocumentBuilder, quote_json_string, write_key};
 pub use marks::marks;
 pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
 pub(crate) use parser::{find_token_offset, is_unescaped, parse_record_sequence};

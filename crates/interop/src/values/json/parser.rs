@@ -51,7 +51,7 @@ impl<'a> Value<'a> {
         ready.iter().map(Cow::Borrowed).chain(std::iter::from_fn(move || parser.next_member().map(Cow::Owned)))
     }
 
-    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &Value<'a>)> {
+    pub fn fields(&self) -> impl Iterator<Item = (&str, &Value<'a>)> {
         let fields = if let Kind::Object(fields) = &self.kind { fields.as_slice() } else { &[] };
         fields.iter().map(|(key, value)| (key.as_ref(), value))
     }
@@ -64,20 +64,20 @@ impl<'a> Value<'a> {
     }
 
     /// The members of an array that is not [long](Kind::Long).
-    pub(crate) fn as_slice(&self) -> Option<&[Value<'a>]> {
+    pub fn as_slice(&self) -> Option<&[Value<'a>]> {
         if let Kind::Array(members) = &self.kind { Some(members) } else { None }
     }
 
     /// The decoded string under a key.
-    pub(crate) fn text_at(&self, key: &str) -> Option<Cow<'a, str>> {
+    pub fn text_at(&self, key: &str) -> Option<Cow<'a, str>> {
         self.get(key)?.text()
     }
 
-    pub(crate) fn is_object(&self) -> bool {
+    pub fn is_object(&self) -> bool {
         matches!(self.kind, Kind::Object(_))
     }
 
-    pub(crate) fn is_array(&self) -> bool {
+    pub fn is_array(&self) -> bool {
         matches!(self.kind, Kind::Array(_) | Kind::Long(_))
     }
 

@@ -12,9 +12,8 @@ use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 pub(crate) use conditions::format_condition_tags;
 pub(crate) use iep_terms::LIMITS;
 pub(crate) use label::{Label, fold_look_alike, is_invisible, lowercase_and_remove_whitespace};
-pub(crate) use stated::{
-    HELD, LabelCollector, StatedHandling, add_iep_term, escape_for_display, is_stricter_than_green,
-};
+pub use stated::is_stricter_than_green;
+pub(crate) use stated::{HELD, LabelCollector, StatedHandling, add_iep_term, escape_for_display};
 pub use stated_pap::states_pap_amber;
 pub use written::{MarkingPart, WrittenLabels};
 pub(crate) use written::{choose_tlp_to_write, describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp};

@@ -282,7 +282,7 @@ impl<'r> LabelCollector<'r> {
 }
 
 /// Whether a tag is more restrictive than TLP:GREEN.
-pub(crate) fn is_stricter_than_green(tag: &str) -> bool {
+pub fn is_stricter_than_green(tag: &str) -> bool {
     let stated = StatedHandling::from_tag(tag);
     stated.tlp.max(stated.floor) > Some(Tlp::Green)
         || stated.held.is_some()

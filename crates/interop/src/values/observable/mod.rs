@@ -42,15 +42,16 @@ pub use identifier::CveId;
 pub use index::{INDEX_KEY_BYTES, IndexKey, IndexKind};
 pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
-pub(crate) use plain::clean_and_refang;
-pub use plain::plain_value;
+pub use plain::{clean_and_refang, plain_value};
 pub(crate) use refang::{is_invisible, join_defanged_value, strip_surrounding_marks};
 pub use refang::{join_defanged, strip_quotes};
 pub use search_value::{KeyRange, SearchValue};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
-pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};
-pub(crate) use unit::{parse_typed_value, split_composite};
+pub(crate) use unit::parse_typed_value;
+pub use unit::{
+    of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, split_composite, values, values_in,
+};
 pub use web::WebAddress;
 
 /// Longer input is always treated as plain text.
@@ -113,7 +114,7 @@ impl Observable {
     }
 
     /// Like [`Self::read`], but also canonicalises each half of a composite value such as `evil[.]example|198.51.100.7`.
-    pub(crate) fn parse_possibly_composite(text: &str) -> Self {
+    pub fn parse_possibly_composite(text: &str) -> Self {
         match (Self::read(text), text.rsplit_once('|')) {
             (Self::Text(_), Some((first, second))) => {
                 Self::read(&format!("{}|{}", Self::read(first), Self::read(second)))

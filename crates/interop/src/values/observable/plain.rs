@@ -23,7 +23,7 @@ pub fn plain_value(type_name: &str, value: &str) -> Option<String> {
 }
 
 /// A text without invisible characters, padding and defanging.
-pub(crate) fn clean_and_refang(text: &str) -> String {
+pub fn clean_and_refang(text: &str) -> String {
     refang(&strip_invisible_and_trim(text))
 }
 

@@ -88,7 +88,7 @@ pub(super) fn wrap_noncanonical_spelling_as_text(text: &str, value: &Observable)
 }
 
 /// The two parts of a composite value, each with its type.
-pub(crate) fn split_composite<'a>(type_name: &'a str, value: &'a str) -> Option<[(&'a str, &'a str); 2]> {
+pub fn split_composite<'a>(type_name: &'a str, value: &'a str) -> Option<[(&'a str, &'a str); 2]> {
     let types = if type_name == "malware-sample" { "filename|md5" } else { type_name };
     let (first_type, second_type) = types.split_once('|')?;
     let (first, second) = split_composite_value_at_pipe(MispSchema::type_named(first_type).kind, value)?;

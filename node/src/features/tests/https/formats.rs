@@ -1,6 +1,6 @@
 //! STIX searches and galaxies show each caller only what it may see.
 
-use cresset_interop::misp::server::number_of;
+use cresset_interop::misp::served::number_of;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::*;

@@ -2,7 +2,7 @@
 //! must be byte-identical, and no caller may exceed its permissions.
 
 use axum::http::HeaderMap;
-use cresset_interop::misp::server::number_of;
+use cresset_interop::misp::served::number_of;
 use cresset_protocol::ids::ObjectUuid;
 use futures::future::join_all;
 
@@ -97,7 +97,7 @@ async fn tell(bench: &Bench, principal: &Principal, call: &Call, id: &str) -> No
     let text: String = text.split_inclusive('\n').filter(|line| !line.starts_with("@ SOA ")).collect();
     let mut text = text.replace(id, "ID");
     // A tag's number is a hash of the name that the caller sent, and not always of the same length.
-    let tag_number = format!("\"id\":\"{}\"", cresset_interop::misp::server::number_of_name(id));
+    let tag_number = format!("\"id\":\"{}\"", cresset_interop::misp::served::number_of_name(id));
     if text.contains(&tag_number) {
         text = text.replace(&tag_number, "TAG");
         parts.headers.remove("content-length");

@@ -1,6 +1,6 @@
 //! Numeric ids: distinct, stable and 31 bits wide.
 
-use cresset_interop::misp::server::number_of;
+use cresset_interop::misp::served::number_of;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::*;

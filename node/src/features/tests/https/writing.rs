@@ -518,7 +518,7 @@ async fn a_hidden_event_keeps_nobody_from_its_uuid() {
         let seen = bench.ask(key, "GET", &format!("/events/view/{uuid}"), &Value::Null).await.1;
         let listed = bench.ask(key, "GET", "/events", &Value::Null).await.1;
         let deleted = bench.ask(key, "POST", &format!("/events/delete/{uuid}"), &Value::Null).await.1;
-        let id = cresset_interop::misp::server::number_of(&uuid_of(uuid)).to_string();
+        let id = cresset_interop::misp::served::number_of(&uuid_of(uuid)).to_string();
         let told =
             [text, seen, listed, deleted].map(|text| without_moments(&text.replace(uuid, "UUID").replace(&id, "ID")));
         (added.status, told)

@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor, Use};
 use cresset_interop::indicator::Indicator;
-use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent};
+use cresset_interop::misp::served::{Fields, ServedEvent};
+use cresset_misp_events::{RestSearchScope, SearchCriteria};
 use cresset_provenance::StoreError;
 use serde_json::Value;
 

@@ -7,12 +7,12 @@ use std::io::Write;
 use std::ops::ControlFlow;
 
 use cresset_hub::access::{ObjectHandle, Query};
-use cresset_interop::misp::server::{
-    DocumentWriter, Fields, Page, RestSearchScope, ResultOrder, SearchCriteria, ServedEvent, SightingsByAttribute,
-    SortKey,
-};
+use cresset_interop::misp::served::{Fields, ServedEvent};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, SharedStixObjects};
+use cresset_misp_events::{
+    DocumentWriter, Page, RestSearchScope, ResultOrder, SearchCriteria, SightingsByAttribute, SortKey, WithSightings,
+};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::Value;

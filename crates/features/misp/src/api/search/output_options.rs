@@ -6,12 +6,11 @@ use axum::http::{HeaderMap, HeaderValue};
 use cresset_gateway::RESULT_COUNT;
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_hub::detection::{DecayModel, DetectionDecision, RECOMMENDED_MIN_SCORE, SCORE_MAX};
-use cresset_interop::misp::server::{
-    CriteriaError, CsvColumns, Fields, RULES_HEADING, RestSearchScope, is_local, is_true, number_of_name,
-    refuse_unknown,
-};
+use cresset_interop::misp::served::{Fields, is_local, is_true, number_of_name};
+use cresset_interop::misp::suricata::RULES_HEADING;
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::BUNDLE_BEGINNING;
+use cresset_misp_events::{CriteriaError, CsvColumns, RestSearchScope, refuse_unknown};
 use cresset_policy::ExportSurface;
 use serde_json::{Value, json};
 

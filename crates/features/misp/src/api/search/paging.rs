@@ -10,7 +10,8 @@ use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, LazyLock};
 
 use cresset_hub::access::Query;
-use cresset_interop::misp::server::{Fields, RestSearchScope, SearchCriteria, ServedEvent, SortKey};
+use cresset_interop::misp::served::{Fields, ServedEvent};
+use cresset_misp_events::{RestSearchScope, SearchCriteria, SortKey};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::Value;

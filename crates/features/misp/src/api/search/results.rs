@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher;
 
 use cresset_interop::indicator::Indicator;
-use cresset_interop::misp::server::{
-    Fields, Page, RestSearchScope, SearchCriteria, ServedEvent, SortKey, suricata_rules,
-};
+use cresset_interop::misp::served::{Fields, ServedEvent};
+use cresset_interop::misp::suricata::suricata_rules;
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::observable::{Observable, plain_value};
 use cresset_interop::stix::{ConvertedResults, SharedStixObjects, convert_attributes, convert_objects};
+use cresset_misp_events::{Page, RestSearchScope, SearchCriteria, SortKey};
 use cresset_protocol::ids::ObjectUuid;
 use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};

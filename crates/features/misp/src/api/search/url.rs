@@ -1,6 +1,7 @@
 //! Parameters that a URL gives by their position, as in `/events/restSearch/csv`, and MISP's older names for some.
 
-use cresset_interop::misp::server::{Fields, RestSearchScope, is_true};
+use cresset_interop::misp::served::{Fields, is_true};
+use cresset_misp_events::RestSearchScope;
 use serde_json::json;
 
 use crate::api::error::{ApiError, Result};

@@ -1,6 +1,6 @@
 //! Attributes as a file for Zeek's intelligence framework, with the columns of MISP's `bro` export.
 
-use cresset_interop::misp::server::{Fields, is_true};
+use cresset_interop::misp::served::{Fields, is_true};
 use cresset_interop::observable::{Observable, plain_value};
 
 pub(super) const HEADING: &str =

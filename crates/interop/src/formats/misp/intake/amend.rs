@@ -7,7 +7,8 @@ use super::identity::hash_ignoring_whitespace;
 use super::scalars::{extract_integer_digits, parse_unix_timestamp, parse_uuid};
 use super::splice::EditCollector;
 use super::{Amendment, EventSummary, IntakeError, StatedLabel};
-use crate::formats::misp::{WRAPPER, labels};
+use crate::formats::misp::labels;
+use crate::formats::misp::wrapper::strip_event_wrapper;
 use crate::formats::signs;
 use crate::values::json::{Kind, Value};
 use crate::values::labelling::StatedHandling;
@@ -47,7 +48,7 @@ impl EventSummary {
 pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
     let mut summaries = Vec::new();
     for_each_event(document, &mut |event| {
-        summaries.push(EventSummary::from_misp_event(event.get(WRAPPER).unwrap_or(event)));
+        summaries.push(EventSummary::from_misp_event(strip_event_wrapper(event)));
         Ok(())
     })?;
     Ok(summaries)
@@ -62,7 +63,7 @@ pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>,
     let mut amendments = amendments.iter();
     for_each_event(&document, &mut |event| {
         if let Some(amendment) = amendments.next() {
-            amend_event(event.get(WRAPPER).unwrap_or(event), amendment, &mut splice);
+            amend_event(strip_event_wrapper(event), amendment, &mut splice);
         }
         Ok(())
     })?;

@@ -3,7 +3,8 @@
 use super::IntakeError;
 use super::error::EXPORT_HINT;
 use super::scalars::{is_blank, parse_unix_timestamp, parse_uuid};
-use crate::formats::misp::{WRAPPER, not_misp_error, require_single_event};
+use crate::formats::misp::wrapper::strip_event_wrapper;
+use crate::formats::misp::{not_misp_error, require_single_event};
 use crate::values::json::{self, Kind, Value, find_token_offset};
 
 type Visit<'v, 'a> = &'v mut dyn FnMut(&Value<'a>) -> Result<(), IntakeError>;
@@ -42,7 +43,7 @@ fn visit_nested_events<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>)
 
 /// Checks that a value is a complete event. An error includes the offending token.
 fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
-    let event = document.get(WRAPPER).unwrap_or(document);
+    let event = strip_event_wrapper(document);
 
     // An index entry has the event's UUID and version, so publishing it would replace the real event.
     if is_event_index_entry(event) {

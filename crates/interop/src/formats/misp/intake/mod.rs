@@ -19,7 +19,7 @@ pub use crate::formats::intake::{
 };
 pub use amend::{amend, summarise};
 
-use crate::formats::misp::WRAPPER;
+use crate::formats::misp::wrapper::strip_event_wrapper;
 use crate::values::json;
 use events::for_each_event;
 use fields::{NormaliseScope, Normaliser};
@@ -52,7 +52,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
 
     for_each_event(&text, &mut |document| {
         splice.replace_text_before_token(document.raw, if count == 0 { "" } else { "," });
-        let event = document.get(WRAPPER).unwrap_or(document);
+        let event = strip_event_wrapper(document);
         lacks_timestamp |= scalars::is_blank(event.get("timestamp"));
         Normaliser::new(&mut splice, NormaliseScope::Whole, secret).normalise_event(event);
         splice.advance_past_token(document.raw);
@@ -76,7 +76,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
 pub fn normalise_change(mut text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
     let mut splice = EditCollector::new(&text);
     let change = json::parse_large(&text).map_err(|error| IntakeError::from_json_error(&text, error))?;
-    Normaliser::new(&mut splice, NormaliseScope::Change, None).normalise_event(change.get(WRAPPER).unwrap_or(&change));
+    Normaliser::new(&mut splice, NormaliseScope::Change, None).normalise_event(strip_event_wrapper(&change));
     splice.finish().apply(&mut text);
     Ok(text)
 }

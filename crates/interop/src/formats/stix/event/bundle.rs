@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::element::{build_object, field_as_text, format_stix_id};
 use super::references::read_marking_refs;
-use crate::formats::misp::server::{Fields, Organisation};
+use crate::formats::misp::served::{Fields, Organisation};
 use crate::formats::stix::definition::merge_marking_refs;
 
 /// The start of a bundle. Append the comma-separated objects, then call [`SharedStixObjects::finish`].

@@ -6,7 +6,7 @@ use jiff::fmt::temporal::DateTimePrinter;
 use serde_json::Value;
 use uuid::{Uuid, Variant};
 
-use crate::formats::misp::server::{Fields, is_unexported};
+use crate::formats::misp::served::{Fields, is_unexported};
 use crate::values::labelling::Label;
 
 pub(super) fn build_object<const N: usize>(members: [(&str, Value); N]) -> Fields {

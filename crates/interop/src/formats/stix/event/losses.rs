@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::element::build_object;
 use super::{SPEC_VERSION, StixObjectWriter};
-use crate::formats::misp::server::Fields;
+use crate::formats::misp::served::Fields;
 
 /// The MISP keys that have no STIX equivalent here, with their descriptions.
 const WITHOUT_PLACE: [(&str, &str); 9] = [

@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 use super::definition::write_labels;
 use super::well_known::TlpVersion;
 use crate::formats::indicator::RULE_TYPES;
-use crate::formats::misp::server::{Fields, ServedEvent, is_true, members, uuid_of};
+use crate::formats::misp::served::{Fields, ServedEvent, is_true, members, uuid_of};
 use crate::values::observable::plain_value;
 use bundle::{SPEC_VERSION, build_identity};
 use element::{

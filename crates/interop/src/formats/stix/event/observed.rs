@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use self::ObservableProperty::{Hash, Own, Path};
 use super::element::build_object;
-use crate::formats::misp::server::Fields;
+use crate::formats::misp::served::Fields;
 use crate::values::observable::{Digest, Observable, of_value};
 
 /// A cyber-observable, described by its identifying properties.

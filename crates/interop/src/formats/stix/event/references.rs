@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::element::field_as_text;
-use crate::formats::misp::server::Fields;
+use crate::formats::misp::served::Fields;
 use crate::formats::stix::definition::merge_marking_refs;
 use crate::formats::stix::object_markings::SELECTORS_MAX;
 

@@ -2,8 +2,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
 use super::*;
-use crate::formats::misp::server::Organisation;
-use crate::formats::misp::server::tests::serve;
+use crate::formats::misp::served::Organisation;
+use crate::formats::misp::served::tests::serve;
 use crate::formats::stix::object_markings::SELECTORS_MAX;
 use crate::formats::stix::read_labels;
 

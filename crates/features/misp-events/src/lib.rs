@@ -1,0 +1,72 @@
+//! Searches, merges, annotates and exports events as a MISP server does, without I/O.
+//!
+//! It works on the [served events](cresset_interop::misp::served) of `cresset-interop`, to which its traits add methods. It is a
+//! crate of its own because it computes: it is optimised, and the gateway `cresset-misp` is not.
+
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
+
+mod annotations;
+mod cluster_embedding;
+mod clusters;
+mod contribution;
+mod criteria;
+mod deleted;
+mod document;
+mod draft;
+mod edits;
+mod for_server;
+mod galaxies;
+mod history;
+mod index;
+mod index_parts;
+mod merge;
+mod new_elements;
+mod outline;
+mod packed;
+mod placeholders;
+mod plain_search;
+mod pushed;
+mod raw_writer;
+mod revision;
+mod sighting;
+mod split;
+mod table;
+mod taxonomy;
+mod terms;
+#[cfg(test)]
+mod tests;
+mod values;
+
+pub use annotations::{
+    Annotated, Annotation, AnnotationError, AnnotationTarget, Annotator, NewAnnotation, new_annotation_event,
+};
+pub use cluster_embedding::PushedClusters;
+pub use clusters::{ClusterError, CustomCluster, WithClusters};
+pub use contribution::{Contribution, Creator};
+pub use criteria::{
+    IndexFeature, IndexSelection, Page, RestSearchScope, ResultOrder, SearchCriteria, SightingCriteria, SortKey,
+    TagCriteria, refuse_unknown,
+};
+pub use deleted::{empty_file, forget_all, forget_deleted, has_file, nothing_said};
+pub use document::DocumentWriter;
+pub use draft::Draft;
+pub use edits::{Editable, ElementAddition, ElementEdit, ElementList};
+pub use for_server::{ForServer, lower_distribution, unstamp_deleted_objects};
+pub use galaxies::Galaxies;
+pub use history::EventHistory;
+pub use index::{IndexEntry, PackedEntry};
+pub use index_parts::IndexPart;
+pub use merge::{MergeContext, MergeError, MergedEvent, merge_packed};
+pub use outline::EventOutline;
+pub use packed::{PackedEvent, PackedServedEvent};
+pub use placeholders::Placeholders;
+pub use plain_search::plain_matches;
+pub use pushed::{has_push_mark, restore_pushed_distribution};
+pub use revision::{Revision, stated_version};
+pub use sighting::{
+    ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, WithSightings, pushed_sightings,
+};
+pub use split::{EventMember, SplitEvent, join_event, member_of};
+pub use table::CsvColumns;
+pub use taxonomy::{Taxonomy, TaxonomyError};
+pub use terms::CriteriaError;

@@ -1,0 +1,237 @@
+//! The elements of an event as a tree: which kinds there are, what may be nested in what, and how to find one.
+
+use cresset_protocol::ids::ObjectUuid;
+use serde_json::Value;
+
+use super::event_name::EventName;
+use super::fields::{Fields, is_true, members, members_mut, scalar_to_string, tag_names, uuid_of};
+use super::markings::ElementLabels;
+use super::number::{derive_v8_uuid, number_of};
+use super::served_event::ServedEvent;
+
+/// An element of an event, or the event itself.
+#[derive(Clone, Debug)]
+pub struct Element<'e> {
+    /// The element's fields as served.
+    pub fields: &'e Fields,
+    pub parent: Option<&'e Fields>,
+    /// The kind and identity of each element on the path from the event to this one.
+    pub path: Vec<(ElementKind, ObjectUuid)>,
+}
+
+impl Element<'_> {
+    pub fn kind(&self) -> ElementKind {
+        self.path.last().map_or(ElementKind::Event, |(kind, _)| *kind)
+    }
+
+    pub fn uuid(&self) -> Option<ObjectUuid> {
+        uuid_of(self.fields)
+    }
+
+    /// The element's unique key within its kind: its UUID, except for proposals.
+    pub fn identity(&self) -> Option<ObjectUuid> {
+        self.kind().identify_element(self.fields)
+    }
+
+    pub fn has_tag(&self, name: &str) -> bool {
+        tag_names(self.fields).any(|tag| tag == name)
+    }
+}
+
+cresset_protocol::states! {
+    /// The kind of an element in a MISP event.
+    #[derive(PartialOrd, Ord, Hash)]
+    #[non_exhaustive]
+    ElementKind {
+        /// The event itself.
+        Event = "Event",
+        /// An attribute, alone or in an object.
+        Attribute = "Attribute",
+        /// An object.
+        Object = "Object",
+        /// An event report.
+        Report = "EventReport",
+        /// A reference from an object to another element.
+        Reference = "ObjectReference",
+        /// A proposal to add, change or delete an attribute.
+        Proposal = "ShadowAttribute",
+        /// An analyst's note.
+        Note = "Note",
+        /// An analyst's opinion.
+        Opinion = "Opinion",
+        /// An analyst's relationship between two elements.
+        Relationship = "Relationship",
+        /// A galaxy, with those of its clusters that are used here.
+        Galaxy = "Galaxy",
+        /// A galaxy cluster.
+        Cluster = "GalaxyCluster",
+    }
+}
+
+impl ElementKind {
+    /// What MISP calls analyst data.
+    pub const ANALYST_DATA: [Self; 3] = [Self::Note, Self::Opinion, Self::Relationship];
+
+    /// MISP's name for it: the key of its list, and the wrapper around a single one.
+    pub const fn key(self) -> &'static str {
+        self.name()
+    }
+
+    /// Whether it is a note, an opinion or a relationship.
+    pub fn is_analyst_data(self) -> bool {
+        Self::ANALYST_DATA.contains(&self)
+    }
+
+    /// Whether it is analyst data or a proposal.
+    pub fn is_annotation(self) -> bool {
+        self == Self::Proposal || self.is_analyst_data()
+    }
+
+    /// The kinds that an element of this kind has lists of.
+    pub const fn child_kinds(self) -> &'static [Self] {
+        use ElementKind::{
+            Attribute, Cluster, Galaxy, Note, Object, Opinion, Proposal, Reference, Relationship, Report,
+        };
+        match self {
+            Self::Event => &[Attribute, Object, Report, Galaxy, Proposal, Note, Opinion, Relationship],
+            Attribute => &[Galaxy, Proposal, Note, Opinion, Relationship],
+            Object => &[Attribute, Reference, Note, Opinion, Relationship],
+            Report | Cluster | Note | Opinion | Relationship => &Self::ANALYST_DATA,
+            Galaxy => &[Cluster],
+            Reference | Proposal => &[],
+        }
+    }
+
+    /// What identifies an element of this kind: its UUID. A proposal to change an attribute has that attribute's UUID, so
+    /// proposals are told apart by what they propose, as MISP does.
+    pub fn identify_element(self, fields: &Fields) -> Option<ObjectUuid> {
+        let uuid = uuid_of(fields)?;
+        if self != Self::Proposal {
+            return Some(uuid);
+        }
+        let [type_name, value, comment] = ["type", "value", "comment"].map(|key| scalar_to_string(fields.get(key)));
+        let flags = ["to_ids", "proposal_to_delete"].map(|key| u8::from(is_true(fields.get(key))));
+        Some(derive_v8_uuid(&[
+            b"proposal",
+            &uuid.0,
+            type_name.as_bytes(),
+            value.as_bytes(),
+            comment.as_bytes(),
+            &flags,
+        ]))
+    }
+}
+
+impl ServedEvent {
+    /// The elements that `is_wanted` accepts by kind and identity, parents first.
+    pub fn elements(&self, is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool) -> Vec<Element<'_>> {
+        let mut found = Vec::new();
+        if is_wanted(ElementKind::Event, &self.uuid) {
+            found.push(Element { fields: &self.fields, parent: None, path: Vec::new() });
+        }
+        collect_descendants(&self.fields, ElementKind::Event, &mut Vec::new(), is_wanted, &mut found);
+        found
+    }
+
+    /// Finds an element of one kind by UUID or number.
+    pub fn find(&self, kind: ElementKind, name: EventName) -> Option<Element<'_>> {
+        self.elements(&|found, uuid| found == kind && name.is_of(uuid)).into_iter().next()
+    }
+
+    /// Visits every element below the event, parents first.
+    pub fn for_each_element_mut(&mut self, visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields)) {
+        visit_descendants_mut(&mut self.fields, ElementKind::Event, visit);
+    }
+
+    /// Gives the event's reports, references, proposals and notes their numeric ids on this server. MISP's ids are
+    /// local to a server, so those from the source would name other elements here.
+    pub(super) fn replace_source_element_ids(&mut self) {
+        let numbering = self.numbering.clone();
+        let id_of = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
+        let event_id = id_of(&self.uuid);
+        let mut object_id = Value::Null;
+
+        // For each element, choose its own id and those that link it to others, then overwrite these fields.
+        self.for_each_element_mut(&mut |kind, uuid, fields| {
+            let ids = match kind {
+                // Attributes and objects have their ids already.
+                ElementKind::Attribute => return,
+                // Remember the ID for the object's references, which are visited next.
+                ElementKind::Object => {
+                    object_id = id_of(&uuid);
+                    return;
+                }
+                ElementKind::Report => vec![("id", id_of(&uuid)), ("event_id", event_id.clone())],
+
+                // A reference leads from its object to another element. "0" stands for an unreadable target.
+                ElementKind::Reference => {
+                    let target = ObjectUuid::parse_hyphenated(&scalar_to_string(fields.get("referenced_uuid")));
+                    let target_id = if let Ok(target) = target { id_of(&target) } else { "0".into() };
+                    vec![
+                        ("id", id_of(&uuid)),
+                        ("event_id", event_id.clone()),
+                        ("object_id", object_id.clone()),
+                        ("referenced_id", target_id),
+                    ]
+                }
+                // Proposals and notes are looked up among their own kind, so a number derived from the UUID is enough.
+                ElementKind::Proposal => {
+                    vec![("id", number_of(&uuid).to_string().into()), ("event_id", event_id.clone())]
+                }
+                _ => vec![("id", number_of(&uuid).to_string().into())],
+            };
+
+            fields.extend(ids.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        });
+    }
+
+    /// Finds the event itself, an attribute or an object, by UUID or number.
+    pub fn element(&self, name: EventName) -> Option<Element<'_>> {
+        let kinds = [ElementKind::Event, ElementKind::Attribute, ElementKind::Object];
+        self.elements(&|kind, uuid| kinds.contains(&kind) && name.is_of(uuid)).into_iter().next()
+    }
+
+    pub fn element_labels(&self, element: &Element<'_>) -> &ElementLabels {
+        let uuid = element.uuid();
+        match element.kind() {
+            ElementKind::Event => self.markings.container(),
+            ElementKind::Attribute | ElementKind::Object => self.markings.get_for_attribute_or_object(uuid.as_ref()),
+            _ => uuid.and_then(|uuid| self.markings.find_labels_by_uuid(&uuid)).unwrap_or(self.markings.container()),
+        }
+    }
+}
+
+fn collect_descendants<'e>(
+    parent: &'e Fields,
+    kind: ElementKind,
+    path: &mut Vec<(ElementKind, ObjectUuid)>,
+    is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
+    found: &mut Vec<Element<'e>>,
+) {
+    for &kind in kind.child_kinds() {
+        for fields in members(parent, kind.key()) {
+            let Some(uuid) = kind.identify_element(fields) else { continue };
+            path.push((kind, uuid));
+            if is_wanted(kind, &uuid) {
+                found.push(Element { fields, parent: Some(parent), path: path.clone() });
+            }
+            collect_descendants(fields, kind, path, is_wanted, found);
+            path.pop();
+        }
+    }
+}
+
+fn visit_descendants_mut(
+    parent: &mut Fields,
+    kind: ElementKind,
+    visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields),
+) {
+    for &kind in kind.child_kinds() {
+        for fields in members_mut(parent, kind.key()) {
+            if let Some(uuid) = kind.identify_element(fields) {
+                visit(kind, uuid, fields);
+                visit_descendants_mut(fields, kind, visit);
+            }
+        }
+    }
+}
