@@ -11,9 +11,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::json;
 
 use crate::draft::STANDING;
-use crate::new_elements::NewElementWriter;
-use crate::raw_writer::RawJsonWriter;
-use crate::values::{read_timestamp, uuid_of};
+use crate::raw::{NewElementWriter, RawJsonWriter, read_timestamp, uuid_of};
 
 /// An event submitted by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use cresset_interop::misp::{COPIES, embedded_uuids};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::json;
 
-use crate::raw_writer::RawJsonWriter;
+use crate::raw::RawJsonWriter;
 
 /// Lists whose members have a copy of another element in them.
 const REFERRING: [&str; 2] = ["ObjectReference", "Relationship"];

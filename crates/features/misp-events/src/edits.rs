@@ -6,9 +6,7 @@ use cresset_interop::misp::served::{Element, ElementKind};
 use cresset_interop::misp::wrapper::{WRAPPER, not_misp_error};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
-use crate::new_elements::NewElementWriter;
-use crate::raw_writer::RawJsonWriter;
-use crate::values::uuid_of;
+use crate::raw::{NewElementWriter, RawJsonWriter, uuid_of};
 
 /// A list in an event to which elements can be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,6 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod annotations;
-mod cluster_embedding;
 mod clusters;
 mod contribution;
 mod criteria;
@@ -18,15 +17,12 @@ mod for_server;
 mod galaxies;
 mod history;
 mod index;
-mod index_parts;
 mod merge;
-mod new_elements;
-mod outline;
 mod packed;
 mod placeholders;
 mod plain_search;
 mod pushed;
-mod raw_writer;
+mod raw;
 mod revision;
 mod sighting;
 mod split;
@@ -35,13 +31,11 @@ mod taxonomy;
 mod terms;
 #[cfg(test)]
 mod tests;
-mod values;
 
 pub use annotations::{
     Annotated, Annotation, AnnotationError, AnnotationTarget, Annotator, NewAnnotation, new_annotation_event,
 };
-pub use cluster_embedding::PushedClusters;
-pub use clusters::{ClusterError, CustomCluster, WithClusters};
+pub use clusters::{ClusterError, CustomCluster, PushedClusters, WithClusters};
 pub use contribution::{Contribution, Creator};
 pub use criteria::{
     IndexFeature, IndexSelection, Page, RestSearchScope, ResultOrder, SearchCriteria, SightingCriteria, SortKey,
@@ -53,11 +47,9 @@ pub use draft::Draft;
 pub use edits::{Editable, ElementAddition, ElementEdit, ElementList};
 pub use for_server::{ForServer, lower_distribution, unstamp_deleted_objects};
 pub use galaxies::Galaxies;
-pub use history::EventHistory;
-pub use index::{IndexEntry, PackedEntry};
-pub use index_parts::IndexPart;
+pub use history::{EventHistory, EventOutline};
+pub use index::{IndexEntry, IndexPart, PackedEntry};
 pub use merge::{MergeContext, MergeError, MergedEvent, merge_packed};
-pub use outline::EventOutline;
 pub use packed::{PackedEvent, PackedServedEvent};
 pub use placeholders::Placeholders;
 pub use plain_search::plain_matches;

@@ -15,7 +15,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::view::VerifiedView;
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 
-use crate::raw_writer::RawJsonWriter;
+use crate::raw::RawJsonWriter;
 use crate::revision::Revision;
 
 /// The lists of an event that are packed.
@@ -55,7 +55,7 @@ impl PackedEvent {
 
         let mut packer = EventPacker::default();
         for portion in 0..plan.portion_count() {
-            let document = plan.build_document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
+            let document = plan.build_document(view, portion)?.finish_or_empty();
             packer.pack_document(&parse_large(&document).map_err(|_| RebuildError::Overfull)?);
         }
         Ok(packer.finish())

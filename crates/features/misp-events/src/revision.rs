@@ -9,8 +9,7 @@ use cresset_interop::misp::served::{ElementKind, Fields, to_fields};
 use cresset_interop::misp::wrapper::{WRAPPER, strip_event_wrapper};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use crate::raw_writer::RawJsonWriter;
-use crate::values::{read_timestamp, uuid_of};
+use crate::raw::{RawJsonWriter, read_timestamp, uuid_of};
 
 type ElementKey = (ElementKind, ObjectUuid);
 
@@ -211,7 +210,7 @@ pub(crate) fn for_each_element(event: &Value<'_>, visit: &mut dyn FnMut(ElementK
         visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>),
     ) {
         for &kind in parent.0.child_kinds() {
-            for member in element.get(kind.key()).into_iter().flat_map(Value::members) {
+            for member in element.members_at(kind.key()) {
                 if let Some(key) = read_element_key(kind, &member) {
                     visit(parent, key, &member);
                     visit_children(key, &member, visit);

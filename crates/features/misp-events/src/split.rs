@@ -8,8 +8,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{PathStep, Unit};
 
 use crate::edits::ElementList;
-use crate::raw_writer::RawJsonWriter;
-use crate::values::uuid_of;
+use crate::raw::{RawJsonWriter, uuid_of};
 
 const LISTS: [ElementList; 2] = [ElementList::Attributes, ElementList::Objects];
 

@@ -10,4 +10,3 @@ pub mod assets;
 pub(super) mod import;
 pub(super) mod list;
 pub(super) mod parser_jobs;
-mod unsupported;

@@ -3,7 +3,7 @@
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::formats::misp::served::{annotation_events, is_annotation_event};
+use super::misp::served::{annotation_events, is_annotation_event};
 use crate::values::fields::text;
 
 pub fn is_annotation(uuid: &ObjectUuid) -> bool {

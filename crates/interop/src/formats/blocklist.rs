@@ -8,9 +8,9 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::MispSchema;
 use ipnet::IpNet;
 
-use crate::formats::benign::Guard;
-use crate::formats::indicator::{Indicator, extract_observables};
-use crate::formats::misp::suricata::{RULE_VALUE_TYPES, build_rules_for_value, can_build_rules};
+use super::benign::Guard;
+use super::indicator::{Indicator, extract_observables};
+use super::misp::suricata::{RULE_VALUE_TYPES, build_rules_for_value, can_build_rules};
 use crate::values::labelling::choose_tlp_to_write;
 use crate::values::observable::{DomainName, Observable, plain_value};
 

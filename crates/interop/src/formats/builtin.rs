@@ -4,17 +4,17 @@ use std::sync::{Arc, LazyLock};
 
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::formats::alert::{AlertFormat, MessageFormat};
-use crate::formats::attachment::AttachmentFormat;
-use crate::formats::csaf::CsafFormat;
-use crate::formats::files::{FileFormat, FileKind};
-use crate::formats::format::FormatCategory;
-use crate::formats::intelmq::IntelMqFormat;
-use crate::formats::matching::MatchFormat;
-use crate::formats::misp::MispFormat;
-use crate::formats::registry::Formats;
-use crate::formats::sightings::SightingsFormat;
-use crate::formats::stix::StixFormat;
+use super::alert::{AlertFormat, MessageFormat};
+use super::attachment::AttachmentFormat;
+use super::csaf::CsafFormat;
+use super::files::{FileFormat, FileKind};
+use super::format::FormatCategory;
+use super::intelmq::IntelMqFormat;
+use super::matching::MatchFormat;
+use super::misp::MispFormat;
+use super::registry::Formats;
+use super::sightings::SightingsFormat;
+use super::stix::StixFormat;
 use crate::values::error::RebuildError;
 
 impl Default for Formats {

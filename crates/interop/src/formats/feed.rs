@@ -1,7 +1,7 @@
 //! Named feeds: lists whose editions replace each other (`protocol-spec/15-files.md`).
 //!
 //! The importer writes an edition as a MISP event that begins with a [`FeedHeader`]. Only the hub knows the secret and the owner,
-//! so it replaces that header with the feed's UUID in a second step, [`ListDocument::into_edition`].
+//! so it replaces that header with the feed's UUID in a second step, [`ListDocument::into_answered_edition`].
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
@@ -13,9 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
-use crate::formats::intake::IntakeError;
-pub use crate::values::dates::FEED_TAG;
+use super::intake::IntakeError;
+use crate::values::uuids::uuid_from_digest;
 use crate::values::warning::Fingerprint;
+
+pub use crate::values::dates::FEED_TAG;
 
 /// The format in which editions are published.
 pub const EDITION_MEDIA_TYPE: &str = crate::formats::misp::MISP_MEDIA_TYPE;
@@ -70,7 +72,7 @@ impl FeedOptions {
         Self { earlier_columns, may_be_empty: true, ..self }
     }
 
-    /// The UUID that [`ListDocument::into_edition`] gives this feed.
+    /// The UUID that [`ListDocument::into_answered_edition`] gives this feed.
     pub fn derive_uuid(&self, secret: &[u8; 32], owner: Option<ObjectUuid>) -> ObjectUuid {
         derive_feed_uuid(secret, owner, &self.name)
     }
@@ -285,25 +287,15 @@ impl<'a> ListDocument<'a> {
         parsed.map(|attribute| attribute.value.into_owned()).collect()
     }
 
-    /// Turns an imported list into an edition of a feed: a MISP event that replaces the previous one, as today's
-    /// block list replaces yesterday's. Its UUIDs are derived with `secret`, and each attribute whose value or
-    /// comment `is_excluded` is left out. `owner` is the publishing organisation, or `None` for the hub's
-    /// operators. Returns `None` if the list was not imported as an edition, or an attribute is malformed.
-    pub fn into_edition(
-        self,
-        secret: &[u8; 32],
-        owner: Option<ObjectUuid>,
-        is_excluded: impl Fn(&str) -> bool,
-    ) -> Option<Edition> {
-        self.into_answered_edition(secret, owner, &is_excluded, None)
-    }
-
-    /// The UUID that [`Self::into_edition`] gives this feed.
+    /// The UUID that [`Self::into_answered_edition`] gives this feed.
     pub fn derive_uuid(&self, secret: &[u8; 32], owner: Option<ObjectUuid>) -> Option<ObjectUuid> {
         Some(derive_feed_uuid(secret, owner, &self.event.header.as_ref()?.name))
     }
 
-    /// Like [`Self::into_edition`], and writes reviewers' answers as tags.
+    /// Turns an imported list into an edition of a feed: a MISP event that replaces the previous one. Its UUIDs are derived with
+    /// `secret`, each attribute whose value or comment `is_excluded` is left out, and reviewers' `answers` become tags. `owner`
+    /// is the publishing organisation, or `None` for the hub's operators. Returns `None` if the list was not imported as an
+    /// edition, or an attribute is malformed.
     pub fn into_answered_edition(
         self,
         secret: &[u8; 32],
@@ -433,7 +425,5 @@ fn derive_keyed_uuid(secret: &[u8; 32], parts: &[&[u8]]) -> ObjectUuid {
         hasher.update((part.len() as u64).to_be_bytes());
         hasher.update(part);
     }
-    let digest = hasher.finalize();
-    let bytes = digest.first_chunk().copied().unwrap_or_default();
-    ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
+    uuid_from_digest(&hasher.finalize())
 }

@@ -10,10 +10,12 @@ use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
-use crate::formats::intake::{
+use super::correction::{CorrectedDocument, Correction, CorrectionError};
+use super::intake::{
     Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
 };
+use crate::values::json;
+
 pub use crate::values::error::{Loss, ParseError, RebuildError};
 pub use crate::values::warning::Warning;
 
@@ -278,4 +280,10 @@ pub struct ParsedObject {
     pub object: CtiObject,
     /// The warnings, in document order.
     pub warnings: Vec<Warning>,
+}
+
+/// [`Format::split`] for a sequence of JSON documents.
+pub(crate) fn split_json_sequence(native: &[u8]) -> Result<BTreeMap<[u8; 32], &[u8]>, ParseError> {
+    let texts = json::parse_sequence(native)?.map(|document| document.map(|document| document.raw.as_bytes()));
+    texts.map(|text| Ok(text.map(|text| (NATIVE.digest(&[text]), text))?)).collect()
 }

@@ -9,14 +9,14 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
-use uuid::Uuid;
 
-use crate::formats::format::INTELMQ_MEDIA_TYPE;
-use crate::formats::misp::served::{Fields, is_true};
-use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
+use super::format::INTELMQ_MEDIA_TYPE;
+use super::misp::served::{Fields, is_true};
+use super::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::values::fields::{find_field_by_key, parse_posix_seconds, text};
 use crate::values::observable::{DomainName, Host, Observable, parse_typed_value};
 use crate::values::timestamps::{in_seconds, parse_event_time};
+use crate::values::uuids::derive_name_based_uuid;
 
 /// Types of unit that hold a detection rule, named as in MISP and in STIX's `pattern_type`.
 pub const RULE_TYPES: [&str; 4] = ["yara", "sigma", "snort", "suricata"];
@@ -303,11 +303,6 @@ impl<'u> FieldsByRole<'u> {
             valid_until: find_time_by_keys(unit, &VALID_UNTIL),
         }
     }
-}
-
-/// Derives a UUID for an item that has none. It can confirm a guess of `name`, so never show it without `name`.
-pub(crate) fn derive_name_based_uuid(around: &ObjectUuid, name: &str) -> ObjectUuid {
-    ObjectUuid(Uuid::new_v5(&Uuid::from_bytes(around.0), name.as_bytes()).into_bytes())
 }
 
 /// The MISP attribute type for an observable about which nothing else is known.

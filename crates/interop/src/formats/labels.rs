@@ -4,11 +4,10 @@
 //! label holds it for review as TLP:RED. What a target format cannot express becomes a stricter label or, failing that, a
 //! [`Loss`](crate::Loss).
 
-use crate::formats::format::ParseError;
-use crate::formats::{csaf, intelmq, misp, stix};
-use crate::values::iep;
-use crate::values::json;
+use super::format::ParseError;
+use super::{csaf, intelmq, misp, stix};
 pub use crate::values::labelling::{MarkedDocument, MarkedElement, MarkingPart, WrittenLabels, is_stricter_than_green};
+use crate::values::{iep, json};
 
 /// Reads the labels of a MISP (one result per event), STIX, CSAF, IntelMQ or IEP document.
 ///

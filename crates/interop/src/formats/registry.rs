@@ -6,9 +6,9 @@ use std::sync::Arc;
 use cresset_protocol::object::schema::{NoRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::formats::format::{Format, FormatCategory, RebuildError};
-use crate::formats::intake::FileSample;
-use crate::formats::misp::MispFormat;
+use super::format::{Format, FormatCategory, RebuildError};
+use super::intake::FileSample;
+use super::misp::MispFormat;
 
 /// A registry of formats. The default holds the built-in ones; clones are cheap.
 #[derive(Clone)]

@@ -21,7 +21,7 @@ use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::formats::format::{
+use super::format::{
     Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
     new_intelligence_object, new_unit,
 };
@@ -235,7 +235,7 @@ fn serialise_units(units: &Units) -> Result<Vec<u8>, RebuildError> {
             document.insert(&attribute.path, &attribute.value)?;
         }
     }
-    Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
+    Ok(document.finish_or_empty())
 }
 
 #[cfg(test)]

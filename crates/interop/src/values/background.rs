@@ -5,7 +5,7 @@
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::units::Units;
 
-use crate::values::json::keys;
+use super::json::keys;
 
 /// The creator of every object of ATT&CK, as a JSON string.
 const MITRE: &str = "\"identity--c78cb6e5-0c4b-4611-8297-d1b8b55e40b5\"";

@@ -5,8 +5,8 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 use minicbor::{Decode, Encode};
 
-use crate::values::fields::{find_field_by_key, parse_posix_seconds, text};
-use crate::values::json::{is_derived, keys};
+use super::fields::{find_field_by_key, parse_posix_seconds, text};
+use super::json::{is_derived, keys};
 
 /// The start of 1990. Programs write earlier dates, mostly of 1970, where they have none.
 pub const EARLIEST_DATE: u64 = 631_152_000;

@@ -7,14 +7,14 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use crate::values::background::is_background;
-use crate::values::fields::{find_field_by_key, text, texts};
-use crate::values::incidental::{describes_publicly_available_file, is_value_unrelated_to_attacker};
-use crate::values::json::keys;
-use crate::values::observable::{Observable, mentioned_in, of_typed_value, values_in};
-use crate::values::topic::{Topic, TopicKind, topics};
+use super::background::is_background;
+use super::fields::{find_field_by_key, text, texts};
+use super::incidental::{describes_publicly_available_file, is_value_unrelated_to_attacker};
+use super::json::keys;
+use super::observable::{Observable, mentioned_in, of_typed_value, values_in};
+use super::topic::{Topic, TopicKind, topics};
 
-pub use crate::values::public_tools::is_public_tool;
+pub use super::incidental::is_public_tool;
 
 const CITING_LABELS: [&str; 2] = [r#"misp:category="External analysis""#, r#"misp:type="link""#];
 /// MISP's objects for a section of a program. Unrelated programs have equal sections.

@@ -8,9 +8,9 @@ use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use crate::values::json::{is_unescaped, keys};
-use crate::values::labelling::Label;
-use crate::values::timestamps;
+use super::json::{is_unescaped, keys};
+use super::labelling::Label;
+use super::timestamps;
 
 /// The text of a JSON string token, or the digits of a number: scripts write ports and AS numbers without quotes.
 pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {

@@ -9,9 +9,9 @@ use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-use crate::values::fields::{parse_posix_seconds, text};
-use crate::values::json::keys;
-use crate::values::observable::{Observable, in_text};
+use super::fields::{parse_posix_seconds, text};
+use super::json::keys;
+use super::observable::{Observable, in_text};
 
 /// Minimum length of fingerprinted prose. Shorter texts, such as "phishing", occur in unrelated documents.
 const PROSE_BYTES_MIN: usize = 24;

@@ -5,9 +5,9 @@
 
 use std::ops::Range;
 
-use crate::values::passage::{Passage, PassageKind, TopicKind};
-use crate::values::topic::Topic;
-use crate::values::words::{Phrase, each_word};
+use super::passage::{Passage, PassageKind, TopicKind};
+use super::topic::Topic;
+use super::words::{Phrase, each_word};
 
 /// Minimum length of a part that a capital letter sets off.
 const PART_CHARS_MIN: usize = 3;

@@ -4,9 +4,9 @@
 
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 
-use crate::values::error::ParseError;
-use crate::values::json::{self, Kind, Value};
-use crate::values::labelling::{
+use super::error::ParseError;
+use super::json::{self, Kind, Value};
+use super::labelling::{
     LIMITS, LabelCollector, MarkedDocument, MarkingPart, WrittenLabels, add_iep_term, choose_tlp_to_write,
     describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp,
 };

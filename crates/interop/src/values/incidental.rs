@@ -1,11 +1,14 @@
-//! Values that unrelated attacks have in common, recognised by their type, their form or their author's comment.
+//! Values and programs that unrelated attacks have in common, and that therefore point to no actor.
+//!
+//! Values are recognised by their type, their form or their author's description. Names of programs are spelled as in a topic's
+//! key: in lower case, with only letters and digits.
 
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 
-use crate::values::fields::{find_field_by_key, text};
-use crate::values::observable::{DomainName, Mailbox, Observable};
-use crate::values::public_tools::{is_tool_with_shared_hashes, is_well_known_program_file};
+use super::fields::{find_field_by_key, text};
+use super::observable::{DomainName, Mailbox, Observable};
+use super::topic::Topic;
 
 /// MISP's types of the hashes that identify a compiler, a packer or a network library.
 #[rustfmt::skip] // A table.
@@ -73,4 +76,54 @@ fn is_provider_mailbox(mailbox: &Mailbox, type_name: &str) -> bool {
     let is_registered = matches!(type_name, "whois-registrant-email" | "dns-soa-email");
     address.split_once('@').is_some_and(|(local, _)| ROLE_MAILBOXES.contains(&local))
         || (is_registered && PRIVACY_WORDS.iter().any(|word| address.contains(word)))
+}
+
+/// Parts of the operating system, and applications that most computers have.
+#[rustfmt::skip] // A table.
+const SYSTEM_PROGRAMS: &[&str] = &[
+    "arp", "at", "attrib", "bash", "bcdedit", "bitsadmin", "brave", "certutil", "chrome", "cipher", "cmd", "cmstp", "conhost",
+    "cron", "csc", "cscript", "csrss", "curl", "diskpart", "dllhost", "dsquery", "esentutl", "excel", "explorer", "findstr",
+    "finger", "firefox", "fodhelper", "forfiles", "fsutil", "ftp", "git", "httpd", "icacls", "iexplore", "ifconfig", "installutil",
+    "ipconfig", "java", "javaw", "lsass", "msbuild", "msedge", "mshta", "msiexec", "msmpeng", "mstsc", "nbtstat", "net", "net1",
+    "netsh", "netstat", "nginx", "nltest", "node", "notepad", "npm", "nslookup", "ntdsutil", "onedrive", "osascript", "outlook",
+    "php", "ping", "powerpnt", "powershell", "pwsh", "python", "python3", "pythonw", "quickassist", "quser", "reg", "regasm",
+    "regedit", "regsvcs", "regsvr32", "robocopy", "route", "rundll32", "runtimebroker", "sc", "schtasks", "scp", "services", "sh",
+    "spoolsv", "sqlservr", "ssh", "sshd", "sudo", "svchost", "systeminfo", "takeown", "tar", "taskkill", "tasklist", "taskmgr",
+    "teams", "vssadmin", "w3wp", "wbadmin", "werfault", "wevtutil", "wget", "whoami", "winlogon", "winrm", "winword", "wmi", "wmic",
+    "wmiprvse", "wscript", "wsmprovhost", "xcopy",
+];
+/// Tools that anybody can get and many actors use. Each use has files of its own, or none.
+#[rustfmt::skip] // A table.
+const PUBLIC_TOOLS: &[&str] = &[
+    "7z", "7zip", "antsword", "aspxspy", "atera", "behinder", "bruteratel", "bruteratelc4", "chinachopper", "cloudflared",
+    "cobaltstrike", "cobaltstrikebeacon", "connectwise", "covenant", "donut", "empire", "godzilla", "havoc", "impacket", "koadic",
+    "megasync", "meshagent", "metasploit", "meterpreter", "mythic", "poshc2", "powershellempire", "pupy", "putty", "rar", "regeorg",
+    "screenconnect", "simplehelp", "sliver", "splashtop", "tor", "winrar", "winscp",
+];
+/// Public tools that are used as they are downloaded, so that unrelated attacks also share their hashes.
+#[rustfmt::skip] // A table.
+const STOCK_TOOLS: &[&str] = &[
+    "adfind", "anydesk", "bloodhound", "chisel", "crackmapexec", "earthworm", "frp", "fscan", "gmer", "godpotato", "gsecdump",
+    "htran", "juicypotato", "lazagne", "ligolo", "masscan", "mimikatz", "nbtscan", "netcat", "netscan", "ngrok", "nmap", "plink",
+    "powersploit", "printspoofer", "procdump", "psexec", "pwdump", "rclone", "responder", "rubeus", "rustdesk", "sdelete",
+    "seatbelt", "sharphound", "socat", "sqlmap", "teamviewer", "winexe", "winpeas", "xmrig",
+];
+
+/// Whether a topic is a tool that anybody can get, and that therefore points to no actor.
+pub fn is_public_tool(topic: &Topic) -> bool {
+    topic.key().strip_prefix("malware:").is_some_and(|name| is_known_program(name.strip_suffix("exe").unwrap_or(name)))
+}
+
+/// Whether a file name in lower case is that of such a program. With a directory, it may be a disguised copy, which tells more.
+fn is_well_known_program_file(file_name: &str) -> bool {
+    is_known_program(file_name.strip_suffix(".exe").unwrap_or(file_name))
+}
+
+/// Whether unrelated attacks share the hashes of the tool with this name.
+fn is_tool_with_shared_hashes(name: &str) -> bool {
+    STOCK_TOOLS.iter().any(|tool| tool.eq_ignore_ascii_case(name))
+}
+
+fn is_known_program(name: &str) -> bool {
+    [SYSTEM_PROGRAMS, PUBLIC_TOOLS, STOCK_TOOLS].iter().any(|names| names.contains(&name))
 }

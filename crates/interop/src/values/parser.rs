@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::extraction_error::ExtractionError;
+use super::error::ExtractionError;
 
 static PARSER: OnceLock<Box<dyn IsolatedParser>> = OnceLock::new();
 

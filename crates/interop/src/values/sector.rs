@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use crate::values::fields::{find_field_by_key, text, texts};
-use crate::values::json::keys;
+use super::fields::{find_field_by_key, text, texts};
+use super::json::keys;
 
 /// Beginnings of words in a sector's name. The first row that matches counts, so "waste water" precedes "water" and "waste".
 const WORDS: [(&str, &[&str]); 19] = [

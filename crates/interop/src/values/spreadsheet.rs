@@ -2,7 +2,7 @@
 
 use unicode_normalization::UnicodeNormalization;
 
-use crate::values::observable::is_invisible;
+use super::observable::is_invisible;
 
 /// Quotes text as a CSV cell (RFC 4180) that spreadsheets do not run as a formula.
 pub fn quote(text: &str) -> String {

@@ -6,13 +6,14 @@ use std::hash::{Hash, Hasher};
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 
-use crate::values::background::is_background;
-use crate::values::fields::{find_field_by_key, text};
-use crate::values::json::keys;
-use crate::values::observable::CveId;
-pub use crate::values::passage::TopicKind;
-use crate::values::passage::{Passage, PassageKind, kind_of_galaxy, passages};
-use crate::values::words::each_word;
+use super::background::is_background;
+use super::fields::{find_field_by_key, text};
+use super::json::keys;
+use super::observable::CveId;
+use super::passage::{Passage, PassageKind, kind_of_galaxy, passages};
+use super::words::each_word;
+
+pub use super::passage::TopicKind;
 
 /// Longer texts are descriptions, not names.
 const NAME_BYTES_MAX: usize = 200;

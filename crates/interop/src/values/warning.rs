@@ -3,8 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 use thiserror::Error;
 
-use crate::values::extraction_error::ExtractionError;
-use crate::values::intake_error::IntakeError;
+use super::error::{ExtractionError, IntakeError};
 
 /// Identifies a unit or a restriction hint by its content, in every version of its object that leaves it unchanged.
 pub type Fingerprint = [u8; 16];

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use unicode_normalization::char::{decompose_compatible, is_combining_mark};
 
-use crate::values::observable::is_invisible;
+use super::observable::is_invisible;
 
 /// Longer words are compared by their beginning.
 const WORD_BYTES_MAX: usize = 64;

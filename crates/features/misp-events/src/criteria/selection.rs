@@ -1,14 +1,19 @@
 //! The part of a search that an index can answer.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeSet;
 
-use cresset_interop::misp::served::{ElementKind, EventName};
+use cresset_interop::misp::served::{ElementKind, EventName, TITLE_MISSING};
+use cresset_interop::misp::wrapper::TITLE_WITHHELD;
 use cresset_interop::timestamps;
+use cresset_interop::words::Phrase;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
 use super::SearchCriteria;
-use super::parameters::TimeFilter;
+use super::parameters::{FlagFilter, TimeFilter};
 use crate::terms::FilterTerms;
 
 /// Conditions that every result of a search meets. An event that meets them is only a candidate: [`SearchCriteria`] decides.
@@ -149,6 +154,22 @@ impl SearchCriteria {
         let of_attribute = [attribute.timestamp, attribute.own_timestamp, attribute.first_seen, attribute.last_seen];
         of_event.into_iter().chain(of_attribute)
     }
+
+    /// Sets of phrases. Every result has one phrase of each set in its [texts](cresset_interop::passage::passages) or local tags.
+    ///
+    /// `eventinfo` and `searchall` match parts of words, so a term may begin in the middle of one. Only what follows its first
+    /// separator is known to begin a word.
+    pub fn required_words(&self) -> Vec<BTreeSet<Phrase>> {
+        let of_title = self.event.title.iter().flat_map(|terms| terms.required_substrings());
+
+        // The word index omits deleted attributes and values without a space, so it cannot narrow searches for those.
+        let anywhere = if self.attribute.deleted == FlagFilter::Off { &self.attribute.anywhere } else { &None };
+        let anywhere = anywhere.iter().flat_map(|terms| terms.required_substrings());
+        let is_plain = |part: &&str| part.chars().all(|c| c.is_alphanumeric() || c == ' ');
+
+        let lists = of_title.chain(anywhere.filter(|parts| parts.iter().all(is_plain)));
+        lists.filter_map(|parts| parts.into_iter().map(find_required_phrase).collect::<Option<BTreeSet<_>>>()).collect()
+    }
 }
 
 /// Maps each list of alternatives that the `filters` require to a set of features.
@@ -211,5 +232,15 @@ fn index_keys_for_type(term: &str) -> Option<Vec<IndexFeature>> {
     Some([term, UNKNOWN_TYPE].map(|name| IndexFeature::Type(name.to_owned())).into())
 }
 
-#[cfg(test)]
-mod tests;
+/// A phrase that occurs in every text containing `part`. `None` if `part` could match a placeholder title, which is not indexed.
+fn find_required_phrase(part: &str) -> Option<Phrase> {
+    // An object of another format that has no title is served as `Indicators (FORMAT)`.
+    let is_in_stand_in = [TITLE_MISSING, TITLE_WITHHELD].iter().any(|title| title.contains(part))
+        || part.split_once('(').is_some_and(|(before, _)| "indicators ".ends_with(before));
+    if is_in_stand_in {
+        return None;
+    }
+
+    let (_, rest) = part.split_once(|c: char| c.is_ascii() && !c.is_ascii_alphanumeric())?;
+    Phrase::of(rest).map(|phrase| phrase.to_prefix(usize::MAX))
+}

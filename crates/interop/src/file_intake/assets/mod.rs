@@ -1,7 +1,5 @@
 //! The networks, domains and products of an organisation, and matching of victims against them.
 
-mod domain;
-mod file;
 mod network;
 mod product;
 mod victims;
@@ -9,15 +7,19 @@ mod victims;
 use std::cmp::Ordering;
 use std::fmt::{self, Display, Formatter};
 
+use cresset_suffixes::PublicSuffixes;
 use ipnet::IpNet;
+use psl::Psl;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-use crate::values::observable::Observable;
-use crate::values::spreadsheet::{heading_key, list_items};
+use super::list::{Row, read_rows};
+use crate::formats::benign::public_suffix_len;
+use crate::formats::intake::{IntakeError, Position};
+use crate::values::observable::{DomainName, Observable, strip_quotes};
+use crate::values::spreadsheet::{heading_key, list_cell, list_items};
 use crate::values::vocabulary::vocabulary;
 
-pub use file::{ASSET_FILE_BYTES_MAX, read_file};
 pub use network::AddressRange;
 pub use product::{Product, ProductNotation};
 pub use victims::{UnitVisibility, VictimUnits};
@@ -101,7 +103,7 @@ impl Asset {
                 Observable::AutonomousSystem(number) => network::check_public_asn(number).map(Self::AutonomousSystem),
                 _ => AddressRange::parse(text).and_then(AddressRange::check_registrable).map(Self::Network),
             },
-            AssetKind::Domain => domain::parse_domain(text).map(Self::Domain),
+            AssetKind::Domain => parse_domain(text).map(Self::Domain),
             AssetKind::Product => product::canonicalise(text).map(Self::Product),
         };
         asset.map_err(|reason| AssetError::new(text, reason))
@@ -255,4 +257,78 @@ impl Assets {
         };
         self.entries.binary_search_by(compare).is_ok()
     }
+}
+
+/// Maximum size of an asset file.
+pub const ASSET_FILE_BYTES_MAX: usize = 4 << 20;
+
+/// Reads a list or table of assets. In a table, only the columns `networks`, `domains` and `products` are read.
+///
+/// # Errors
+/// Fails at the first invalid entry, reporting its line and column.
+pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
+    let table = read_rows(file, ASSET_FILE_BYTES_MAX, |heading| AssetKind::of_heading(heading).is_some())?;
+    let columns: Option<Vec<Option<AssetKind>>> =
+        table.header.map(|header| header.cells.iter().map(|heading| AssetKind::of_heading(heading)).collect());
+
+    let mut assets = Vec::new();
+    for Row { line, cells } in &table.rows {
+        let entries: Vec<(Option<AssetKind>, String)> = match &columns {
+            Some(kinds) => kinds.iter().copied().zip(cells.iter().cloned()).collect(),
+            None => cells.iter().flat_map(|cell| list_items(strip_comment(cell))).map(guess_asset_kind).collect(),
+        };
+
+        for (column, (kind, text)) in (1..).zip(entries) {
+            let Some(kind) = kind else { continue };
+            let position = Some(Position { line: *line, column });
+            let invalid = |cause| IntakeError { cause, position, hint: "correct or remove the entry" };
+            assets.extend(Asset::read_list(kind, &text).map_err(|error| invalid(error.to_string()))?);
+        }
+    }
+    Ok(assets.into_iter().collect())
+}
+
+fn strip_comment(line: &str) -> &str {
+    // A package URL can have a `#` inside.
+    let is_remark =
+        |at: &usize| line.get(..*at).is_some_and(|before| before.is_empty() || before.ends_with([' ', '\t']));
+    line.match_indices('#').map(|(at, _)| at).find(is_remark).and_then(|at| line.get(..at)).unwrap_or(line)
+}
+
+/// Guesses the asset kind from the first word, so that a mistyped network or domain is an error and not a product name.
+fn guess_asset_kind(text: &str) -> (Option<AssetKind>, String) {
+    let text = text.trim_matches('"');
+    let first = text.split_whitespace().next().unwrap_or_default();
+    let kind = match ProductNotation::detect(text) {
+        ProductNotation::Name if network::looks_like_network(first) || network::looks_like_network(text) => {
+            AssetKind::Network
+        }
+        ProductNotation::Name if first.trim_end_matches('.').contains('.') => AssetKind::Domain,
+        _ => AssetKind::Product,
+    };
+    (Some(kind), list_cell(&[text.to_owned()]))
+}
+
+/// The domain in A-labels. It may be written as `*.grid.example`, as `@grid.example`, or as the URL of its home page.
+fn parse_domain(text: &str) -> Result<String, String> {
+    let text = strip_quotes(text);
+    let bare = ["https://", "http://", "*.", "@", "."].iter().find_map(|start| text.strip_prefix(*start));
+    let Observable::Domain(name) = Observable::read(bare.unwrap_or(text).trim_end_matches('/')) else {
+        return Err("is not a domain: write it like grid.example, which covers its subdomains".to_owned());
+    };
+    if !has_public_tld(&name) {
+        return Err("has no public top-level domain, so others may use the same name".to_owned());
+    }
+    if public_suffix_len(name.as_str()) >= name.as_str().len() {
+        return Err("is a public suffix: give the organisation's own domain below it".to_owned());
+    }
+    Ok(name.to_string())
+}
+
+/// Whether a name has a public top-level domain, unlike `pc7.corp.local`. `.example` and `.test` count as public.
+fn has_public_tld(name: &DomainName) -> bool {
+    let name = name.as_str();
+    name.ends_with(".example")
+        || name.ends_with(".test")
+        || PublicSuffixes.find(name.rsplit('.').map(str::as_bytes)).typ.is_some()
 }

@@ -12,7 +12,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 use cresset_protocol::object::view::VerifiedView;
 
-use super::{AddressRange, Assets, domain};
+use super::{AddressRange, Assets};
 use crate::formats::intelmq::{self, INTELMQ_MEDIA_TYPE};
 use crate::values::fields::{text, texts};
 use crate::values::labelling::Label;
@@ -293,7 +293,7 @@ fn collect_public_identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) 
         values.extend(intelmq::read_endpoint_identifiers(unit));
     }
     let has_holder = |value: &Observable| match value {
-        Observable::Domain(name) => domain::has_public_tld(name),
+        Observable::Domain(name) => super::has_public_tld(name),
         Observable::AutonomousSystem(_) => true,
         other => other.to_network().is_some_and(|network| AddressRange::from(network).is_public()),
     };

@@ -1,9 +1,16 @@
-//! Parses the indicator values at the start of a table cell or line.
+//! Parses what a table cell or line begins with: indicator values, ranges of addresses, or a yes or no.
+//!
+//! Commas, semicolons and bars are valid in a URL, and feeds do not encode its spaces, so its end must be searched for.
 
-use super::entry::{ListValue, is_free_text_type};
-use super::hint::TypeHint;
-use super::range;
-use super::url::{UrlContext, find_url_end};
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::{IpNet, IpSubnets, Ipv4Net, Ipv4Subnets, Ipv6Subnets};
+
+use super::entry::{ListValue, is_free_text_type, is_sink_address};
+use super::hint::{self, TypeHint, has_word, split_words};
+use super::prose;
+use crate::formats::signs;
+use crate::values::observable::{clean_and_refang, strip_surrounding_marks};
 
 /// Maximum values in a cell or line. Longer ones are treated as unreadable.
 const VALUES_MAX: usize = 100_000;
@@ -122,7 +129,7 @@ fn parse_next_value(text: &str, hint: TypeHint, context: UrlContext) -> Option<(
     let (word, after) = split_first_word(text);
     let (second, after_second) = split_first_word(after.trim_start());
     let (third, after_third) = split_first_word(after_second.trim_start());
-    if let Some((entries, taken)) = range::parse_leading_range(&[word, second, third], hint) {
+    if let Some((entries, taken)) = parse_leading_range(&[word, second, third], hint) {
         return Some((entries, *[after, after_second, after_third].get(taken - 1)?));
     }
 
@@ -164,4 +171,247 @@ pub(super) const NAME_CHARS_MAX: usize = 80;
 
 pub(super) fn sanitise_and_shorten_name(name: &str) -> String {
     name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
+}
+
+/// Enough of a text for a defanged scheme.
+const SCHEME_BYTES_MAX: usize = 20;
+const SEPARATORS: [char; 3] = [',', ';', '|'];
+
+/// What is known about the text that a URL stands in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UrlContext {
+    /// It ends at a space, and other values can follow.
+    FreeText,
+    /// The cell is one URL, unless another begins in it.
+    Cell,
+}
+
+pub(super) fn starts_with_scheme(text: &str) -> bool {
+    let start = clean_and_refang(text.get(..text.floor_char_boundary(SCHEME_BYTES_MAX)).unwrap_or_default());
+    let scheme = start.trim_start_matches(['"', '\'', '`', '<']).split_once("://").map_or("", |(scheme, _)| scheme);
+    !scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphabetic())
+}
+
+/// The length of the URL at the start of `text`. `first_word` is its text up to the first separator.
+fn find_url_end(text: &str, first_word: &str, context: UrlContext) -> usize {
+    let mut end = first_word.len();
+    if end == text.len() || !has_path(first_word) || first_word.ends_with(['"', '`', '>']) {
+        return end;
+    }
+
+    let may_be_row = context == UrlContext::FreeText && !first_word.contains('?');
+    while let Some(rest) = text.get(end..).filter(|rest| rest.starts_with(SEPARATORS)) {
+        let next = rest.trim_start_matches(SEPARATORS);
+        let word = next.split(|c: char| c.is_whitespace() || SEPARATORS.contains(&c)).next().unwrap_or_default();
+        if word.is_empty() || starts_with_scheme(word) || may_be_row && is_separate_value(word, first_word) {
+            return end;
+        }
+        end = text.len() - next.len() + word.len();
+    }
+
+    match context {
+        UrlContext::Cell => end + find_spaced_path(text.get(end..).unwrap_or_default()).len(),
+        UrlContext::FreeText => end,
+    }
+}
+
+/// Encodes the spaces of a line in a list of URLs, if what follows them is the rest of the path and no remark.
+pub(super) fn encode_spaces_in_line(line: &str) -> Option<String> {
+    let (start, rest) = line.split_at(line.find(' ')?);
+    let is_whole =
+        starts_with_scheme(start) && has_path(start) && ends_like_path(rest) && find_spaced_path(rest) == rest;
+    let has_file_name = !start.contains('?') && start.rsplit('/').next().is_some_and(|name| name.contains('.'));
+    (is_whole && !has_file_name).then(|| line.replace(' ', "%20"))
+}
+
+fn has_path(url: &str) -> bool {
+    let plain = clean_and_refang(url);
+    plain.split_once("://").map_or(&*plain, |(_, rest)| rest).contains(['/', '?'])
+}
+
+/// Whether a word after `url` is another URL, its host, an address, a hash or defanged.
+fn is_separate_value(word: &str, url: &str) -> bool {
+    let Some(value) = ListValue::from_word(word, TypeHint::Any) else { return false };
+    value.is_hash_or_defanged()
+        || value.is_address()
+        || value.type_name == "url"
+        || value.is_host() && url.contains(word)
+}
+
+/// The start of `rest` that continues a URL after a space. Empty if it is a remark, which may restrict the row.
+fn find_spaced_path(rest: &str) -> &str {
+    let mut length = 0;
+    for piece in rest.split_inclusive(char::is_whitespace) {
+        if starts_with_scheme(piece) || is_separate_value(piece.trim_end(), "") {
+            break;
+        }
+        length += piece.len();
+        if !piece.ends_with(' ') {
+            break;
+        }
+    }
+
+    let path = rest.get(..length).unwrap_or_default().trim_end().trim_end_matches(SEPARATORS);
+    let is_between_values = length < rest.len() && !ends_like_path(path);
+    if is_between_values || is_remark(path.trim_start()) { "" } else { path }
+}
+
+fn is_remark(text: &str) -> bool {
+    if text.starts_with('#') || !signs::find_signs_in_list_cell(text).is_empty() {
+        return true;
+    }
+    if ends_like_path(text) {
+        // `seen at bank.example` ends like a file name too.
+        let last = text.rsplit(' ').next().and_then(|word| ListValue::from_word(word, TypeHint::Any));
+        let names_party = last.is_some_and(|value| value.is_host_url_or_mailbox() && !value.value.contains('='));
+        return names_party || text.split(' ').any(signs::names_victim);
+    }
+    !text.starts_with(char::is_alphanumeric)
+        || text.split([' ', ',', ';', '|']).any(|word| signs::colour(word).is_some())
+        || signs::names_victim(text)
+        || prose::remark_needs_review(text)
+        || hint::states_benign_verdict(&split_words(text))
+}
+
+fn ends_like_path(text: &str) -> bool {
+    let last = text.rsplit(' ').next().unwrap_or_default();
+    last.contains(['.', '/', '=']) && !last.ends_with(['.', ')', ']'])
+}
+
+/// Longest address, defanged.
+const ADDRESS_BYTES_MAX: usize = 64;
+const DASHES: [char; 3] = ['-', '–', '—'];
+
+/// Parses a range at the start of `words`, and returns it with the number of words consumed.
+pub(super) fn parse_leading_range(words: &[&str], hint: TypeHint) -> Option<(Vec<ListValue>, usize)> {
+    let first = words.first().filter(|word| word.len() <= 2 * ADDRESS_BYTES_MAX && word.contains(['.', ':']))?;
+    if let Some((from, to)) = first.split_once(DASHES) {
+        return Some((to_list_values(parse_range_bounds(from, to)?, hint), 1));
+    }
+    if let Some((network, mask)) = first.split_once('/') {
+        let address = parse_non_sink_address(network)?;
+        let networks = match mask.parse() {
+            Ok(length) if address.is_ipv4() && has_zero_padded_octet(network) => {
+                vec![IpNet::new(address, length).ok()?]
+            }
+            _ => network_from_mask(address, parse_non_sink_address(mask)?)?,
+        };
+        return Some((to_list_values(networks, hint), 1));
+    }
+
+    let from = parse_non_sink_address(first)?;
+    if let Some((networks, taken)) = parse_spaced_range(from, words) {
+        return Some((to_list_values(networks, hint), taken));
+    }
+
+    // An address with leading zeros is recognised nowhere else.
+    has_zero_padded_octet(first).then(|| (to_list_values(vec![from.into()], hint), 1))
+}
+
+/// Parses the two sides of `192.0.2.1-192.0.2.9` or `192.0.2.1-9`.
+fn parse_range_bounds(from: &str, to: &str) -> Option<Vec<IpNet>> {
+    let from = parse_non_sink_address(from)?;
+    let to = parse_non_sink_address(to).or_else(|| replace_last_octet(from, to))?;
+    split_range_into_networks(from, to)
+}
+
+/// Parses a range of several words, of which the first is `from`. Returns it with the number of words consumed.
+fn parse_spaced_range(from: IpAddr, words: &[&str]) -> Option<(Vec<IpNet>, usize)> {
+    match words {
+        [_, "-" | "–" | "—" | "to", to, ..] => {
+            Some((split_range_if_plausible(from, parse_non_sink_address(to)?)?, 3))
+        }
+        [_, second, ..] => Some((network_from_mask_or_bounds(from, parse_non_sink_address(second)?)?, 2)),
+        _ => None,
+    }
+}
+
+fn has_zero_padded_octet(word: &str) -> bool {
+    word.split(['.', ']']).any(|octet| matches!(octet.as_bytes(), [b'0', b'0'..=b'9', ..]))
+}
+
+/// The range in two cells.
+pub(super) fn parse_range_in_cells(from: &str, to: &str, hint: TypeHint) -> Option<Vec<ListValue>> {
+    let from = parse_non_sink_address(from)?;
+    let to = parse_non_sink_address(to)?;
+    Some(to_list_values(network_from_mask(from, to).or_else(|| split_range_into_networks(from, to))?, hint))
+}
+
+/// Whether two cells without a header are one network.
+pub(super) fn cells_form_one_network(from: &str, to: &str) -> bool {
+    parse_non_sink_address(from)
+        .zip(parse_non_sink_address(to))
+        .and_then(|(from, to)| network_from_mask_or_bounds(from, to))
+        .is_some()
+}
+
+fn to_list_values(networks: Vec<IpNet>, hint: TypeHint) -> Vec<ListValue> {
+    networks.iter().filter_map(|network| ListValue::from_word(&network.to_string(), hint)).collect()
+}
+
+fn parse_non_sink_address(word: &str) -> Option<IpAddr> {
+    let word = clean_and_refang(Some(strip_surrounding_marks(word)).filter(|word| word.len() <= ADDRESS_BYTES_MAX)?);
+    word.parse().ok().or_else(|| parse_zero_padded_ipv4(&word).map(IpAddr::V4)).filter(|address| {
+        // `255.255.255.255` is a mask too.
+        !is_sink_address(*address) || *address == Ipv4Addr::BROADCAST
+    })
+}
+
+/// Parses an address such as `203.000.113.007`. Some programs read `010` as octal 8, so it is accepted only if all
+/// octets are padded to three digits, as feeds do for sorting.
+fn parse_zero_padded_ipv4(word: &str) -> Option<Ipv4Addr> {
+    let is_fixed_width = word.split('.').all(|octet| octet.len() == 3);
+    let octet =
+        |text: &str| text.parse::<u8>().ok().filter(|number| is_fixed_width || *number < 8 || !text.starts_with('0'));
+    let octets: Vec<u8> = word.split('.').map(octet).collect::<Option<_>>()?;
+    <[u8; 4]>::try_from(octets).ok().map(Ipv4Addr::from)
+}
+
+fn replace_last_octet(from: IpAddr, last: &str) -> Option<IpAddr> {
+    let IpAddr::V4(from) = from else { return None };
+    let [a, b, c, _] = from.octets();
+    Some(IpAddr::from([a, b, c, last.parse().ok()?]))
+}
+
+fn split_range_into_networks(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
+    let networks: IpSubnets = match (from, to) {
+        _ if from > to => return None,
+        (IpAddr::V4(from), IpAddr::V4(to)) => Ipv4Subnets::new(from, to, 0).into(),
+        (IpAddr::V6(from), IpAddr::V6(to)) => Ipv6Subnets::new(from, to, 0).into(),
+        _ => return None,
+    };
+    Some(networks.collect())
+}
+
+/// Reads `a - b` as a range if it stays within one /24 or runs from `.0` to `.255`. Otherwise it may be a connection.
+fn split_range_if_plausible(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
+    let is_range = match (from, to) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => {
+            let from = from.to_bits();
+            let to = to.to_bits();
+            from >> 8 == to >> 8 || (from & 0xff, to & 0xff) == (0, 0xff)
+        }
+        _ => IpNet::new(from, 64).is_ok_and(|network| network.contains(&to)),
+    };
+    if is_range { split_range_into_networks(from, to) } else { None }
+}
+
+/// An address and a mask, or the first and last address of one network.
+fn network_from_mask_or_bounds(from: IpAddr, second: IpAddr) -> Option<Vec<IpNet>> {
+    network_from_mask(from, second)
+        .or_else(|| split_range_into_networks(from, second).filter(|networks| networks.len() == 1 && from != second))
+}
+
+fn network_from_mask(network: IpAddr, mask: IpAddr) -> Option<Vec<IpNet>> {
+    let (IpAddr::V4(network), IpAddr::V4(mask)) = (network, mask) else { return None };
+    let network = Ipv4Net::with_netmask(network, mask).ok().filter(|network| network.prefix_len() >= 8)?;
+    Some(vec![network.trunc().into()])
+}
+
+const YES: &str = "1 1.0 true yes y x ja j oui sí si wahr vrai tak";
+const NO: &str = "0 0.0 false no n nein non nee nie falsch faux";
+
+pub(super) fn parse_flag(cell: &str) -> Option<bool> {
+    let word = Some(split_words(cell).join(".")).filter(|word| !word.is_empty())?;
+    if has_word(YES, &word) { Some(true) } else { has_word(NO, &word).then_some(false) }
 }

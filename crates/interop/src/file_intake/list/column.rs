@@ -1,24 +1,20 @@
 //! The meaning of each column of a table: by its header, by its content, by the other columns, or as the operator says.
 
-mod details;
-mod feeds;
 mod inference;
 
 use std::str::FromStr;
-
-pub(super) use details::is_family_header;
-pub(super) use feeds::is_abuse_report;
-pub(super) use inference::{TableSource, assign_known_columns, infer_columns};
 
 use super::cell::{is_blank_or_placeholder, sanitise_and_shorten_name};
 use super::details::RowState;
 use super::handling;
 use super::hint::{self, TypeHint, has_any_word, has_word, split_words};
-use super::layout::ColumnUse;
+use super::report::ColumnUse;
 use crate::formats::intake::IntakeError;
 use crate::formats::intelmq::is_dotted_field;
 use crate::formats::signs::{self, FieldKind};
 use crate::values::labelling::escape_for_display;
+
+pub(super) use self::inference::{TableSource, assign_known_columns, infer_columns, is_abuse_report, is_family_header};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnMeaning {

@@ -7,15 +7,12 @@ use cresset_protocol::object::marking::Pap;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::attribute::{ListAttributeJson, PendingAttribute};
+use super::attribute::{ListAttributeJson, ParsedRow, PendingAttribute, classify_row};
 use super::details::RowState;
+use super::doubts::{self, DefangStatistics, LinkStatistics, TextKind, could_be_contact};
 use super::entry::{ListValue, TypeAmbiguity};
 use super::labels::{ListLabels, Tag};
-use super::layout::LineOutcome;
-use super::links::{LinkStatistics, could_be_contact};
-use super::neighbours::{self, DefangStatistics, TextKind};
-use super::parsed_row::{ParsedRow, classify_row};
-use super::report::{LineLocation, ListReport, NoteKind};
+use super::report::{LineLocation, LineOutcome, ListReport, NoteKind};
 use crate::formats::feed::FeedHeader;
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
@@ -322,7 +319,7 @@ impl ListEventBuilder {
     pub(super) fn end_paragraph(&mut self) {
         let Paragraph { positions, restrictions } = take(&mut self.paragraph);
         let are_files =
-            neighbours::is_file_listing(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
+            doubts::is_file_listing(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
         for at in positions {
             let Some(attribute) = self.attributes.get_mut(at) else { continue };
             attribute.labels.merge(restrictions);

@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::category;
-use super::flag::parse_flag;
+use super::cell::parse_flag;
 use super::hint::{self, has_any_word, has_word, split_words};
 use crate::formats::signs::{self, FieldKind, RestrictionSigns};
 

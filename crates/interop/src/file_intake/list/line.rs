@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
+use super::attribute::ParsedRow;
 use super::cell::{self, LeadingValues};
 use super::entry::ListValue;
 use super::hint::{self, TypeHint, split_words};
 use super::labels::find_restrictions_in_remark;
-use super::parsed_row::ParsedRow;
 use super::prose::{self, split_key_value};
 use super::{category, date};
 use crate::formats::signs;

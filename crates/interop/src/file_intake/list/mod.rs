@@ -4,55 +4,36 @@
 
 mod amend;
 mod attribute;
-mod banner;
 mod category;
 mod cell;
-mod coded_cell;
 mod column;
 mod date;
 mod decode;
 mod details;
+mod doubts;
 mod edition;
 mod entry;
 mod event;
 mod file_walker;
-mod flag;
 mod handling;
 mod hint;
 mod known;
 mod labels;
-mod layout;
 mod limits;
 mod line;
-mod links;
 mod list_role;
-mod neighbours;
-mod parsed_row;
 mod prose;
-mod range;
 mod reader;
 mod record;
 mod report;
-mod row_category;
 mod row_reader;
 mod rows;
 mod section;
 mod syntax;
 mod table;
-mod text_line;
-mod url;
 mod workbook;
 
 use cresset_protocol::object::marking::Tlp;
-
-pub use amend::{ListDate, date_list, hold_list};
-pub use column::ColumnChoice;
-pub(super) use decode::decode_container_in_place;
-pub(crate) use decode::{ListFileKind, NO_RECORDS, is_n6_stix1_or_openioc, may_be_json_records};
-pub use known::{KnownFeed, KnownFeeds};
-pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
-pub use rows::{Row, TableRows, read_rows};
-pub(super) use workbook::read_workbook_in_place;
 
 use crate::formats::extract::{CodePage, is_archive_document_or_mail};
 use crate::formats::feed::{FeedHeader, FeedOptions};
@@ -61,6 +42,15 @@ use crate::formats::signs::RestrictionSigns;
 use decode::Decoder;
 use limits::LIST_BYTES_MAX;
 use reader::ListReader;
+
+pub use self::report::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
+pub use amend::{ListDate, date_list, hold_list};
+pub use column::ColumnChoice;
+pub(super) use decode::decode_container_in_place;
+pub(crate) use decode::{ListFileKind, NO_RECORDS, is_n6_stix1_or_openioc, may_be_json_records};
+pub use known::{KnownFeed, KnownFeeds};
+pub use rows::{Row, TableRows, read_rows};
+pub(super) use workbook::read_workbook_in_place;
 
 const DECODER_NOTES_MAX: usize = 20;
 
@@ -127,7 +117,7 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
 
     let has_known_name = options.feed.is_some_and(|feed| KnownFeeds::current().get(&feed.name).is_some());
     if has_known_name || reader.event.report.known_feed.is_some() {
-        reader.event.report.forget_unread(banner::is_usual_banner);
+        reader.event.report.forget_unread(section::is_usual_banner);
     }
 
     complete_feed_header(&mut reader, &choices);

@@ -1,31 +1,26 @@
-//! Reads a text or sheet line by line, as standalone lines, as [`statements`] or as rows of [`tables`].
+//! Reads a text or sheet line by line: as standalone lines, as statements of a syntax, or as rows of [`tables`].
 
-mod records;
-mod statements;
 mod tables;
 
 use std::collections::BTreeSet;
 
+use super::attribute::ParsedRow;
 use super::column::{ChoiceOrigin, ColumnChoice, ColumnMeaning};
-use super::edition;
+use super::doubts::TextKind;
 use super::entry::TypeAmbiguity;
 use super::event::{LabelScope, ListEventBuilder};
 use super::hint::{self, TypeHint, split_words};
-use super::labels::{ListLabels, keep_only_restrictions};
-use super::layout::LineOutcome;
+use super::labels::{ListLabels, find_restrictions_in_remark, keep_only_restrictions};
 use super::limits::{LINES_MAX, too_many_lines_error};
 use super::line::{self, is_comment, strip_bullet};
-use super::neighbours::TextKind;
-use super::parsed_row::ParsedRow;
 use super::prose::{self, split_key_value};
 use super::record::{Separator, is_divider_or_code_fence};
-use super::report::NoteKind;
+use super::report::{LineOutcome, NoteKind};
 use super::row_reader::parse_victims;
-use super::section::{self, SectionContext};
-use super::syntax::TextSyntax;
+use super::section::{self, PHRASE_WORDS_MAX, SectionContext, TextLine};
+use super::syntax::{Action, Statement, TextSyntax};
 use super::table::Table;
-use super::text_line::{PHRASE_WORDS_MAX, TextLine};
-use super::{banner, cell, url};
+use super::{cell, edition};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
@@ -172,7 +167,7 @@ impl<'c> ListReader<'c> {
             self.section.forget_banner_type();
         }
 
-        let url = if self.syntax.is_url_list { url::encode_spaces_in_line(cursor.line) } else { None };
+        let url = if self.syntax.is_url_list { cell::encode_spaces_in_line(cursor.line) } else { None };
         let text = url.as_deref().unwrap_or(cursor.line);
         let row = if is_comment { None } else { line::parse_row(text, self.choose_hint_and_mark_used()) };
 
@@ -302,7 +297,7 @@ impl<'c> ListReader<'c> {
     /// Applies a `Key: value` line, which can name a victim, or call the file above it harmless.
     fn apply_key_value_line(&mut self, line: &TextLine<'_>, follows_value: bool) -> Result<(), IntakeError> {
         let Some((key, value)) = line.field else { return Ok(()) };
-        if line.signs.victim && signs::names_victim(key) && !banner::explains_count(line.text) {
+        if line.signs.victim && signs::names_victim(key) && !section::explains_count(line.text) {
             self.section.begin_victim_section();
             self.event.add_victims(parse_victims(value))?;
         } else if follows_value && hint::states_benign_verdict(&split_words(value)) {
@@ -454,4 +449,89 @@ impl<'c> ListReader<'c> {
             }
         }
     }
+}
+
+impl ListReader<'_> {
+    fn detect_syntax(&mut self, lines: &[&str]) -> Result<(), IntakeError> {
+        self.syntax = TextSyntax::detect(lines)?;
+        for address in &self.syntax.sinkholes {
+            let note =
+                format!("it is read as a hosts file that maps all names to {address}, so that address is not shared");
+            self.event.report.notes.push(note);
+        }
+        Ok(())
+    }
+
+    fn read_statement(&mut self, cursor: LineCursor<'_>, statement: &Statement<'_>) -> Result<(), IntakeError> {
+        // A statement gives the type of its values, so `--column 1=domain` is accepted and changes nothing.
+        self.choose_hint_and_mark_used();
+        let (_, trailing_remark) = line::split_trailing_remark(cursor.line);
+        let comment = statement.comment.trim();
+        let mut row = self.syntax.to_row(statement);
+        row.signs = find_restrictions_outside_values(cursor);
+
+        if row.entries.is_empty() {
+            let is_understood = statement.action == Action::Nothing && !prose::remark_needs_review(comment);
+            let outcome = if is_understood { LineOutcome::Text } else { LineOutcome::NotUnderstood };
+            let signs = row.signs.and(find_restrictions_in_remark(comment));
+            self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Open, outcome);
+            return Ok(());
+        }
+
+        line::add_remarks_of_statement(&mut row, comment, &[statement.description.trim(), trailing_remark]);
+        if self.section.is_victim_section() {
+            row.mark_as_victims();
+        }
+        row.is_benign |= self.section.is_benign;
+        self.previous = PreviousLine::Value;
+        self.add_row(cursor, row)
+    }
+
+    /// Reads a line that is no statement of the text's syntax: a comment, bare values, or text.
+    fn read_line_between_statements(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
+        // Only here is a semicolon without a space sure to begin a comment, and not to end an empty cell.
+        if cursor.line.starts_with(';') {
+            let comment = format!("; {}", cursor.line.trim_start_matches([';', ' ']));
+            return self.read_text_line(LineCursor { line: &comment, ..cursor });
+        }
+        if line::is_comment(cursor.line) {
+            return self.read_text_line(cursor);
+        }
+
+        let (code, _) = line::split_trailing_remark(cursor.line);
+        let hint = match self.choose_hint_and_mark_used() {
+            TypeHint::Any => TypeHint::Host,
+            stated => stated,
+        };
+        match line::parse_row(cursor.line, hint) {
+            Some(row)
+                if cell::has_only_values(code)
+                    || row.entries.iter().all(|entry| entry.is_victim() || entry.is_hash_or_defanged()) =>
+            {
+                self.add_line_values(cursor, row)
+            }
+            Some(_) => {
+                self.other_lines += 1;
+                self.apply_labels_and_record_outcome(
+                    cursor,
+                    cursor.signs,
+                    LabelScope::Open,
+                    LineOutcome::NotUnderstood,
+                );
+                Ok(())
+            }
+            None => self.read_text_line(cursor),
+        }
+    }
+}
+
+/// A clear label counts anywhere in a statement. "Confidential" in a blocked name is the attacker's word.
+fn find_restrictions_outside_values(cursor: LineCursor<'_>) -> RestrictionSigns {
+    let clear = keep_only_restrictions(RestrictionSigns { suspected: None, ..cursor.signs });
+    let words: Vec<&str> =
+        cursor.line.split_whitespace().filter(|word| !word.trim_end_matches(['.', '"']).contains('.')).collect();
+    if words.is_empty() {
+        return clear;
+    }
+    clear.and(keep_only_restrictions(find_restrictions_in_remark(&words.join(" "))))
 }

@@ -2,19 +2,18 @@
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::cell::{self, is_blank_or_placeholder};
-use super::coded_cell::{UNLIMITED_DISTRIBUTIONS, is_sharing_group_id_header, parse_distribution, parse_state};
+use super::attribute::ParsedRow;
+use super::category::{AMBIGUOUS, is_victim_category, parse_host_role};
+use super::cell::{self, is_blank_or_placeholder, parse_flag};
 use super::column::{Column, ColumnMeaning};
 use super::details::RowState;
 use super::entry::ListValue;
-use super::flag::parse_flag;
-use super::hint::{self, TypeHint, split_words};
+use super::hint::{self, TypeHint, has_word, split_words};
 use super::labels::find_restrictions_in_remark;
 use super::line::{self, ROLE_WORDS_MAX};
-use super::parsed_row::ParsedRow;
 use super::record::COLUMNS_MAX;
 use super::section::SectionContext;
-use super::{date, handling, prose, range, row_category};
+use super::{date, handling, prose};
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::classification::HostRole;
 
@@ -73,7 +72,7 @@ impl<'r> RowReader<'r> {
     ) -> Self {
         // Without a category column, a heading such as "C2 servers" says whose hosts these are.
         let has_category = columns.iter().any(|column| column.is_category);
-        let host_role = match row_category::infer_host_role(columns, cells, is_abuse_report) {
+        let host_role = match infer_host_role(columns, cells, is_abuse_report) {
             Some(HostRole::Unknown) if !has_category && section.is_of_attackers => None,
             role => role,
         };
@@ -279,7 +278,7 @@ impl<'r> RowReader<'r> {
     fn add_values(&mut self, column: &Column, entries: Vec<ListValue>) {
         for mut entry in entries {
             if let Some(role) = self.host_role {
-                entry = row_category::apply_host_role(role, column, entry, self.is_abuse_report);
+                entry = apply_host_role(role, column, entry, self.is_abuse_report);
             }
             if self.section.is_victim_section() && !column.is_hostile {
                 entry = entry.into_victim();
@@ -424,7 +423,7 @@ fn parse_values(
 
     // An address range can span this cell and the next.
     if let Some(end) = range_end {
-        return (range::parse_range_in_cells(cell, end, hint).unwrap_or_default(), String::new());
+        return (cell::parse_range_in_cells(cell, end, hint).unwrap_or_default(), String::new());
     }
 
     let text = line::normalise_spacing(cell);
@@ -466,4 +465,117 @@ pub(super) fn parse_victims(cell: &str) -> Vec<ListValue> {
         entries.push(ListValue::new("text", cell.to_owned()));
     }
     entries.into_iter().map(ListValue::into_victim).collect()
+}
+
+const UNLIMITED_DISTRIBUTIONS: [&str; 4] = ["3", "5", "all communities", "inherit event"];
+
+fn parse_state(column: &Column, cell: &str) -> Option<RowState> {
+    let flag = parse_flag(cell);
+    if column.meaning == ColumnMeaning::State {
+        return flag.map_or_else(|| RowState::from_text(cell), |is_set| column.state_of_flag(is_set));
+    }
+
+    // Databases write a missing date in these ways.
+    let is_unset = ["0000-", "0001-", "1970-01-01", "9999-", "never", "NaN", "NaT", "\\N"]
+        .iter()
+        .any(|start| cell.starts_with(start));
+    Some(if is_unset || flag == Some(false) { RowState::Listed } else { RowState::Removed })
+}
+
+fn is_sharing_group_id_header(header: &str) -> bool {
+    header.eq_ignore_ascii_case("sharing_group_id")
+}
+
+/// The MISP distribution level, if it restricts. A sharing group id is meaningless outside its server, so it maps to 0.
+fn parse_distribution(cell: &str, is_group_id: bool) -> Option<u8> {
+    match cell.to_lowercase().trim_end_matches(".0") {
+        "0" | "none" if is_group_id => None,
+        _ if is_group_id => Some(0),
+        level if UNLIMITED_DISTRIBUTIONS.contains(&level) => None,
+        "2" | "connected communities" => Some(2),
+        "1" | "this community only" => Some(1),
+        "your organisation only" | "your organization only" | "sharing group" => Some(0),
+        other => other.parse::<i64>().is_ok().then_some(0),
+    }
+}
+
+/// Categories that name malware. Outside abuse reports, they never mean that the row's host is a victim.
+const MALWARE_KINDS: &str = "backdoor ransomware";
+
+/// The role of a row's hosts. In an abuse report, the default is [`HostRole::Unknown`].
+fn infer_host_role(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<HostRole> {
+    let categories = select_cells(columns, cells, |column| column.is_category);
+    let remarks = select_cells(columns, cells, is_remark_column);
+
+    // Any sign of a victim wins. Outside abuse reports, a word such as "backdoor" may only name the malware.
+    let mut victim_categories = categories.iter().filter(|name| parse_host_role(name) == Some(HostRole::Victim));
+    if victim_categories.any(|name| is_abuse_report || !may_name_malware(name, columns, cells)) {
+        return Some(HostRole::Victim);
+    }
+    if remarks.iter().any(|remark| is_victim_category(remark)) && has_address(columns, cells) {
+        return Some(HostRole::Victim);
+    }
+
+    if !is_abuse_report {
+        return None;
+    }
+    // A feed with `type` and `threat type` may fill only the first.
+    if !categories.is_empty() && categories.iter().all(|name| super::cell::is_blank_or_placeholder(name)) {
+        let types = select_cells(columns, cells, |column| column.meaning == ColumnMeaning::Type);
+        return Some(find_stated_role(types, Vec::new()));
+    }
+    Some(find_stated_role(categories, remarks))
+}
+
+/// Returns a row's cells in the selected columns.
+fn select_cells<'c>(columns: &[Column], cells: &'c [String], is_selected: fn(&Column) -> bool) -> Vec<&'c str> {
+    // As a family, "Malware" does not say whether the host spreads it or suffers from it.
+    let is_placeholder =
+        |column: &Column, cell: &str| column.meaning == ColumnMeaning::Malware && cell.eq_ignore_ascii_case("malware");
+    let selected =
+        columns.iter().zip(cells).filter(|(column, cell)| is_selected(column) && !is_placeholder(column, cell));
+    selected.map(|(_, cell)| cell.as_str()).collect()
+}
+
+fn is_remark_column(column: &Column) -> bool {
+    let is_text = matches!(column.meaning, ColumnMeaning::Ignore | ColumnMeaning::Comment | ColumnMeaning::Type);
+    (is_text || column.meaning.is_detail()) && !column.is_known_to_be_irrelevant()
+}
+
+/// Returns the role that a row's categories state, or its remarks if it has no category.
+fn find_stated_role(categories: Vec<&str>, remarks: Vec<&str>) -> HostRole {
+    let stated = if categories.is_empty() {
+        remarks.into_iter().filter(|remark| !remark.contains(['.', ':'])).find_map(parse_host_role)
+    } else {
+        categories.into_iter().filter_map(parse_host_role).find(|role| *role != HostRole::Unknown)
+    };
+    stated.unwrap_or(HostRole::Unknown)
+}
+
+fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> bool {
+    let malware_words = if has_address(columns, cells) { MALWARE_KINDS } else { AMBIGUOUS };
+    has_word(malware_words, &category.to_lowercase())
+}
+
+fn has_address(columns: &[Column], cells: &[String]) -> bool {
+    columns.iter().zip(cells).any(|(column, cell)| {
+        (column.meaning.is_indicator_value_column() || column.meaning == ColumnMeaning::Hosting)
+            && super::cell::starts_with_address_or_network(cell)
+    })
+}
+
+fn apply_host_role(role: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {
+    match role {
+        _ if column.is_hostile => entry,
+        // Treat the hash as victim data: sharing it would export the row's comment, and a certificate hash identifies its host.
+        HostRole::Victim if is_abuse_report && entry.is_digest() => ListValue { type_name: "target-external", ..entry },
+        HostRole::Victim => entry.into_victim(),
+        HostRole::Attacker if entry.type_name == "ip-dst" && column.header == "source.ip" => {
+            ListValue { type_name: "ip-src", ..entry }
+        }
+        HostRole::Unknown => {
+            ListValue { has_unknown_role: !entry.is_hash_or_defanged() && !column.is_declared_indicator(), ..entry }
+        }
+        _ => entry,
+    }
 }

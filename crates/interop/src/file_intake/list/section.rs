@@ -1,10 +1,13 @@
-//! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
+//! What lines without values, such as headings and banners, say about the values below them.
 
-use super::hint::{self, TypeHint, has_any_word, split_words};
+use jiff::Timestamp;
+
+use super::entry::ListValue;
+use super::hint::{self, TypeHint, has_any_word, has_word, split_words, states_benign_verdict};
 use super::line::{ROLE_WORDS_MAX, is_comment, strip_bullet};
 use super::prose::split_key_value;
-use super::{banner, category};
-use crate::formats::signs;
+use super::{category, date, handling};
+use crate::formats::signs::{self, RestrictionSigns};
 
 /// Maximum words in a heading that has neither markup nor a colon.
 const TITLE_WORDS_MAX: usize = 8;
@@ -67,14 +70,14 @@ impl SectionContext {
     pub(super) fn apply_heading(&mut self, line: &str) -> bool {
         let words = split_words(line);
         let depth = heading_depth(line);
-        if banner::explains_count(line) || banner::is_about_upkeep(line) && !self.is_victim_heading(line, &words) {
+        if explains_count(line) || is_about_upkeep(line) && !self.is_victim_heading(line, &words) {
             return false;
         }
 
         // Record the type of value that the heading names, and whether it calls them harmless or the attacker's.
         let topic = match TypeHint::from_keywords(&words) {
             // `# Reference: https://…` has its own link, and says nothing about the URLs below it.
-            Some(TypeHint::Reference) if is_comment(line) && banner::has_contact(line) => None,
+            Some(TypeHint::Reference) if is_comment(line) && has_contact(line) => None,
             topic => topic,
         };
         self.update_type_hint(topic);
@@ -172,7 +175,7 @@ impl SectionContext {
         self.expects_link = has_any_word(&words, REPORT_WORDS)
             && !line.ends_with('.')
             && !hint::has_hostile_word(&words)
-            && !banner::has_contact(line);
+            && !has_contact(line);
         self.announces_urls =
             TypeHint::from_keywords(&words) == Some(TypeHint::Url) && line.ends_with(char::is_alphabetic);
     }
@@ -210,4 +213,145 @@ fn is_list_heading(line: &str, words: &[String], topic: Option<TypeHint>) -> boo
     let is_plural = words.last().is_some_and(|last| last.ends_with('s') && last != "address");
     let announces_list = hint::has_hostile_word(words) || (topic.is_some() && is_plural);
     announces_list && (line.ends_with(':') || heading_depth(line) > 0)
+}
+
+/// Words for harmless values that feeds also use about themselves.
+const UPKEEP: &str = "allowed allowlist allowlisted clean falsepositive falsepositives fp whitelist whitelisted";
+const REQUESTS: &str = "contact feedback issue issues melden report reporting request requests send submit";
+const CLAIMS: &str = "applied avoid can contain contains could excluded excludes excluding expect few filtered free keep low \
+                      may might minimal minimise minimize rate reduce removed risk use without zero";
+
+/// Words with which even a known feed would limit its audience.
+const AUDIENCE: &str = "embargo eyes internal keep members nda partners private restricted within";
+
+/// Whether a line of a known feed is a part of its usual banner, which needs no review.
+pub(super) fn is_usual_banner(line: &str) -> bool {
+    is_comment(line.trim_start()) && !has_any_word(&split_words(line), AUDIENCE)
+}
+
+/// Whether a line has a word for harmless values, but says where to report them or how the list is kept.
+fn is_about_upkeep(line: &str) -> bool {
+    if !states_benign_verdict(&split_words(line)) {
+        return false;
+    }
+
+    let text: Vec<&str> = line.split_whitespace().filter(|word| !is_contact(word)).collect();
+    let words = split_words(&text.join(" "));
+    if !states_benign_verdict(&words) {
+        return true;
+    }
+
+    // A link in brackets is the source of a section.
+    let outside_brackets = line.split('(').next().unwrap_or_default();
+    let is_request = has_any_word(&words, REQUESTS) && !has_any_word(&words, "from");
+    if !has_any_word(&words, UPKEEP) {
+        return is_request && has_contact(outside_brackets);
+    }
+    let is_count = split_key_value(line).is_some_and(|(_, value)| value.replace([',', '.'], "").parse::<u64>().is_ok());
+    let is_title = words.len() <= 3 && words.first().is_some_and(|first| first == "false" || has_word(UPKEEP, first));
+    let is_claim = has_any_word(&words, CLAIMS) && !line.ends_with(':') && !is_title;
+    // Mailboxes are disguised in many ways, but end in their domain.
+    let last = text.last().and_then(|word| ListValue::from_word(word, TypeHint::Any));
+    let ends_in_domain = last.is_some_and(|value| value.is_host()) && line.ends_with(char::is_alphabetic);
+    let is_mailbox = ends_in_domain && !has_any_word(&words, "for from of on under");
+    is_mailbox || is_request || is_count || is_claim || has_contact(outside_brackets)
+}
+
+/// Whether a line has a URL or a mailbox.
+fn has_contact(line: &str) -> bool {
+    line.split_whitespace().any(is_contact)
+}
+
+fn is_contact(word: &str) -> bool {
+    word.contains(['/', '@', '['])
+        && ListValue::from_word(word, TypeHint::Any).is_some_and(|value| matches!(value.type_name, "url" | "email-src"))
+}
+
+/// Whether a comment explains a column of counts, as `# Targets: number of hosts that were scanned` does.
+pub(super) fn explains_count(line: &str) -> bool {
+    let Some((key, value)) = split_key_value(line) else { return false };
+    line.starts_with('#')
+        && has_any_word(&split_words(key), "target targets")
+        && value.to_ascii_lowercase().starts_with("number of ")
+}
+
+/// Maximum words in a phrase. A longer line is treated as a sentence.
+pub(super) const PHRASE_WORDS_MAX: usize = 6;
+/// What spreadsheets fill a title row with.
+const PADDING: [char; 5] = [',', ';', '"', '\t', ' '];
+
+/// A heading, a comment, prose, or a value that is not understood.
+pub(super) struct TextLine<'t> {
+    pub(super) text: &'t str,
+    /// The number of words, counted to one more than [`PHRASE_WORDS_MAX`].
+    pub(super) word_count: usize,
+    /// The two sides of `Key: value`.
+    pub(super) field: Option<(&'t str, &'t str)>,
+    pub(super) signs: RestrictionSigns,
+    /// Whether it is a field such as `Sharing: members only`.
+    pub(super) states_handling: bool,
+    pub(super) is_title: bool,
+    /// Whether a comment sign, a heading's markup or a final colon shows that it is not meant as a value.
+    pub(super) has_markup: bool,
+    pub(super) date: Option<Timestamp>,
+    is_mistyped_value: bool,
+}
+
+impl<'t> TextLine<'t> {
+    /// Analyses a line. `context_signs` are the restriction hints that it has as a part of the whole text.
+    pub(super) fn parse(line: &'t str, context_signs: RestrictionSigns) -> Self {
+        let text = line.trim_matches(PADDING);
+        let word_count = text.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
+        let signs = add_restrictions_stated_in_line(text, word_count, context_signs);
+
+        let field = split_key_value(strip_bullet(text)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
+        let handling = field.and_then(|(key, value)| handling::find_restrictions_in_handling_line(key, value));
+
+        let is_mistyped_value = word_count == 1 && text.contains(|c: char| c.is_ascii_digit()) && text.len() > 8
+            || !is_comment(line) && field.is_some_and(announces_unreadable_value);
+        Self {
+            text,
+            word_count,
+            field,
+            signs: signs.and(handling.unwrap_or_default()),
+            states_handling: handling.is_some(),
+            is_title: is_title(text) && !is_mistyped_value,
+            has_markup: is_comment(line) || heading_depth(text) > 0 || text.ends_with(':'),
+            date: date::parse_leading_date(text),
+            is_mistyped_value,
+        }
+    }
+
+    /// Whether the author may have meant the line to list a value.
+    pub(super) fn may_contain_unparsed_indicator(&self) -> bool {
+        let words = self.text.split_whitespace().take(100);
+        let mut values = words.filter_map(|word| ListValue::from_word(word, TypeHint::Any));
+        values.any(|value| (value.is_for_detection() && value.type_name != "url") || value.is_defanged)
+            || (self.is_mistyped_value && self.date.is_none())
+            || !self.text.contains(char::is_alphanumeric)
+    }
+}
+
+/// Whether a key such as `url` is followed by a dotted word that is no value of any type.
+fn announces_unreadable_value((key, value): (&str, &str)) -> bool {
+    let is_dotted_word = value.trim_matches('.').contains('.') && !value.contains(char::is_whitespace);
+    is_dotted_word
+        && TypeHint::from_header_words(&split_words(key)).is_some_and(TypeHint::names_machine_or_mailbox)
+        && ListValue::from_word(value, TypeHint::Any).is_none()
+}
+
+/// Adds the restrictions that a line states as a stamp or as two cells.
+fn add_restrictions_stated_in_line(text: &str, word_count: usize, mut signs: RestrictionSigns) -> RestrictionSigns {
+    // A short line can be a stamp such as `** RED **`, so read it like a cell.
+    if word_count <= ROLE_WORDS_MAX && signs.is_empty() && !text.to_ascii_lowercase().contains("tlp") {
+        signs = signs::in_cell(text.trim_matches(['#', '/', '!', '=', '*', '-', ':', ' ']));
+    }
+
+    // A handling field can be two cells, as in `TLP,red`.
+    if let Some((key, value)) = text.split_once([',', ';', '\t'])
+        && signs::field_kind(key).is_some()
+    {
+        signs = signs.and(signs::in_field(key, value.trim_matches(PADDING)));
+    }
+    signs
 }

@@ -1,24 +1,21 @@
 //! Splits alerts and messages into separately marked units. A sensor's asset and imagery get their own, which may be stricter.
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
-use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::document::Alert;
-use super::message::Message;
-use super::schema::AlertSchema;
-use super::validate::FieldErrors;
+use super::document::{Alert, FieldErrors, Message};
 use crate::formats::format::{
     Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
     new_intelligence_object,
 };
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
-use crate::values::json::{self, Step, UnitSpec};
+use crate::values::json::{self, Step, UnitSpec, keys};
 
 pub const ALERT_MEDIA_TYPE: &str = "application/vnd.cresset.alert+json";
 pub const MESSAGE_MEDIA_TYPE: &str = "application/vnd.cresset.message+json";
@@ -217,4 +214,29 @@ fn read_document<T: DeserializeOwned>(view: &VerifiedView, media_type: &str) -> 
 fn read_tlp_and_exercise(view: &VerifiedView) -> Option<(Tlp, bool)> {
     let markings = || view.units().markings();
     Some((markings().map(|marking| marking.tlp).max()?, markings().any(|marking| marking.exercise)))
+}
+
+/// No field has the `VALUE` role, so alerts and messages contain no indicators.
+pub(super) struct AlertSchema;
+
+impl Schema for AlertSchema {
+    fn roles(&self, _: &Unit, field: &Attribute) -> FieldRoles {
+        let word = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
+        let mut keys = keys(field);
+        match (keys.next().unwrap_or_default(), keys.next()) {
+            ("id" | "about" | "unit" | "related" | "warns_of", None) => word | FieldRoles::REFERENCE,
+            ("version" | "about_version" | "tlp" | "exercise" | "kind" | "severity" | "cleared", None)
+            | ("sectors" | "countries" | "acknowledge_by" | "deadline" | "at", None) => word,
+            ("title", None) => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
+            ("description" | "note" | "text", None) => FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::COMMENT,
+            ("aware_at", None) => FieldRoles::TIME | FieldRoles::FIRST_SEEN,
+            ("sensor", Some("kind" | "geometry")) => FieldRoles::PLAIN,
+            ("sensor", Some("asset" | "imagery")) => FieldRoles::FREE_TEXT | FieldRoles::DESCRIPTION,
+            _ => FieldRoles::NONE,
+        }
+    }
+
+    fn value_type(&self, _: &Unit) -> Option<ValueType> {
+        None
+    }
 }

@@ -6,15 +6,11 @@
 mod document;
 mod format;
 mod geometry;
-mod message;
-mod schema;
-mod validate;
-mod vocabulary;
 
-pub use document::{Alert, SensorReport};
+pub(crate) use self::document::TIME_MAX;
+pub use self::document::{
+    Alert, AlertKind, FieldError, FieldErrors, LIST_MAX, Message, MessageKind, SECTORS, SensorReport, Severity,
+    TEXT_CHARS_MAX, TITLE_CHARS_MAX, tlp_label,
+};
 pub use format::{ALERT_MEDIA_TYPE, AlertFormat, MESSAGE_MEDIA_TYPE, MessageFormat};
 pub use geometry::{Geometry, POSITIONS_MAX};
-pub use message::Message;
-pub(crate) use validate::TIME_MAX;
-pub use validate::{FieldError, FieldErrors, LIST_MAX, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
-pub use vocabulary::{AlertKind, MessageKind, SECTORS, Severity, tlp_label};

@@ -1,21 +1,19 @@
 //! Splits a manifest into a container, which holds the key, and searchable units. All share one marking.
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
+use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking};
-use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::key::{ContentKey, without_key};
-use super::manifest::{ATTACHMENT_MEDIA_TYPE, Manifest};
-use super::schema::{ABOUT, AttachmentSchema, FILE_NAME};
+use super::manifest::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest, is_content_key_field, without_key};
 use crate::formats::format::{
     Format, Loss, ParseError, ParsedObject, RebuildError, Warning, check_media_type, new_intelligence_object,
 };
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
-use crate::values::json::{self, DerivedUnit, Step, UnitSpec};
+use crate::values::json::{self, DerivedUnit, Step, UnitSpec, keys};
 
 /// Maximum document size. It exceeds the sum of all field limits.
 const DOCUMENT_BYTES_MAX: usize = 128 << 10;
@@ -150,4 +148,54 @@ fn parse_manifest(native: &[u8]) -> Option<Manifest> {
     let manifest = Manifest::deserialize(&stated).ok()?;
     let key = ContentKey::from_document(&stated)?;
     (manifest.faults().0.is_empty() && manifest.document(&key) == stated).then_some(manifest)
+}
+
+/// Type of the unit with the file's name.
+const FILE_NAME: &str = "filename";
+/// Type of the unit that links the attachment to another object, such as an alert.
+const ABOUT: &str = "about";
+
+/// The decryption key has no role, so it is withheld whenever policy demands any redaction: the file itself cannot be redacted.
+pub(super) struct AttachmentSchema;
+
+impl Schema for AttachmentSchema {
+    fn roles(&self, _: &Unit, field: &Attribute) -> FieldRoles {
+        let word = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY | FieldRoles::PUBLIC;
+        match keys(field).next().unwrap_or_default() {
+            "id" | "about" | "root" => word | FieldRoles::REFERENCE,
+            "tlp" | "kind" | "size" => word,
+            "media_type" => FieldRoles::STRUCTURE | FieldRoles::VOCABULARY,
+            "tag" => word | FieldRoles::LABEL | FieldRoles::OBJECT_LABEL,
+            "title" => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
+            "name" => FieldRoles::VALUE | FieldRoles::NAME | FieldRoles::FREE_TEXT,
+            "sha256" => FieldRoles::VALUE,
+            "licence" => FieldRoles::FREE_TEXT | FieldRoles::DESCRIPTION,
+            "recorded_at" => FieldRoles::TIME | FieldRoles::FIRST_SEEN,
+            "geometry" => FieldRoles::PLAIN,
+            _ => FieldRoles::NONE,
+        }
+    }
+
+    fn value_type(&self, unit: &Unit) -> Option<ValueType> {
+        let kind = if unit.type_name == FILE_NAME { ValueKind::FileName } else { ValueKind::Other };
+        (unit.kind == UnitKind::Attribute).then_some(ValueType::of(kind))
+    }
+
+    fn unit_role(&self, unit: &Unit) -> UnitRole {
+        match unit.kind {
+            UnitKind::Attribute => UnitRole::Indicator,
+            UnitKind::Other if unit.type_name == ABOUT => UnitRole::Derived,
+            _ => UnitRole::Content,
+        }
+    }
+
+    /// The same file gets another key each time that it is attached.
+    fn is_random(&self, field: &Attribute) -> bool {
+        is_content_key_field(field)
+    }
+
+    /// The name and digest are only for search; the file is not necessarily malicious.
+    fn is_for_detection(&self, _: &Unit) -> bool {
+        false
+    }
 }

@@ -4,12 +4,10 @@
 //! rebuilt document.
 
 mod format;
-mod key;
 mod manifest;
-mod schema;
 
-pub use format::AttachmentFormat;
-pub use key::{ContentKey, without_key};
-pub use manifest::{
-    ATTACHMENT_BYTES_MAX, ATTACHMENT_MEDIA_TYPE, AttachmentDescription, AttachmentKind, Manifest, NAME_BYTES_MAX,
+pub use self::manifest::{
+    ATTACHMENT_BYTES_MAX, ATTACHMENT_MEDIA_TYPE, AttachmentDescription, AttachmentKind, ContentKey, Manifest,
+    NAME_BYTES_MAX, without_key,
 };
+pub use format::AttachmentFormat;

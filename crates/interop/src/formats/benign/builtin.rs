@@ -8,8 +8,7 @@ use cresset_protocol::ids::Country;
 use flate2::read::GzDecoder;
 use ipnet::IpNet;
 
-use super::index::{GuardIndex, GuardScope};
-use super::reason::BenignCategory;
+use super::index::{BenignCategory, GuardIndex, GuardScope};
 use crate::values::observable::Observable;
 
 const CURATED: &str = include_str!("data/curated.txt");

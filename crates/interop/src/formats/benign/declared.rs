@@ -5,9 +5,8 @@ use ipnet::IpNet;
 use thiserror::Error;
 
 use super::builtin::{BUILT_IN, MEMBER_STATES};
-use super::index::{GuardIndex, GuardScope, NameMatches};
+use super::index::{BenignCategory, GuardIndex, GuardScope, NameMatches};
 use super::public_suffix_len;
-use super::reason::BenignCategory;
 use crate::values::observable::Observable;
 
 /// Maximum number of sites that one hub can declare.

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use super::builtin::parse_network;
-use super::index::{GuardIndex, GuardScope};
-use super::reason::{BenignCategory, BenignReason};
+use super::index::{BenignCategory, BenignReason, GuardIndex, GuardScope};
 use crate::formats::misp::warninglist::{ListKind, WarningList, WarningLists};
 use crate::values::observable::{DomainName, Observable};
 

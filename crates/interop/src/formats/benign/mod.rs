@@ -7,7 +7,6 @@ mod builtin;
 mod declared;
 mod index;
 mod lists;
-mod reason;
 
 use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
@@ -23,14 +22,14 @@ use sha2::{Digest, Sha256};
 
 use self::builtin::{BUILT_IN, NATIONAL};
 use self::index::{GuardIndex, GuardScope, NameMatches};
-use crate::formats::indicator::{Indicator, RULE_TYPES, parse_wildcard_domain};
-use crate::formats::misp::default_category;
-use crate::formats::misp::warninglist::WarningLists;
+use super::indicator::{Indicator, RULE_TYPES, parse_wildcard_domain};
+use super::misp::default_category;
+use super::misp::warninglist::WarningLists;
 use crate::values::observable::{Host, Observable, WebAddress, parse_typed_value, values_in};
 
+pub use self::index::{BenignCategory, BenignReason, BenignRelation};
 pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
 pub use lists::IndexedLists;
-pub use reason::{BenignCategory, BenignReason, BenignRelation};
 
 /// The shortest IPv4 prefix allowed on a block list.
 pub const IPV4_PREFIX_MIN: u8 = 16;

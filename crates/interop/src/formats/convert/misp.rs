@@ -1,6 +1,10 @@
-//! The indicators of any object as a MISP event.
+//! The indicators, tags and texts of any object as a MISP event.
+//!
+//! MISP servers store a copy and may send it back. For them, each element's UUID ends in bytes derived from the event's UUID, so
+//! every hub can recognise a copy, even without the source object or the tags. The rest of an attribute's UUID is derived from
+//! its type and value, because MISP drops attributes that repeat a value within an event.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -12,16 +16,15 @@ use cresset_protocol::object::view::VerifiedView;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::for_server::{derive_element_uuid, format_converted_from_tag};
-use super::tags::DescriptiveTags;
-use super::texts::ReportTexts;
 use crate::formats::format::{Loss, RebuildError, new_intelligence_object, new_unit};
-use crate::formats::indicator::{self, Indicator, derive_name_based_uuid};
+use crate::formats::indicator::{self, Indicator};
+use crate::formats::misp::served::portable_uuid;
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::formats::registry::Formats;
 use crate::values::fields::texts;
-use crate::values::labelling::{escape_for_display, format_condition_tags};
+use crate::values::labelling::{Label, escape_for_display, format_condition_tags};
 use crate::values::timestamps::in_seconds;
+use crate::values::uuids::{derive_name_based_uuid, uuid_from_digest};
 
 /// Maximum number of types named in a loss report.
 const TYPES_MAX: usize = 64;
@@ -427,4 +430,117 @@ impl LossCounter {
         ];
         lines.into_iter().flatten().map(|what| Loss { what }).collect()
     }
+}
+
+/// Maximum number of tags that values inherit from their element.
+const TAGS_MAX: usize = 32;
+
+/// Descriptive tags. Handling tags are left out, because markings carry that information.
+#[derive(Default)]
+pub(super) struct DescriptiveTags {
+    pub(super) of_object: BTreeMap<String, Marking>,
+    /// Keyed by the path of the outermost list element that contains the tag.
+    of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
+}
+
+impl DescriptiveTags {
+    pub(super) fn from_view(schema: &dyn Schema, view: &VerifiedView) -> Self {
+        let mut tags = Self::default();
+        for unit in view.units().of_kind(UnitKind::Tag) {
+            let is_of_object = texts(schema, &unit, FieldRoles::OBJECT_LABEL).next().is_some();
+            let known = match outermost_element_path(&unit) {
+                Some(element) if !is_of_object => tags.of_elements.entry(element.to_vec()).or_default(),
+                _ => &mut tags.of_object,
+            };
+            for name in texts(schema, &unit, FieldRoles::LABEL).filter(|name| Label::from_tag(name) == Label::Other) {
+                if is_of_object || known.len() < TAGS_MAX {
+                    known.entry(name.into_owned()).or_insert_with(|| unit.marking.clone());
+                }
+            }
+        }
+        tags
+    }
+
+    fn find_for_unit(&self, unit: &Unit) -> impl Iterator<Item = (&String, &Marking)> + use<'_> {
+        outermost_element_path(unit).and_then(|element| self.of_elements.get(element)).into_iter().flatten()
+    }
+}
+
+fn outermost_element_path(unit: &Unit) -> Option<&[PathStep]> {
+    let path = &unit.attributes.first()?.path;
+    path.get(..=path.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?)
+}
+
+/// Maximum total size of an event's reports. MISP renders each report as one page.
+const TEXTS_BYTES_MAX: usize = 1 << 20;
+
+/// The texts of an object that belong to no single value.
+#[derive(Default)]
+pub(super) struct ReportTexts {
+    /// One report for each marking, so that a stricter text does not restrict the others.
+    by_marking: BTreeMap<Marking, String>,
+    pub(super) omitted: usize,
+}
+
+impl ReportTexts {
+    pub(super) fn from_units(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
+        let mut reports = Self::default();
+        let mut bytes = 0;
+
+        for unit in units.iter().filter(|unit| may_have_report_text(schema, unit)) {
+            let prose = texts(schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);
+            for text in prose.filter(|text| !text.trim().is_empty()) {
+                let section = format_section(schema, &unit, &text);
+                if bytes + section.len() > TEXTS_BYTES_MAX {
+                    reports.omitted += 1;
+                    continue;
+                }
+
+                bytes += section.len();
+                reports.by_marking.entry(unit.marking.merge(container)).or_default().push_str(&section);
+            }
+        }
+        reports
+    }
+}
+
+fn may_have_report_text(schema: &dyn Schema, unit: &Unit) -> bool {
+    matches!(unit.kind, UnitKind::Object | UnitKind::Other) && schema.unit_role(unit) != UnitRole::Derived
+}
+
+/// Formats a text as a Markdown section, headed by the type and name of its unit.
+fn format_section(schema: &dyn Schema, unit: &Unit, text: &str) -> String {
+    let name = texts(schema, unit, FieldRoles::NAME).next().map(|name| format!(": {}", escape_for_display(&name)));
+    format!("## {}{}\n\n{text}\n\n", escape_for_display(&unit.type_name), name.unwrap_or_default())
+}
+
+/// The last group of a UUID.
+type UuidSuffix = [u8; 6];
+
+/// Whether a conversion generated this element of the event.
+pub fn is_converted_element(event: &ObjectUuid, element: &ObjectUuid) -> bool {
+    element.0.ends_with(&derive_uuid_suffix(event))
+}
+
+/// Whether a MISP document is a server's copy of an object of another format. Publishing it would share that object a second time.
+pub fn is_converted_copy(event: &ObjectUuid, document: &[u8]) -> bool {
+    let digits: String = derive_uuid_suffix(event).iter().map(|byte| format!("{byte:02x}")).collect();
+    String::from_utf8_lossy(document).contains(&format!("-{digits}\""))
+}
+
+/// Derives an element's UUID. It can confirm a guess of `name`, so only readers who may see `name` may get it.
+pub(super) fn derive_element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
+    let mut bytes = derive_name_based_uuid(event, name).0;
+    bytes.iter_mut().rev().zip(derive_uuid_suffix(event).iter().rev()).for_each(|(byte, own)| *byte = *own);
+    uuid_from_digest(&bytes)
+}
+
+/// The tag that names the source format. Releases without [`is_converted_copy`] read it as invalid, and so hold the copy back.
+fn format_converted_from_tag(format: &str) -> String {
+    format!("cresset:converted-from=\"{format}\"")
+}
+
+/// The last six bytes of every element's UUID in a converted event. MISP servers store them, so they must never change.
+fn derive_uuid_suffix(event: &ObjectUuid) -> UuidSuffix {
+    derive_name_based_uuid(&portable_uuid(event), "converted event").0.last_chunk().copied().unwrap_or_default()
 }

@@ -4,12 +4,8 @@
 //! loss report lists what the target format cannot express. Formats other than MISP and STIX are converted through their
 //! [indicators](crate::indicator), and to STIX through a MISP event.
 
-mod for_server;
 mod misp;
 mod stix;
-mod tags;
-mod texts;
 
-pub use for_server::{is_converted_copy, is_converted_element};
-pub use misp::{MispEvent, to_misp, to_misp_for_server};
+pub use self::misp::{MispEvent, is_converted_copy, is_converted_element, to_misp, to_misp_for_server};
 pub use stix::{StixObject, StixObjects, to_stix};

@@ -4,7 +4,6 @@ mod advisory;
 mod format;
 mod labels;
 mod repair;
-mod schema;
 mod units;
 mod validate;
 

@@ -1,15 +1,16 @@
-//! The members of a ZIP archive or an office document. The sizes that it states are not trusted.
+//! Reads the members of a ZIP, gzip or tar archive, or of an office document. The sizes that it states are not trusted.
 
 use std::io::{Cursor, Read};
 
+use flate2::read::MultiGzDecoder;
 use zip::{CompressionMethod, ZipArchive};
 
-use super::{ExtractionError, Result, spend_budget};
+use super::{ExtractionError, Result, TextCollector, TextLocation, spend_budget};
 
 /// Maximum members in an archive. A presentation has about four per slide.
 pub(super) const MEMBERS_MAX: usize = 10_000;
 /// Maximum decompressed size of a member.
-pub(super) const MEMBER_BYTES_MAX: usize = 128 << 20;
+const MEMBER_BYTES_MAX: usize = 128 << 20;
 const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 
 /// Whether a member is one that file managers add to an archive.
@@ -45,7 +46,7 @@ impl<'f> Archive<'f> {
         Ok(Self { zip, names })
     }
 
-    pub(crate) fn find_member(&self, name: &str) -> Option<usize> {
+    fn find_member(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|known| known.eq_ignore_ascii_case(name.as_bytes()))
     }
 
@@ -93,7 +94,7 @@ impl<'f> Archive<'f> {
 }
 
 /// Reads a member of at most `limit` bytes, and charges what was read to `bytes_left`, even after an error.
-pub(super) fn read_within_limit(member: impl Read, limit: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
+fn read_within_limit(member: impl Read, limit: usize, bytes_left: &mut usize) -> Result<Vec<u8>> {
     // The stated size may be false. Reading one byte past the limit shows whether the member exceeds it.
     let mut bytes = Vec::new();
     let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);
@@ -108,4 +109,60 @@ pub(super) fn read_within_limit(member: impl Read, limit: usize, bytes_left: &mu
         }
         Err(_) => Err(ExtractionError::Damaged),
     }
+}
+
+pub(super) fn collect_zip_text(sink: &mut TextCollector, mut archive: Archive<'_>) -> Result<()> {
+    sink.push_within_budget(TextLocation::Comment, &String::from_utf8_lossy(&archive.read_comments()))?;
+    for (index, name) in archive.names.clone().iter().enumerate() {
+        let content = archive.decompress_member_within_budget(index, &mut sink.inflated_left);
+        collect_member_text(sink, name, content)?;
+    }
+    Ok(())
+}
+
+pub(super) fn collect_gzip_text(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
+    let mut decoder = MultiGzDecoder::new(file);
+    let content = read_member(sink, &mut decoder);
+    let name = decoder.header().and_then(|header| header.filename()).unwrap_or_default();
+    collect_member_text(sink, name, content)
+}
+
+pub(super) fn collect_tar_text(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
+    let mut archive = tar::Archive::new(file);
+    // Archives that were joined have members after the first end marker.
+    archive.set_ignore_zeros(true);
+
+    for (index, entry) in archive.entries().map_err(|_| ExtractionError::Damaged)?.enumerate() {
+        if index == MEMBERS_MAX {
+            return Err(ExtractionError::TooLarge);
+        }
+        let mut entry = entry.map_err(|_| ExtractionError::Damaged)?;
+        let content = read_member(sink, &mut entry);
+        collect_member_text(sink, &entry.path_bytes(), content)?;
+    }
+    Ok(())
+}
+
+fn read_member(sink: &mut TextCollector, member: impl Read) -> Result<Vec<u8>> {
+    read_within_limit(member, MEMBER_BYTES_MAX.min(sink.inflated_left), &mut sink.inflated_left)
+}
+
+/// Adds a member's name and text. Only a limit ends the archive, since the next member may still have a label.
+fn collect_member_text(sink: &mut TextCollector, name: &[u8], content: Result<Vec<u8>>) -> Result<()> {
+    // A folder or file name such as `TLP_RED` restricts the archive.
+    let name = String::from_utf8_lossy(name);
+    let stem = name.rsplit_once('.').map_or(&*name, |(stem, _)| stem);
+    sink.push_within_budget(TextLocation::Margin, &stem.replace('_', " ").replace('/', "\n"))?;
+    sink.push_within_budget(TextLocation::Comment, &name)?;
+
+    let unread_before = sink.found.unread;
+    match content {
+        Ok(file) => sink.read_embedded_file(&file),
+        Err(ExtractionError::TooLarge) => return Err(ExtractionError::TooLarge),
+        Err(reason) => sink.record_first_extraction_error(reason),
+    }
+    if is_system_file(&name) {
+        sink.found.unread = unread_before;
+    }
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use minicbor::{Decode, Encode};
 
-use crate::values::extraction_error::ExtractionError;
+use crate::values::error::ExtractionError;
 
 pub(super) type Result<T, E = ExtractionError> = std::result::Result<T, E>;
 

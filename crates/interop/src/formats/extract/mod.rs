@@ -6,29 +6,26 @@
 mod archive;
 mod code_page;
 mod collector;
-mod grid;
 pub(crate) mod html;
 pub(crate) mod mail;
-mod members;
 mod office;
 mod pdf;
 mod text;
 mod xml;
 
-pub use crate::values::extraction_error::ExtractionError;
+pub(crate) use self::html::{CellSpan, TableTextWriter, to_tsv_cell};
+use super::intake::{is_gzip, is_tar};
+pub use crate::values::error::ExtractionError;
+use crate::values::parser::ParserJob;
 pub(crate) use archive::{Archive, is_system_file, is_zip};
 pub use code_page::CodePage;
 pub(crate) use collector::INFLATED_BYTES_MAX;
 pub use collector::{ExtractedText, TextFragment, TextLocation};
 use collector::{Result, TEXT_BYTES_MAX, TextCollector, find_bytes, spend_budget};
-pub(crate) use grid::{CellSpan, TableTextWriter, to_tsv_cell};
 pub(crate) use pdf::is_pdf;
 pub use text::decode_text;
 pub(crate) use text::{declares_quoted_printable, detect_encoded_content};
 pub(crate) use xml::unescaped_attributes;
-
-use crate::formats::intake::{is_gzip, is_tar};
-use crate::values::parser::ParserJob;
 
 /// Maximum nesting of archives, mail and embedded documents, such as a chart's workbook.
 const EMBEDDING_DEPTH_MAX: usize = 8;
@@ -158,9 +155,9 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8], declared: Option<Cod
     let outcome = if is_zip(file) {
         collect_package_text(sink, file)
     } else if is_tar(file) {
-        members::collect_tar_text(sink, file)
+        archive::collect_tar_text(sink, file)
     } else if is_gzip(file) {
-        members::collect_gzip_text(sink, file)
+        archive::collect_gzip_text(sink, file)
     } else if pdf::is_pdf(file) {
         pdf::collect_document_text(sink, file)
     } else if text::collect_text(sink, file, declared).is_ok() {
@@ -184,7 +181,7 @@ fn collect_package_text(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
     if archive.is_office_document() {
         return office::collect_document_text(sink, file, xml::CellHandling::Read);
     }
-    members::collect_zip_text(sink, archive)
+    archive::collect_zip_text(sink, archive)
 }
 
 /// Collects what is readable in a file that cannot be parsed for this reason.

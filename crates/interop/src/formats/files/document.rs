@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::formats::intake::IntakeError;
+use crate::values::uuids::uuid_from_digest;
 use crate::values::vocabulary::vocabulary;
 
 /// Largest file. The largest public YARA collections have about 20 MiB.
@@ -183,6 +184,5 @@ pub(super) fn hash_length_prefixed_fields(fields: &[&[u8]]) -> [u8; 32] {
 
 /// Derives a deterministic UUID from `fields`. It is marked as version 4, which all tools accept.
 pub(super) fn derive_uuid(fields: &[&[u8]]) -> ObjectUuid {
-    let bytes = hash_length_prefixed_fields(fields).first_chunk().copied().unwrap_or_default();
-    ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
+    uuid_from_digest(&hash_length_prefixed_fields(fields))
 }

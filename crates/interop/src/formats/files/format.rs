@@ -1,12 +1,13 @@
 //! The [`Format`] of wrapped files, and the meaning of its fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit};
-use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
 
@@ -15,7 +16,7 @@ use super::document::{
 };
 use super::marked::{self, MarkedFile};
 use super::part::PartKind;
-use super::{dependencies, repair, sigma, units, yara};
+use super::{sigma, units, yara};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
 use crate::formats::intake::{
@@ -74,7 +75,7 @@ impl Format for FileFormat {
         let text = || String::from_utf8_lossy(sample.text);
         match self.0 {
             FileKind::Sigma => sigma::is_sigma(&text()),
-            FileKind::Yara => yara::is_yara(repair::strip_code_fence(&text())),
+            FileKind::Yara => yara::is_yara(strip_code_fence(&text())),
             FileKind::File => false,
         }
     }
@@ -90,7 +91,7 @@ impl Format for FileFormat {
         let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
         let file = if is_rules {
             let hint = "save the rules as UTF-8; write the bytes that a YARA string must keep as `\\xNN`";
-            repair::repair_rule_text(self.0, intake::into_text(file, hint)?).into_bytes()
+            repair_rule_text(self.0, intake::into_text(file, hint)?).into_bytes()
         } else {
             file
         };
@@ -147,7 +148,7 @@ impl Format for FileFormat {
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
-        dependencies::restrict_dependent_rules(&mut object.units)
+        restrict_dependent_rules(&mut object.units)
     }
 
     fn speaks_for_document(&self, unit: &Unit) -> bool {
@@ -264,5 +265,129 @@ fn classify_stated_label(marked: &MarkedFile) -> StatedLabel {
         (None, Some(tlp), floor) => StatedLabel::Tag(floor.map_or(tlp, |floor| floor.max(tlp))),
         (None, None, Some(floor)) if floor > Tlp::Clear => StatedLabel::InText(floor),
         (None, None, _) => StatedLabel::Absent,
+    }
+}
+
+/// Merges into each rule's marking the markings of its transitive dependencies.
+fn restrict_dependent_rules(units: &mut Units) -> Result<(), ParseError> {
+    let mut markings = BTreeMap::<ObjectUuid, Marking>::new();
+    let mut dependents = BTreeMap::<ObjectUuid, Vec<ObjectUuid>>::new();
+    for unit in units.iter() {
+        let Some(uuid) = unit.uuid else { continue };
+        markings.insert(uuid, unit.marking.clone());
+        for needed in parse_dependencies(&unit) {
+            dependents.entry(needed).or_default().push(uuid);
+        }
+    }
+    if dependents.is_empty() {
+        return Ok(());
+    }
+
+    let container = units.first().map(|container| container.marking.clone());
+    propagate_markings(&mut markings, &dependents, container.as_ref())?;
+
+    units.change(|unit| {
+        if let Some(marking) = unit.uuid.and_then(|uuid| markings.get(&uuid)) {
+            unit.marking = marking.clone();
+        }
+    });
+    Ok(())
+}
+
+/// The UUIDs in a unit's `needs` field.
+fn parse_dependencies(unit: &Unit) -> Vec<ObjectUuid> {
+    let needs =
+        unit.attributes.iter().find(|field| matches!(field.path.last(), Some(PathStep::Key(key)) if key == "needs"));
+    let text = needs.and_then(fields::text).unwrap_or_default();
+    text.split(' ').filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()).collect()
+}
+
+/// Merges each part's marking into those of its dependents, until no marking changes.
+fn propagate_markings(
+    markings: &mut BTreeMap<ObjectUuid, Marking>,
+    dependents: &BTreeMap<ObjectUuid, Vec<ObjectUuid>>,
+    container: Option<&Marking>,
+) -> Result<(), ParseError> {
+    let mut pending: BTreeSet<ObjectUuid> = dependents.keys().copied().collect();
+    while let Some(uuid) = pending.pop_first() {
+        // Skip parts marked like the container, whose marking already limits every rule.
+        let inherited = match markings.get(&uuid) {
+            Some(marking) if Some(marking) != container => marking.clone(),
+            _ => continue,
+        };
+
+        let Some(direct_dependents) = dependents.get(&uuid) else { continue };
+        for dependent in direct_dependents {
+            let Some(marking) = markings.get_mut(dependent) else { continue };
+            if tighten_marking(marking, &inherited)? {
+                pending.insert(*dependent);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Adds the restrictions of `inherited` to `marking`, and returns whether that changed it.
+fn tighten_marking(marking: &mut Marking, inherited: &Marking) -> Result<bool, ParseError> {
+    let merged = marking.merge(inherited);
+    merged.check_limits()?;
+
+    let has_changed = *marking != merged;
+    *marking = merged;
+    Ok(has_changed)
+}
+
+const NO_BREAK_SPACE: &str = "\u{a0}";
+
+/// Strips a Markdown code fence, and normalises line ends and spaces. A clean file is unchanged.
+fn repair_rule_text(kind: FileKind, text: String) -> String {
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
+    // DOS ends a file with Ctrl-Z.
+    let text = match strip_code_fence(&text).trim_end_matches('\u{1a}') {
+        inner if inner.len() < text.len() => inner.to_owned(),
+        _ => text,
+    };
+    // Web pages and PDF files indent with no-break spaces.
+    match kind {
+        FileKind::Yara if text.contains(NO_BREAK_SPACE) => yara::replace_with_spaces(NO_BREAK_SPACE, &text),
+        FileKind::Sigma if text.contains(NO_BREAK_SPACE) => repair_sigma_spaces(text),
+        _ => text,
+    }
+}
+
+/// Replaces no-break spaces in indentation and after keys, if that makes an invalid file valid. In values they may be intended.
+fn repair_sigma_spaces(text: String) -> String {
+    let is_valid =
+        |text: &str| sigma::parse_items(text).is_ok_and(|items| items.iter().all(|it| it.part.fault.is_none()));
+    if is_valid(&text) {
+        return text;
+    }
+    let repair = |line: &str| {
+        let rest = line.trim_start_matches([' ', '-', '\u{a0}']);
+        let after_key = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_|.-".contains(c));
+        let value = after_key.strip_prefix(':').map_or(rest, |value| value.trim_start_matches([' ', '\u{a0}']));
+        line.strip_suffix(value).unwrap_or_default().replace(NO_BREAK_SPACE, " ") + value
+    };
+    let repaired: String = text.split_inclusive('\n').map(repair).collect();
+    if is_valid(&repaired) { repaired } else { text }
+}
+
+fn strip_code_fence(text: &str) -> &str {
+    let fenced = text.trim().strip_prefix("```").and_then(|rest| rest.strip_suffix("```")?.split_once('\n'));
+    // Any other word after the fence could be a label.
+    let is_language = |word: &str| ["", "sigma", "yaml", "yml", "yar", "yara"].contains(&&*word.trim().to_lowercase());
+    fenced.filter(|(language, _)| is_language(language)).map_or(text, |(_, inner)| inner)
+}
+
+/// The kind of rules that a text is probably meant to hold, although no format recognises it.
+pub(crate) fn guess_rule_kind(text: &[u8], file_name: Option<&str>) -> Option<FileKind> {
+    let text = String::from_utf8_lossy(text);
+    let name = file_name.unwrap_or_default().to_lowercase();
+    match name.rsplit('.').next() {
+        _ if text.contains('\0') => None,
+        Some("yar" | "yara") => Some(FileKind::Yara),
+        Some("yml" | "yaml") => Some(FileKind::Sigma),
+        _ if yara::has_rule(&text) => Some(FileKind::Yara),
+        _ => sigma::has_rule_keys(&text).then_some(FileKind::Sigma),
     }
 }

@@ -1,26 +1,23 @@
 //! Cuts a Sigma file into its YAML documents, and finds the rules that correlations and filters refer to.
 
-mod condition;
 mod detection;
 mod item;
 mod lint;
-mod references;
 mod regex;
 mod require;
 
 use std::ops::Range;
 
+use self::item::{SigmaRuleName, mark_circular_correlations_unloadable, resolve_references};
 use super::part::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
     find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::intake::IntakeError;
-pub(super) use item::SigmaItem;
-use item::SigmaRuleName;
-pub(super) use references::resembles_uuid;
-use references::{mark_circular_correlations_unloadable, resolve_references};
 use require::invalid_rule_error;
+
+pub(super) use self::item::{SigmaItem, resembles_uuid};
 
 /// Typical top-level keys, used to recognise a rule.
 const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
@@ -389,11 +386,11 @@ fn list_aliased_rules(correlation: &YamlNode) -> impl Iterator<Item = &YamlNode>
 /// Finds the rules in a condition such as `a and not b`, with their ranges in the file.
 fn collect_condition_references(text: &str, item: &mut SigmaItem, node: &YamlNode) -> Result<(), RuleError> {
     let mut offset = node.at;
-    for word in condition::split_words(node.text().unwrap_or_default()) {
+    for word in detection::split_words(node.text().unwrap_or_default()) {
         let distance = text.get(offset..item.part.range.end).and_then(|rest| rest.find(word));
         let start = offset + distance.ok_or_else(|| not_plain_name_error(node))?;
         offset = start + word.len();
-        if condition::is_operand(word) {
+        if detection::is_operand(word) {
             item.references.push(SigmaRuleName { text: word.to_owned(), range: start..offset });
         }
     }

@@ -1,17 +1,15 @@
-//! Parses a YAML document into a tree with source offsets.
-
-mod dialect;
-mod scalar;
+//! Parses a YAML document as pySigma does, into a tree with source offsets.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use cresset_protocol::limits::NESTING_DEPTH_MAX;
+use regex::Regex;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
 
 use super::part::{RuleError, check_rule_size};
-pub(super) use scalar::ScalarType;
 
 /// Maximum lines and commas per document, which bounds its values. The parser may buffer a whole `[…]` before its first event.
 const SEPARATORS_MAX: usize = 200_000;
@@ -97,7 +95,7 @@ impl YamlNode {
 
     /// Whether it is a number that Python can make a float of.
     pub(super) fn is_finite_number(&self) -> bool {
-        self.has_type(ScalarType::Number) && self.text().is_some_and(scalar::is_finite)
+        self.has_type(ScalarType::Number) && self.text().is_some_and(is_finite)
     }
 
     /// Merges another map into this one recursively. A non-map value replaces this node.
@@ -168,8 +166,7 @@ fn parse_with_repairs(source: &str, start: usize, budget: &mut CopyBudget) -> Re
             Err(fault) => fault,
         };
 
-        let joined =
-            reader.misindented.and_then(|(at, is_quoted)| dialect::join_underindented_lines(&source, at, is_quoted));
+        let joined = reader.misindented.and_then(|(at, is_quoted)| join_underindented_lines(&source, at, is_quoted));
         drop(reader);
         let Some(joined) = joined else { return Err(first_fault.unwrap_or(fault)) };
         source = Cow::Owned(joined);
@@ -230,7 +227,7 @@ impl<'t> YamlReader<'t> {
                 (event, at) => root = Some(self.read_node(event, at, 0)?),
             }
         }
-        if let Some(at) = dialect::find_stray_tab(self.source, &self.texts) {
+        if let Some(at) = find_stray_tab(self.source, &self.texts) {
             let hint = "replace it with spaces";
             return Err(RuleError::new(self.start + at, "invalid YAML: a tab outside quotes", hint));
         }
@@ -291,7 +288,7 @@ impl<'t> YamlReader<'t> {
 
         let (value, anchor) = match event {
             // Inside `[..]` or `{..}`, parsers disagree on where such an unquoted value ends.
-            Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && dialect::needs_quotes_in_flow(&text) => {
+            Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && needs_quotes_in_flow(&text) => {
                 return Err(invalid_yaml_error(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
             }
             // The type of an unquoted scalar follows from its form.
@@ -328,8 +325,8 @@ impl<'t> YamlReader<'t> {
     }
 
     fn define_anchor(&mut self, anchor: usize, node: &YamlNode) -> Result<(), RuleError> {
-        let name = dialect::find_anchor_name(self.source, node.at - self.start);
-        if !dialect::is_anchor_name(name) || !self.anchor_names.insert(name) {
+        let name = find_anchor_name(self.source, node.at - self.start);
+        if !is_anchor_name(name) || !self.anchor_names.insert(name) {
             return Err(invalid_yaml_error(
                 node.at,
                 "an anchor needs a name of its own, of letters, digits, `_` and `-`",
@@ -393,7 +390,7 @@ impl<'t> YamlReader<'t> {
 
 /// Gives an unquoted scalar the type that its form implies.
 fn parse_plain_scalar(text: Cow<'_, str>, at: usize) -> Result<YamlValue, RuleError> {
-    match scalar::infer_type(&text) {
+    match infer_type(&text) {
         Ok(Some(kind)) => Ok(YamlValue::Scalar(text.into_owned(), kind)),
         Ok(None) => Ok(YamlValue::Null),
         Err(cause) => Err(invalid_yaml_error(at, cause)),
@@ -409,4 +406,145 @@ fn check_depth(depth: usize, at: usize) -> Result<(), RuleError> {
 
 fn reject_unquoted_merge_marker(value: &YamlNode) -> Result<(), RuleError> {
     if value.has_type(ScalarType::Merge) { Err(invalid_yaml_error(value.at, "`<<` needs quotes")) } else { Ok(()) }
+}
+
+/// Joins the under-indented lines of the quoted string or `[…]` at `at`. Line breaks become spaces, so offsets are preserved.
+fn join_underindented_lines(source: &str, at: usize, is_quoted: bool) -> Option<String> {
+    let (before, rest) = source.split_at_checked(at)?;
+    let range = if is_quoted {
+        at..at + closing_quote_offset(rest)?
+    } else {
+        let start = before.trim_end().len();
+        let end = at + rest.find([']', '}'])?;
+        // A comment would swallow the next line.
+        let line = before.get(..start)?.rfind('\n').unwrap_or(0);
+        if source.get(line..end)?.contains('#') {
+            return None;
+        }
+        start..end
+    };
+
+    let mut joined = source.to_owned();
+    joined.replace_range(range.clone(), &source.get(range)?.replace("\\\n", "  ").replace(['\r', '\n'], " "));
+    Some(joined).filter(|joined| joined != source)
+}
+
+/// The offset of the closing quote of the string at the start of `text`.
+fn closing_quote_offset(text: &str) -> Option<usize> {
+    let mut bytes = text.bytes().enumerate().peekable();
+    let (_, quote) = bytes.next()?;
+    loop {
+        match bytes.next()? {
+            (_, b'\\') if quote == b'"' => drop(bytes.next()),
+            (_, b'\'') if quote == b'\'' && bytes.next_if(|(_, next)| *next == quote).is_some() => {}
+            (at, byte) if byte == quote => return Some(at),
+            _ => {}
+        }
+    }
+}
+
+/// The offset of a tab outside comments and the given quoted and block scalars, which are in order. pySigma refuses it.
+fn find_stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<usize> {
+    let mut scalars = scalars.iter().peekable();
+    let mut is_comment = false;
+    let mut previous = b'\n';
+    source.bytes().enumerate().position(|(at, byte)| {
+        while scalars.next_if(|scalar| scalar.end <= at).is_some() {}
+        let is_text = scalars.peek().is_some_and(|scalar| scalar.contains(&at));
+        is_comment = byte != b'\n' && (is_comment || (byte == b'#' && !is_text && previous.is_ascii_whitespace()));
+        previous = byte;
+        byte == b'\t' && !is_text && !is_comment
+    })
+}
+
+/// Whether pySigma would parse part of this unquoted scalar as a key when it is inside brackets.
+fn needs_quotes_in_flow(text: &str) -> bool {
+    text.contains('?') || text.starts_with(':')
+}
+
+/// The name of the anchor of the value at an offset. The parser's events have only its number.
+fn find_anchor_name(source: &str, at: usize) -> &str {
+    let after = source.get(at..).and_then(|value| value.split_once('&')).map_or("", |(_, after)| after);
+    after.split([' ', '\t', '\r', '\n', ',', '[', ']', '{', '}']).next().unwrap_or_default()
+}
+
+fn is_anchor_name(name: &str) -> bool {
+    name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
+}
+
+const BOOLEANS: &str = "yes Yes YES no No NO true True TRUE false False FALSE on On ON off Off OFF";
+/// Python's limit on the digits of an integer.
+const DIGITS_MAX: usize = 4_300;
+/// No number of this length overflows a float without an exponent, in any base.
+const FINITE_DIGITS_MAX: usize = 250;
+
+static NUMBER: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let integer = "0b[01_]+|0[0-7_]*|0x[0-9a-fA-F_]+|[1-9][0-9_]*(:[0-5]?[0-9])*";
+    let float = r"[0-9][0-9_]*\.[0-9_]*([eE][-+][0-9]+)?|[0-9][0-9_]*(:[0-5]?[0-9])+\.[0-9_]*|\.(inf|Inf|INF)";
+    Regex::new(&format!(r"^([-+]?({integer}|{float})|\.[0-9][0-9_]*([eE][-+][0-9]+)?|\.(nan|NaN|NAN))$")).ok()
+});
+/// Its groups are the year, month, day, hour, minute and second, and the hours and minutes of the offset.
+static TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let time = r"(?:[Tt]| +)([0-9]{1,2}):([0-9]{2}):([0-9]{2})(?:\.[0-9]*)? *(?:Z|[-+]([0-9]{1,2})(?::([0-9]{2}))?)?";
+    Regex::new(&format!("^([0-9]{{4}})-([0-9]{{1,2}})-([0-9]{{1,2}})(?:{time})?$")).ok()
+});
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::formats::files) enum ScalarType {
+    String,
+    Number,
+    Boolean,
+    Date,
+    /// `<<`, which can only be a key.
+    Merge,
+}
+
+/// Returns `None` for null. Fails if the scalar looks like a number or date that Python cannot construct.
+fn infer_type(text: &str) -> Result<Option<ScalarType>, &'static str> {
+    let may_be_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first));
+
+    Ok(Some(match text {
+        "" | "~" | "null" | "Null" | "NULL" => return Ok(None),
+        "=" => return Err("`=` needs quotes"),
+        "<<" => ScalarType::Merge,
+        _ if text.len() <= 5 && BOOLEANS.split(' ').any(|word| word == text) => ScalarType::Boolean,
+        _ if !may_be_typed => ScalarType::String,
+        _ => infer_number_or_date_type(text)?,
+    }))
+}
+
+/// Infers the type of a scalar that begins like a number. It is a string unless it has the form of a number or date.
+fn infer_number_or_date_type(text: &str) -> Result<ScalarType, &'static str> {
+    if NUMBER.as_ref().is_some_and(|number| number.is_match(text)) {
+        let lacks_digits = ["0x", "0b"].contains(&text.trim_matches(['+', '-', '_']));
+        if lacks_digits || text.len() > DIGITS_MAX {
+            return Err("invalid number; put it in quotes");
+        }
+        return Ok(ScalarType::Number);
+    }
+
+    match is_valid_timestamp(text) {
+        Some(true) => Ok(ScalarType::Date),
+        Some(false) => Err("invalid date"),
+        None => Ok(ScalarType::String),
+    }
+}
+
+fn is_finite(number: &str) -> bool {
+    let is_named = number.contains(['n', 'N']);
+    !is_named && number.len() <= FINITE_DIGITS_MAX && !number.replace('_', "").parse().is_ok_and(f64::is_infinite)
+}
+
+/// `None` if a text does not have the form of a date.
+fn is_valid_timestamp(text: &str) -> Option<bool> {
+    // Without a time, month and day have two digits.
+    if text.len() < 10 {
+        return None;
+    }
+
+    let groups = TIMESTAMP.as_ref()?.captures(text)?;
+    let number = |group: usize| groups.get(group).and_then(|it| it.as_str().parse::<i8>().ok()).unwrap_or(0);
+    let year = groups.get(1)?.as_str().parse::<i16>().ok()?;
+    let time = jiff::civil::DateTime::new(year, number(2), number(3), number(4), number(5), number(6), 0);
+    Some(year > 0 && time.is_ok() && number(7) < 24 && number(8) < 60)
 }

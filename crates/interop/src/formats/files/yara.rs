@@ -2,15 +2,9 @@
 //!
 //! Rules are then checked against the compile errors of YARA and YARA-X. Each rejects some rules that the other accepts.
 
-mod condition_token;
 mod error;
-mod extent;
-mod item;
 mod lexical;
-mod modules;
-mod operators;
 mod regex;
-mod source;
 mod strings;
 mod tokens;
 mod types;
@@ -23,20 +17,21 @@ use boreal_parser::Params;
 use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
+use self::tokens::{
+    ItemExtent, NESTING_MAX, Token, YaraTokenKind, code_tokens, find_token_span, tokenise,
+    tokens_after_condition_keyword,
+};
+use self::value_type::{MODULES, YaraType};
 use super::part::{
-    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, append_with_edits, check_rule_size,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, append_with_edits, check_rule_size,
     check_size_and_characters, find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use crate::formats::intake::IntakeError;
-use condition_token::ConditionToken;
+use crate::values::labelling::escape_for_display;
 use error::CORRECT;
-use extent::{ItemExtent, NESTING_MAX};
-pub(super) use item::YaraItem;
+
+pub(super) use self::tokens::{has_rule, is_yara, replace_with_spaces, sanitise_for_concatenation};
 pub(super) use lexical::NAME_BYTES_MAX;
-use modules::MODULES;
-pub(super) use source::{has_rule, is_yara, replace_with_spaces, sanitise_for_concatenation};
-use tokens::{Token, YaraTokenKind, code_tokens, find_token_span, tokenise, tokens_after_condition_keyword};
-use value_type::YaraType;
 
 /// The external variables of LOKI and THOR, which public rules use. All are strings.
 const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filetype", "owner"];
@@ -53,7 +48,7 @@ pub(super) fn reserved_names() -> impl Iterator<Item = &'static str> {
 /// The text before and after the first rule of a text.
 pub(super) fn extract_text_around_rule(text: &str) -> String {
     let code =
-        extent::find_next_item_extent(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
+        tokens::find_next_item_extent(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
 }
 
@@ -72,7 +67,7 @@ pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
         file.items.push(YaraItem { part: FilePart::new_header(0..start), ..YaraItem::default() });
     }
 
-    while let Some(extent) = extent::find_next_item_extent(text, start) {
+    while let Some(extent) = tokens::find_next_item_extent(text, start) {
         // A comment on the line of the closing brace is about this rule.
         let end = find_line_end(text, extent.code.end).unwrap_or(extent.code.end);
         let part = FilePart { range: start..end, body: extent.code.start..end, ..FilePart::default() };
@@ -242,7 +237,7 @@ impl<'t> YaraFileParser<'t> {
 
         // Bound the condition's complexity before the recursive parser sees it.
         let condition = tokens_after_condition_keyword(&code);
-        extent::check_condition_depth(condition)?;
+        tokens::check_condition_depth(condition)?;
         let YaraFileComponent::Rule(rule) = self.parse_single_component(&extent.code, condition)? else {
             return Err(syntax_error(extent.code.start));
         };
@@ -458,5 +453,78 @@ fn collect_string_literals(part: &mut FilePart, text: &str, within: &Range<usize
             part.add_value(token.text.trim_matches('"'));
         }
         before = [before[1], token.kind];
+    }
+}
+
+/// A token of a condition, with its neighbours.
+struct ConditionToken<'c> {
+    condition: &'c [Token<'c>],
+    index: usize,
+    token: &'c Token<'c>,
+}
+
+impl ConditionToken<'_> {
+    /// The text of the token `offset` places further on, or nothing beyond either end.
+    fn peek(&self, offset: isize) -> &str {
+        self.condition.get(self.index.wrapping_add_signed(offset)).map_or("", |token| token.text)
+    }
+
+    /// The parser accepts a keyword where it expects a name.
+    fn is_misplaced_operator(&self) -> bool {
+        ["and", "or"].contains(&self.token.text) && ["", "(", "and", "or", "not"].contains(&self.peek(-1))
+    }
+
+    /// Whether it is a word other than a number, a field or an operator.
+    fn is_name(&self) -> bool {
+        let text = self.token.text;
+        let is_word = self.token.kind == YaraTokenKind::Word && !text.starts_with(|first: char| first.is_ascii_digit());
+        is_word && self.peek(-1) != "." && !lexical::OPERATORS.split(' ').any(|word| word == text)
+    }
+
+    /// `for x in` and `for key, value in` declare loop variables.
+    fn declares_loop_variable(&self) -> bool {
+        (self.peek(1) == "in" || (self.peek(1) == "," && self.peek(3) == "in")) && self.is_name()
+    }
+
+    /// A star at the end of a list item is a wildcard, as in `any of (apt_*)`, and not a multiplication.
+    fn find_wildcard(&self) -> Option<&Token<'_>> {
+        self.condition.get(self.index + 1).filter(|next| next.text == "*" && [",", ")"].contains(&self.peek(2)))
+    }
+
+    /// Records the name as a reference to `rules`, or as an external variable if there are none.
+    fn link_rules_or_variable(&self, item: &mut YaraItem, rules: Vec<usize>) -> Result<(), RuleError> {
+        let token = self.token;
+        if !rules.is_empty() {
+            item.part.needs.extend(&rules);
+            item.references.push((token.start..self.find_wildcard().unwrap_or(token).range().end, rules));
+        } else if self.peek(1) == "." {
+            let cause = format!("module `{}` is not imported", escape_for_display(token.text));
+            return Err(RuleError::new(token.start, cause, "import it above the rule"));
+        } else {
+            item.record_external_variable(token.text);
+        }
+        Ok(())
+    }
+}
+
+/// A part of a YARA file with the places that [`RuleSet`](crate::files::RuleSet) rewrites.
+#[derive(Default)]
+pub(in crate::formats::files) struct YaraItem {
+    pub(in crate::formats::files) part: FilePart,
+    /// The name of a rule, or all of an import.
+    pub(in crate::formats::files) name: Range<usize>,
+    /// The keyword `global`.
+    pub(in crate::formats::files) global: Option<Range<usize>>,
+    pub(in crate::formats::files) condition: Range<usize>,
+    /// Names and wildcards in the condition, with the positions of the rules that they stand for.
+    pub(in crate::formats::files) references: Vec<(Range<usize>, Vec<usize>)>,
+    /// The variables and modules that it needs and a plain scanner lacks.
+    pub(in crate::formats::files) externals: BTreeSet<String>,
+}
+
+impl YaraItem {
+    fn record_external_variable(&mut self, name: &str) {
+        self.part.unmet_requirement.get_or_insert_with(|| UnmetRequirement::Name(name.to_owned()));
+        self.externals.insert(name.to_owned());
     }
 }

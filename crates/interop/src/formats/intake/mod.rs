@@ -2,17 +2,17 @@
 //! [`normalise`](crate::Format::normalise), [`summarise`](crate::Format::summarise) and [`amend`](crate::Format::amend).
 
 mod encoding;
-mod sample;
-mod summary;
 
-use cresset_protocol::ids::GroupId;
+use std::borrow::Cow;
 
-pub use crate::values::intake_error::{IntakeError, Position};
+use cresset_protocol::ids::{GroupId, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
+
+use crate::values::json::{self, Kind, Value};
+
+pub use crate::values::error::{IntakeError, Position};
 pub use encoding::{decode, into_text};
 pub(crate) use encoding::{is_gzip, is_tar};
-pub use sample::FileSample;
-pub(crate) use sample::is_blank_or_json_or_xml;
-pub use summary::{Amendment, IntakeSummary, StatedLabel};
 
 /// A document that is ready for parsing. It may hold several objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,4 +30,108 @@ pub struct IntakeContext<'a> {
     pub secret: &'a [u8; 32],
     /// The sharing groups that the hub knows.
     pub groups: &'a [GroupId],
+}
+
+/// A decoded file, parsed once for all formats.
+pub struct FileSample<'a> {
+    /// The whole file.
+    pub text: &'a [u8],
+    json: Option<Value<'a>>,
+    first_member: Option<Value<'a>>,
+}
+
+impl<'a> FileSample<'a> {
+    /// Parses the start of a decoded file.
+    pub fn of(text: &'a [u8]) -> Self {
+        let json = json::parse_sequence(text).ok().and_then(|mut values| values.next()?.ok());
+        let json = json.filter(|value| !matches!(value.kind, Kind::Scalar));
+        let first_member = json.as_ref().and_then(|value| value.members().next().map(Cow::into_owned));
+        Self { text, json, first_member }
+    }
+
+    /// The JSON object or array that the file begins with.
+    pub fn json(&self) -> Option<&Value<'a>> {
+        self.json.as_ref()
+    }
+
+    /// The JSON object that the file begins with, or that its array begins with.
+    pub fn object(&self) -> Option<&Value<'a>> {
+        self.first_member.as_ref().or(self.json()).filter(|value| value.is_object())
+    }
+
+    /// Whether the [first object](Self::object) has this key.
+    pub fn has(&self, key: &str) -> bool {
+        self.object().is_some_and(|object| object.get(key).is_some())
+    }
+
+    /// A string member of the [first object](Self::object).
+    pub fn text_of(&self, key: &str) -> Option<Cow<'a, str>> {
+        self.object()?.get(key)?.text()
+    }
+}
+
+/// Whether a text is empty, or begins like JSON or XML and not like `[2001:db8::1]:443` or `[domains]`.
+pub(crate) fn is_blank_or_json_or_xml(text: &[u8]) -> bool {
+    match text.trim_ascii_start() {
+        // Some feeds put this tag before plain lines, so that a browser shows them.
+        start if start.get(..5).is_some_and(|tag| tag.eq_ignore_ascii_case(b"<pre>")) => false,
+        [] | [b'{' | b'<', ..] => !text.starts_with(b"{\\rtf"),
+        [b'[', rest @ ..] => matches!(rest.trim_ascii_start().first(), None | Some(b'{' | b'[' | b']' | b'"')),
+        _ => false,
+    }
+}
+
+/// The TLP that an object states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatedLabel {
+    /// No label.
+    Absent,
+    /// No tag, but free text names a TLP level. This does not permit sharing, and no weaker label may be added.
+    InText(Tlp),
+    Tag(Tlp),
+    /// An unreadable label, which holds the object for review.
+    Unreadable,
+}
+
+/// The fields of an object that decide what may be added to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IntakeSummary {
+    /// Its identity.
+    pub uuid: Option<ObjectUuid>,
+    /// Its version.
+    pub timestamp: Option<u64>,
+    /// A digest of the content, for an object without a version.
+    pub digest: Option<[u8; 32]>,
+    /// Its TLP.
+    pub label: StatedLabel,
+    /// MISP's distribution level; other formats have none.
+    pub distribution: Option<u8>,
+}
+
+impl IntakeSummary {
+    /// Whether this label can be added without weakening or contradicting one that the object has.
+    pub fn takes_label(&self, label: Tlp) -> bool {
+        match self.label {
+            StatedLabel::Absent => true,
+            StatedLabel::InText(stated) => label >= stated,
+            StatedLabel::Tag(_) | StatedLabel::Unreadable => false,
+        }
+    }
+
+    /// Whether this level widens the object's. A sharing group (level 4) is never widened.
+    pub fn takes_distribution(&self, level: u8) -> bool {
+        level <= 3 && self.distribution.is_some_and(|stated| stated < level)
+    }
+}
+
+/// Changes to apply to an object before parsing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amendment {
+    /// A TLP tag to add, if the object [accepts it](IntakeSummary::takes_label). Stricter labels on elements still apply.
+    pub label: Option<Tlp>,
+    /// A distribution level to set, if the object [accepts it](IntakeSummary::takes_distribution). Elements with the object's old level
+    /// change too, unless that level is 0.
+    pub distribution: Option<u8>,
+    /// The version to set.
+    pub timestamp: Option<u64>,
 }

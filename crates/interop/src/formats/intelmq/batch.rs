@@ -9,10 +9,10 @@ use serde_json::json;
 use super::events::{Event, ObjectWriter, read_events};
 use super::labels::not_intelmq_error;
 use crate::formats::format::ParseError;
-use crate::formats::indicator::derive_name_based_uuid;
 use crate::formats::intake::IntakeError;
 use crate::values::json::Value;
 use crate::values::labelling::Label;
+use crate::values::uuids::derive_name_based_uuid;
 
 /// Maximum number of events in a batch that this hub creates.
 pub const BATCH_EVENTS_MAX: usize = 10_000;

@@ -17,7 +17,9 @@ use super::labels::{is_intelmq, read_event_labels};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
 use super::units::{EventLabeller, parse_batch};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError, format_kept_tags_advice};
-use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::formats::format::{
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, split_json_sequence,
+};
 use crate::formats::intake::{
     Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
 };
@@ -136,8 +138,7 @@ impl Format for IntelMqFormat {
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
-        let by_digest = |batch: Value<'n>| (NATIVE.digest(&[batch.raw.as_bytes()]), batch.raw.as_bytes());
-        Ok(json::parse_sequence(native)?.map(|batch| batch.map(by_digest)).collect::<Result<_, _>>()?)
+        split_json_sequence(native)
     }
 }
 

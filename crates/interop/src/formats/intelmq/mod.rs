@@ -6,11 +6,10 @@ mod export;
 mod format;
 mod harmonization;
 mod labels;
-mod line;
 mod schema;
 mod units;
-mod victims;
 
+pub(crate) use self::schema::{belongs_to_event, is_notification, read_endpoint_identifiers};
 pub use batch::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch};
 pub use events::{EVENT_BYTES_MAX, Event, read_events};
 pub use export::{export, export_identified};
@@ -19,4 +18,3 @@ pub(crate) use harmonization::is_dotted_field;
 pub use labels::{SAYABLE, read_labels, write_labels};
 pub(crate) use labels::{has_event_per_line, is_intelmq, read_document_labels, read_ndjson_markings};
 pub use schema::INTELMQ_MEDIA_TYPE;
-pub(crate) use victims::{belongs_to_event, is_notification, read_endpoint_identifiers};

@@ -9,8 +9,8 @@ use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 
 use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::MispModel;
+use super::wrapper::strip_event_wrapper;
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError, format_kept_tags_advice};
-use crate::formats::misp::wrapper::strip_event_wrapper;
 use crate::values::json::{self, Kind, Value, quote_json_string};
 use crate::values::labelling::{Label, StatedHandling, escape_for_display, lowercase_and_remove_whitespace};
 

@@ -4,24 +4,19 @@
 //! fields, each attribute, object, tag, galaxy and cluster, report, reference, proposal, sighting and analyst note.
 
 mod correct;
-mod distribution;
 mod element_labels;
-mod foreign;
 pub mod freetext;
 mod generalised;
 mod group_ids;
 pub mod intake;
 pub mod labels;
 pub mod portions;
-mod references;
 mod roles;
 mod schema;
 pub mod served;
-mod steps;
 pub mod suricata;
 mod types;
 mod units;
-mod victims;
 pub mod warninglist;
 pub mod wrapper;
 
@@ -35,32 +30,31 @@ use cresset_protocol::object::schema::{MispSchema, Schema};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
-use crate::formats::format::{
+use super::format::{
     Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type,
     new_intelligence_object,
 };
-use crate::formats::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
-use crate::formats::misp::generalised::GeneralisedValues;
-use crate::formats::misp::portions::PortionPlan;
+use super::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement};
+use generalised::GeneralisedValues;
+use portions::PortionPlan;
 use wrapper::{
     EVENT_FIELDS, WRAPPER, build_event_document, has_event_wrapper, not_misp_error, require_single_event,
     strip_event_wrapper,
 };
 
-pub use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
+pub use self::element_labels::{COPIES, embedded_uuids};
+pub use self::labels::{Distribution, MispLabels, MispReceiver, SAYABLE, write_labels};
+pub use self::roles::object_references_attack_target;
+pub use super::correction::{CorrectedDocument, Correction, CorrectionError};
 pub use crate::values::labelling::states_pap_amber;
 pub use correct::correct;
-pub use distribution::Distribution;
 pub use group_ids::resolve_groups;
 pub(crate) use labels::non_tlp_marking_tags;
-pub use labels::{MispLabels, MispReceiver, SAYABLE, write_labels};
-pub use references::{COPIES, embedded_uuids};
 pub(crate) use roles::UNKNOWN_ROLE_TAG;
 pub use types::default_category;
 pub(crate) use types::find_known_type_name;
-pub use victims::object_references_attack_target;
 pub(crate) use wrapper::FOREIGN_JSON;
 
 /// Media type of MISP events.
@@ -98,7 +92,7 @@ impl Format for MispFormat {
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         require_misp_media_type(view)?;
         let document = build_event_document(view, has_event_wrapper(view.units()), view.units().iter())?;
-        Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
+        Ok(document.finish_or_empty())
     }
 
     fn handles_unknown_fields(&self) -> bool {
@@ -224,7 +218,7 @@ fn for_each_event<'a>(
 fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let event = strip_event_wrapper(document);
     let uuid = labels::uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
-    let identity = foreign::EventIdentity::from_event(event, served::number_of(&uuid).to_string());
+    let identity = element_labels::EventIdentity::from_event(event, served::number_of(&uuid).to_string());
 
     let mut splitter = units::EventSplitter::default();
     let marking = splitter.split_document(document, event, uuid, identity)?;

@@ -13,16 +13,15 @@ use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, p
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
+use super::element_labels::{
+    EventIdentity, ForeignReason, ListContext, ReferencedLabels, read_member_labels, unit_kind,
+};
+use super::labels::{self, is_empty_value, read_sharing_group, tag_name, uuid_at};
+use super::not_misp_error;
+use super::roles::AttackTargets;
+use super::schema::{CREATOR_EMAIL, MispFieldKind, MispModel};
 use crate::formats::format::{ParseError, Warning};
-use crate::formats::misp::element_labels::{ListContext, read_member_labels, unit_kind};
-use crate::formats::misp::foreign::{EventIdentity, ForeignReason};
-use crate::formats::misp::labels::{self, is_empty_value, read_sharing_group};
-use crate::formats::misp::not_misp_error;
-use crate::formats::misp::references::ReferencedLabels;
-use crate::formats::misp::schema::{CREATOR_EMAIL, MispFieldKind, MispModel};
-use crate::formats::misp::steps::MispStepAllocator;
-use crate::formats::misp::victims::AttackTargets;
-use crate::values::json::{Kind, Value};
+use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{StatedHandling, escape_for_display};
 
 #[derive(Default)]
@@ -549,3 +548,21 @@ fn sanitise_type_name(text: &str, otherwise: &str) -> String {
 
 /// Maximum length of a type name in MISP's database.
 const TYPE_BYTES_MAX: usize = 100;
+
+/// Assigns path steps to the members of an array, so that withheld members leave no visible gaps.
+#[derive(Default)]
+pub(super) struct MispStepAllocator(json::PathStepAllocator);
+
+impl MispStepAllocator {
+    /// Uses the member's UUID or tag name if it is unique, otherwise the next ordinal for its marking.
+    fn allocate_step(&mut self, member: &Value<'_>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
+        let uuid = uuid_at(member, "uuid");
+        let is_tag = matches!(member.kind, Kind::Object(_)) && uuid.is_none() && member.get("value").is_none();
+        let named = match uuid {
+            Some(uuid) => Some(PathStep::Uuid(uuid.0)),
+            None if is_tag => tag_name(member).map(|name| PathStep::Tag(name.into())),
+            None => None,
+        };
+        self.0.allocate(named, marking, outer)
+    }
+}

@@ -25,9 +25,7 @@ pub fn require_single_event<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a
         (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
         (_, Some(_)) => Err(not_misp_error("`Event` is not an object")),
         (Kind::Object(_), None) if EVENT_FIELDS.iter().any(|field| value.get(field).is_some()) => Ok(value),
-        (Kind::Object(_), None) if value.text_at("type").as_deref() == Some("bundle") => {
-            Err(not_misp_error("it is a STIX bundle"))
-        }
+        (Kind::Object(_), None) if value.has_text("type", "bundle") => Err(not_misp_error("it is a STIX bundle")),
         (Kind::Object(_), None) if ELEMENTS.iter().any(|element| value.get(element).is_some()) => {
             Err(not_misp_error("it holds elements without their event"))
         }

@@ -8,14 +8,11 @@
 
 mod attached;
 mod context;
-mod file;
 mod findings;
 mod labels;
 mod names;
 mod pass;
-mod quotation;
 mod stamps;
-mod stated_pap;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -24,19 +21,18 @@ mod words;
 
 use cresset_protocol::object::marking::{Pap, Tlp};
 
+use crate::values::labelling::Label;
+
+pub(crate) use self::attached::find_signs_in_file;
+pub(crate) use self::context::is_lure_text_column_header;
+pub use self::text::{by_line, in_cell, in_field, in_text, unit_states_pap_amber};
 pub use attached::{AttachmentScanner, FileTexts, ScannedFile};
-pub(crate) use file::find_signs_in_file;
 pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;
 pub use pass::{Fingerprint, SignVerdict, fingerprint, restrict, restrict_and_read_files};
-pub(crate) use quotation::is_lure_text_column_header;
-pub use stated_pap::unit_states_pap_amber;
-pub use text::{by_line, in_cell, in_field, in_text};
 pub(crate) use text::{
     find_signs_in_list_cell, find_signs_in_list_lines, has_only_restriction_words, remove_restriction_and_filler_words,
 };
-
-use crate::values::labelling::Label;
 
 /// The restriction hints found in a text or field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

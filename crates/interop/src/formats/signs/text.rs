@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::LazyLock;
 
-use cresset_protocol::object::marking::Tlp;
+use aho_corasick::AhoCorasick;
+use cresset_protocol::object::cti::{Attribute, Unit};
+use cresset_protocol::object::marking::{Pap, Tlp};
 
-use super::context::TermContext;
+use super::context::{self, TermContext};
 use super::labels::{self, LEGEND_COLOURS_MIN, LabelMatch};
 use super::names::{FieldKind, colour, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
@@ -14,7 +17,10 @@ use super::words::{
     has_address_or_hash, is_alphanumeric_or_non_ascii, is_in_capitals, next_word, normalise_accents_and_lookalikes,
     slice,
 };
-use super::{RestrictionSigns, quotation, stamps};
+use super::{RestrictionSigns, stamps};
+use crate::values::fields::text;
+use crate::values::json::keys;
+use crate::values::labelling::StatedHandling;
 
 /// Maximum length of the explanation after a label in a TLP legend.
 const ENTRY_BYTES_MAX: usize = 700;
@@ -282,7 +288,7 @@ fn read_restriction_unless_quoting_lure(
 
     // A classification mark needs review even in a lure, which may be a stolen document.
     let is_field = context.before.len() + range.len() + context.after.len() == text.len();
-    if term != HintKeyword::Stamp(Tlp::Red) && quotation::is_quoted_lure(context, is_field) {
+    if term != HintKeyword::Stamp(Tlp::Red) && context::is_quoted_lure(context, is_field) {
         return None;
     }
     Some(signs)
@@ -299,4 +305,35 @@ fn find_assigned_value(name: TermContext<'_>) -> Option<&str> {
         .and_then(|word| find_term_at(value, &word))
         .is_some_and(|(it, _)| matches!(it, HintKeyword::Tlp | HintKeyword::Pap));
     (is_name && !is_label && !name.is_in_url()).then_some(value)
+}
+
+/// Texts up to this length are also read as tags. A longer one without a space is encoded data, such as an attachment.
+const TAG_BYTES_MAX: usize = 1024;
+
+/// The beginnings of `PAP`, of "Permissible Actions Protocol" and of IEP's `permitted_actions`.
+static KEYWORDS: LazyLock<Option<AhoCorasick>> =
+    LazyLock::new(|| AhoCorasick::builder().ascii_case_insensitive(true).build(["pap", "permi"]).ok());
+
+/// Whether any field of a unit states PAP:AMBER: as a tag, in running text, or as the colour in a field named after PAP.
+///
+/// A marking cannot show that an author wrote PAP:AMBER, because that is also the default.
+pub fn unit_states_pap_amber(unit: &Unit) -> bool {
+    unit.attributes.iter().any(field_states_pap_amber)
+}
+
+fn field_states_pap_amber(field: &Attribute) -> bool {
+    let token = field.value.as_str();
+    let is_short = token.len() <= TAG_BYTES_MAX;
+    if !is_short && !token.contains(' ') {
+        return false;
+    }
+
+    // Every hub reads every field this way, so only those with a keyword get the costly checks.
+    let key = keys(field).next_back().unwrap_or_default();
+    if KEYWORDS.as_ref().is_some_and(|keywords| !keywords.is_match(token) && !keywords.is_match(key)) {
+        return false;
+    }
+
+    let Some(text) = text(field) else { return false };
+    in_field(key, &text).pap == Some(Pap::Amber) || is_short && StatedHandling::from_tag(&text).pap == Some(Pap::Amber)
 }

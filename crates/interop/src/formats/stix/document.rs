@@ -10,10 +10,11 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use super::validate::{read_text, read_timestamp, split_id};
+use super::validate::{read_timestamp, split_id};
 use super::values::iter_properties;
 use crate::formats::format::ParseError;
 use crate::values::json::{self, Value, quote_json_string};
+use crate::values::uuids::uuid_from_digest;
 
 pub(super) const OBJECTS: &str = "objects";
 const HEADER: &str = "x_cresset";
@@ -45,7 +46,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
             _ => (None, value),
         };
 
-        let shape = match read_text(content, "type").as_deref() {
+        let shape = match content.text_at("type").as_deref() {
             Some("bundle") | None if content.get(OBJECTS).is_some_and(Value::is_array) => DocumentShape::Bundle,
             Some("bundle") => return Err(not_stix_error("the bundle has no list of `objects`")),
             Some(_) => DocumentShape::Object,
@@ -80,13 +81,11 @@ impl<'v, 'a> StixDocument<'v, 'a> {
 
     /// The document's own UUID, or one derived from its object ids. The secret prevents using it to confirm a guessed hidden id.
     pub(super) fn read_or_derive_uuid(&self, secret: &[u8; 32]) -> ObjectUuid {
-        let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&read_text(header, "uuid")?).ok());
-        let own = || split_id(&read_text(self.content, "id")?).map(|(_, uuid)| uuid);
+        let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&header.text_at("uuid")?).ok());
+        let own = || split_id(&self.content.text_at("id")?).map(|(_, uuid)| uuid);
         stated.or_else(own).unwrap_or_else(|| {
             let ids = Vec::from_iter(self.collect_object_ids()).join(" ");
-            let digest = NATIVE.digest(&[b"stix ids", secret, ids.as_bytes()]);
-            let bytes = digest.first_chunk().copied().unwrap_or_default();
-            ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
+            uuid_from_digest(&NATIVE.digest(&[b"stix ids", secret, ids.as_bytes()]))
         })
     }
 
@@ -140,7 +139,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     }
 
     fn collect_object_ids(&self) -> BTreeSet<Cow<'a, str>> {
-        self.objects().filter_map(|object| read_text(&object, "id")).collect()
+        self.objects().filter_map(|object| object.text_at("id")).collect()
     }
 
     /// Rewrites each object with `edit`, where an empty string removes the object. Appends `added` if the document is a bundle.
@@ -272,7 +271,7 @@ impl<'v> ObjectEditor<'v> {
 }
 
 pub(super) fn read_string_list<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
-    object.get(key).into_iter().flat_map(Value::members).filter_map(|member| member.text()).collect()
+    object.members_at(key).filter_map(|member| member.text()).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::cti::{CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
@@ -14,13 +13,13 @@ use super::document::{OBJECTS, StixDocument};
 use super::lattice::{add_limits, common_restrictions, merge_strictest, restricting_tlp};
 use super::marking_analysis::MarkingAnalysis;
 use super::rebuild::{self, DefaultTlpMode};
-use super::schema::StixSchema;
+use super::schema::{self, StixSchema};
 use super::stored::{OutsideObjects, StoredDependencies};
-use super::{custom, intake, references, skipped, units};
+use super::{intake, references, skipped, units};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::{
     Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, check_media_type,
-    new_intelligence_object,
+    new_intelligence_object, split_json_sequence,
 };
 use crate::formats::intake::{Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument};
 use crate::values::json::{self, Value};
@@ -54,7 +53,7 @@ impl Format for StixFormat {
     }
 
     fn unknown_fields(&self, unit: &Unit) -> Vec<usize> {
-        custom::unknown_field_positions(unit)
+        schema::unknown_field_positions(unit)
     }
 
     fn takes_sequence(&self) -> bool {
@@ -103,8 +102,7 @@ impl Format for StixFormat {
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
-        let texts = json::parse_sequence(native)?.map(|document| document.map(|document| document.raw.as_bytes()));
-        texts.map(|text| Ok(text.map(|text| (NATIVE.digest(&[text]), text))?)).collect()
+        split_json_sequence(native)
     }
 }
 

@@ -12,11 +12,11 @@ use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::ObjectAnalysis;
 use super::skipped::{self, LineCounter};
 use super::stored::OutsideObjects;
-use super::validate::{is_observable, read_text};
+use super::validate::is_observable;
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::ParseError;
 use crate::formats::intake::{Amendment, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel};
-use crate::values::json::{self, Value, quote_json_string};
+use crate::values::json::{self, Value};
 
 const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
 /// For documents that are normalised already, and so have their UUID.
@@ -220,8 +220,7 @@ fn label_and_record_eligible_objects(
 
 /// Only STIX 2.1 has observables as objects of their own, and they need not state their version.
 fn is_stix_2_1(object: &Value<'_>) -> bool {
-    read_text(object, "spec_version").as_deref() == Some("2.1")
-        || read_text(object, "type").is_some_and(|name| is_observable(&name))
+    object.has_text("spec_version", "2.1") || object.text_at("type").is_some_and(|name| is_observable(&name))
 }
 
 /// The least restrictive label that an object may get; `None` if it is already labelled or is a definition.
@@ -233,9 +232,9 @@ fn lowest_allowed_label(facts: &ObjectAnalysis<'_>) -> Option<Tlp> {
 fn append_to_list(object: &Value<'_>, key: &str, added: &str) -> String {
     let known = read_string_list(object, key);
     let others = known.iter().map(|known| &**known).filter(|known| *known != added);
-    let all: Vec<String> = others.chain([added]).map(quote_json_string).collect();
+
     let mut edited = ObjectEditor::from_object(object);
-    edited.set(key, format!("[{}]", all.join(",")));
+    edited.set(key, serde_json::Value::from_iter(others.chain([added])).to_string());
     edited.finish()
 }
 

@@ -1,13 +1,16 @@
 //! Reads marking definitions: TLP, PAP, statements, IEP 2.0, ACS, and the forms in which OpenCTI writes them.
+//!
+//! CISA puts markings of the US Access Control Specification (ACS 3.0) on its advisories and its AIS feed. Only unrestricted
+//! ones are supported. All others name US agencies and sectors, which a hub's marking cannot express.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::object::marking::{HeldReason, Tlp};
 
 use super::definition::TLP_2_EXTENSION;
-use super::validate::read_text;
+use super::document::read_string_list;
 use super::values::iter_properties;
-use super::{acs, well_known};
+use super::well_known;
 use crate::formats::format::Warning;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::iep;
@@ -40,10 +43,10 @@ impl MarkingDefinitions {
 
     /// Reads an object if it is a marking definition. All of them must be added before the first is resolved.
     pub(super) fn add_if_marking_definition(&mut self, object: &Value<'_>, warnings: &mut Vec<Warning>) {
-        if read_text(object, "type").as_deref() != Some("marking-definition") {
+        if !object.has_text("type", "marking-definition") {
             return;
         }
-        let Some(id) = read_text(object, "id") else { return };
+        let Some(id) = object.text_at("id") else { return };
 
         let mut own_warnings = Vec::new();
         let mut stated = read_definition(object, &id, &mut own_warnings);
@@ -123,10 +126,10 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
     }
 
     // The name, the content and the extensions can each state labels.
-    let name = read_text(definition, "name").unwrap_or_default();
+    let name = definition.text_at("name").unwrap_or_default();
     collect_name_label(definition, &name, &mut labels);
     collect_opencti_label(definition, &mut labels);
-    let is_content_understood = match read_text(definition, "definition_type") {
+    let is_content_understood = match definition.text_at("definition_type") {
         Some(kind) => try_collect_content_labels(definition, &kind, &name, &mut labels),
         None => false,
     };
@@ -233,15 +236,16 @@ fn needs_review(signs: RestrictionSigns) -> bool {
 /// Reads a marking extension, and returns whether it was understood.
 fn try_collect_extension_labels(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<'_>) -> bool {
     match key {
-        TLP_2_EXTENSION => read_text(extension, "tlp_2_0")
+        TLP_2_EXTENSION => extension
+            .text_at("tlp_2_0")
             .map(|colour_name| labels.add_label(Label::from_colour(&colour_name), &colour_name))
             .is_some(),
-        PAP_EXTENSION => read_text(extension, "pap").map(|colour| add_pap_label(&colour, labels)).is_some(),
+        PAP_EXTENSION => extension.text_at("pap").map(|colour| add_pap_label(&colour, labels)).is_some(),
         IEP_2_EXTENSION => {
             iep::collect_policy_labels(extension, labels);
             true
         }
-        acs::EXTENSION => acs::is_public(extension),
+        ACS_EXTENSION => is_public_acs_marking(extension),
         _ => false,
     }
 }
@@ -255,4 +259,30 @@ fn strip_scheme<'t>(label: &'t str, scheme: &str) -> &'t str {
         Some((start, colour)) if start.eq_ignore_ascii_case(scheme) => colour,
         _ => label,
     }
+}
+
+pub(super) const ACS_EXTENSION: &str = "extension-definition--3a65884d-005a-4290-8335-cb2d778a83ce";
+
+const PUBLIC_RELEASE: &str = "PUBREL";
+/// Determinations that describe the content and do not limit its recipients.
+const DESCRIPTIVE: [&str; 3] = ["AIS", "NO-PII-PRESENT", "INFORMATION-DIRECTLY-RELATED-TO-CYBERSECURITY-THREAT"];
+
+/// Whether a marking is unclassified, allows release, and has no other control.
+pub(super) fn is_public_acs_marking(marking: &Value<'_>) -> bool {
+    let Some(controls) = marking.get("control_set") else { return false };
+
+    let determinations = read_string_list(controls, "formal_determination");
+    let is_uncontrolled = controls.has_text("classification", "U")
+        && controls.fields().all(|(key, _)| matches!(key, "classification" | "formal_determination"))
+        && controls.get("formal_determination").is_none_or(|list| list.raw == "[]" || !determinations.is_empty())
+        && determinations.iter().all(|entry| entry == PUBLIC_RELEASE || DESCRIPTIVE.contains(&&**entry));
+
+    let is_released = determinations.iter().any(|entry| entry == PUBLIC_RELEASE)
+        || marking
+            .text_at("policy_reference")
+            .is_some_and(|entry| entry.ends_with("privdefault=permit&sharedefault=permit"));
+
+    let rules = ["further_sharing", "access_privilege"].into_iter().filter_map(|key| marking.get(key));
+    let denies = rules.flat_map(Value::members).any(|rule| !rule.has_text("rule_effect", "permit"));
+    is_uncontrolled && is_released && !denies
 }

@@ -3,9 +3,6 @@
 //! An object's markings come from `object_marking_refs` and the TLP tags in `labels`. A granular marking can only tighten them, for
 //! one property and its contents. A bundle is only a transport container and has no marking.
 
-mod acs;
-mod anonymous;
-mod custom;
 mod definition;
 mod document;
 mod event;
@@ -19,43 +16,40 @@ mod marking_analysis;
 mod marking_definitions;
 mod object_analysis;
 mod object_markings;
-mod pap;
 mod pattern;
 mod rebuild;
 mod references;
 mod schema;
-mod selector;
 mod skipped;
 mod stated_pap;
 mod stored;
 mod units;
 mod validate;
 mod values;
-mod versions;
 mod well_known;
 
-use crate::formats::format::ParseError;
-pub(crate) use crate::formats::stix::definition::render_tlp_definition;
-pub use crate::formats::stix::definition::{SAYABLE, StixLabels, write_labels};
-use crate::formats::stix::document::not_stix_error;
-pub use crate::formats::stix::event::{
-    BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
-    convert_event, convert_objects,
-};
-pub use crate::formats::stix::format::{STIX_MEDIA_TYPE, StixFormat};
-pub use crate::formats::stix::intake::normalise_validated;
-use crate::formats::stix::marking_definitions::MarkingDefinitions;
-use crate::formats::stix::object_markings::ObjectMarkings;
-pub use crate::formats::stix::pattern::PatternLimit;
-pub(crate) use crate::formats::stix::rebuild::{DefaultTlpMode, rebuild_and_visit_valid_objects};
-pub use crate::formats::stix::stated_pap::markings_may_state_pap_amber;
-pub use crate::formats::stix::stored::{StoredDependencies, StoredObject, answers_in};
-pub(crate) use crate::formats::stix::validate::is_observable;
-pub use crate::formats::stix::validate::{InvalidStixObject, validate};
-pub(crate) use crate::formats::stix::well_known::tlp_for_definition_id;
-pub use crate::formats::stix::well_known::{TlpVersion, is_well_known};
+use super::format::ParseError;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement, escape_for_display};
+pub(crate) use definition::render_tlp_definition;
+pub use definition::{SAYABLE, StixLabels, write_labels};
+use document::not_stix_error;
+pub use event::{
+    BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
+    convert_objects,
+};
+pub use format::{STIX_MEDIA_TYPE, StixFormat};
+pub use intake::normalise_validated;
+use marking_definitions::MarkingDefinitions;
+use object_markings::ObjectMarkings;
+pub use pattern::PatternLimit;
+pub(crate) use rebuild::{DefaultTlpMode, rebuild_and_visit_valid_objects};
+pub use stated_pap::markings_may_state_pap_amber;
+pub use stored::{StoredDependencies, StoredObject, answers_in};
+pub(crate) use validate::is_observable;
+pub use validate::{InvalidStixObject, validate};
+pub(crate) use well_known::tlp_for_definition_id;
+pub use well_known::{TlpVersion, is_well_known};
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///
@@ -121,7 +115,7 @@ fn add_marked_properties(
     markings: &ObjectMarkings,
 ) -> Result<(), ParseError> {
     for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
-        let name = format!("{name} {}", escape_for_display(&selector::to_text(selector)));
+        let name = format!("{name} {}", escape_for_display(&object_markings::format_selector(selector)));
         elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
     }
     Ok(())

@@ -9,15 +9,13 @@ use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 
-use super::anonymous::{Placeholder, classify_placeholder_identity};
 use super::document::{StixDocument, not_stix_error, read_string_list};
 use super::lattice::{add_limits, merge_strictest, unrestricted_marking};
 use super::links::{self, StixReference};
 use super::marking_definitions::MarkingDefinitions;
-use super::object_markings::{ObjectMarkings, keep_only_restrictions};
-use super::selector::{Selector, Step};
+use super::object_markings::{ObjectMarkings, Selector, Step, keep_only_restrictions};
 use super::stored::OutsideObjects;
-use super::validate::{is_essential_property, is_observable, read_text, read_timestamp, split_id};
+use super::validate::{is_essential_property, is_observable, read_timestamp, split_id};
 use super::values::iter_properties;
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::signs;
@@ -194,7 +192,7 @@ impl<'a> ObjectAnalyser<'a> {
     ) -> Result<(), ParseError> {
         let labelled_by_publisher: HashSet<Cow<'a, str>> = document.publisher_labelled_ids().collect();
         for (position, object) in document.objects().enumerate() {
-            let id = read_text(&object, "id").ok_or(not_stix_error("an object has no `id`"))?;
+            let id = object.text_at("id").ok_or(not_stix_error("an object has no `id`"))?;
             split_id(&id).ok_or(not_stix_error("an object has an invalid `id`"))?;
 
             let context = ObjectContext {
@@ -232,14 +230,14 @@ impl<'a> ObjectAnalyser<'a> {
     /// the starting point; a later step adds what the object inherits from others.
     fn analyse_and_add_object(&mut self, object: &Value<'a>, context: &ObjectContext<'_>) -> Result<(), ParseError> {
         let ObjectContext { bundle_labels, has_publisher_label, is_foreign, imposed } = *context;
-        let id = read_text(object, "id").unwrap_or_default();
-        let type_name = read_text(object, "type").unwrap_or_default();
+        let id = object.text_at("id").unwrap_or_default();
+        let type_name = object.text_at("type").unwrap_or_default();
         let OwnHandling { whole, parts, is_labelled, role } =
             self.resolve_own_handling(object, &id, &type_name, bundle_labels)?;
         let (stated, marking) = self.markings.intern(&whole)?;
 
         // Record what later steps need to pass markings between objects, and to protect people and victims.
-        let class = read_text(object, "identity_class").unwrap_or_default();
+        let class = object.text_at("identity_class").unwrap_or_default();
         let is_personal = matches!(&*type_name, "email-addr" | "user-account") || class == "individual";
         let ignores_creator = is_foreign || type_name.ends_with("-definition");
         let facts = ObjectAnalysis {
@@ -257,7 +255,7 @@ impl<'a> ObjectAnalyser<'a> {
             restriction: None,
             links: links::collect_references(object, &type_name, &parts),
             parts,
-            creator: if ignores_creator { None } else { read_text(object, "created_by_ref") },
+            creator: if ignores_creator { None } else { object.text_at("created_by_ref") },
             is_personal: is_personal && role.is_none(),
             is_identifying: can_identify_victim(&type_name, &class),
             placeholder: if type_name == "identity" { classify_placeholder_identity(object) } else { None },
@@ -358,20 +356,20 @@ impl<'a> ObjectMentions<'a> {
     /// Records the victims, definitions, campaigns and senders that the object at `position` mentions.
     fn record_object_mentions(&mut self, object: &Value<'a>, facts: &ObjectAnalysis<'a>, position: usize) {
         if facts.type_name() == "relationship"
-            && let Some(relation) = read_text(object, "relationship_type")
+            && let Some(relation) = object.text_at("relationship_type")
             && VICTIM_RELATIONS.contains(&&*relation)
         {
-            self.targets.extend(read_text(object, "target_ref"));
+            self.targets.extend(object.text_at("target_ref"));
         }
         self.add_definition_uses(object, facts, position);
 
         // Campaign names and senders exempt objects from protection, so another owner's objects do not count.
         if facts.type_name() == "campaign" && !facts.is_foreign {
-            self.campaigns.extend(read_text(object, "name"));
+            self.campaigns.extend(object.text_at("name"));
         }
         if facts.type_name() == "email-message" && !facts.is_foreign {
-            self.senders.extend(read_text(object, "from_ref"));
-            self.senders.extend(read_text(object, "sender_ref"));
+            self.senders.extend(object.text_at("from_ref"));
+            self.senders.extend(object.text_at("sender_ref"));
         }
     }
 
@@ -387,7 +385,7 @@ impl<'a> ObjectMentions<'a> {
 
         let Some(entries) = object.get("granular_markings") else { return };
         for entry in entries.members() {
-            if let Some(id) = read_text(&entry, "marking_ref") {
+            if let Some(id) = entry.text_at("marking_ref") {
                 self.used.push((id, position, Some(combine_selected_part_limits(&facts.parts, &entry))));
             }
         }
@@ -398,8 +396,9 @@ const VICTIM_RELATIONS: [&str; 2] = ["targets", "compromises"];
 
 /// The combined limits of everything that a granular marking selects. They also apply to the entry, which names those parts.
 pub(super) fn combine_selected_part_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
-    let selectors =
-        Vec::from_iter(read_string_list(entry, "selectors").iter().filter_map(|text| super::selector::parse(text)));
+    let selectors = Vec::from_iter(
+        read_string_list(entry, "selectors").iter().filter_map(|text| super::object_markings::parse_selector(text)),
+    );
     let paths =
         selectors.iter().flat_map(|selector| (1..=selector.len()).filter_map(move |depth| selector.get(..depth)));
     let limits = paths.filter_map(|path| parts.get(path)).cloned();
@@ -417,11 +416,61 @@ pub(super) fn read_role_from_labels(object: &Value<'_>) -> Option<IdentifierRole
 
 /// The strictest TLP clearly stated in an object's text, which the publisher's label must not undercut. Other signs are read later.
 fn find_tlp_in_texts(object: &Value<'_>) -> Option<Tlp> {
-    if read_text(object, "type").is_some_and(|name| name.ends_with("-definition")) {
+    if object.text_at("type").is_some_and(|name| name.ends_with("-definition")) {
         return None;
     }
 
     let keys = ["name", "description", "abstract", "content"].into_iter();
     let has_tlp = |text: &Cow<'_, str>| text.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"tlp"));
-    keys.filter_map(|key| signs::in_text(&read_text(object, key).filter(has_tlp)?).tlp).max()
+    keys.filter_map(|key| signs::in_text(&object.text_at(key).filter(has_tlp)?).tlp).max()
+}
+
+/// Properties that cannot identify an organisation. Any other, such as a description, might.
+#[rustfmt::skip] // A table.
+const IMPERSONAL_PROPERTIES: &[&str] = &[
+    "confidence", "created", "created_by_ref", "id", "identity_class", "lang", "modified", "name", "object_marking_refs", "revoked",
+    "sectors", "spec_version", "type", "x_cta_country",
+];
+
+/// Words used in placeholder names. "Target" is excluded because it is also a company.
+#[rustfmt::skip] // A table.
+const PLACEHOLDER_WORDS: &[&str] = &[
+    "anonymous", "industry", "information", "organisation", "organisations", "organization", "organizations", "sector", "sectors",
+    "targeted", "targeting", "undisclosed", "unknown", "unnamed", "victim", "victims",
+];
+
+/// An organisation name that may be a placeholder.
+///
+/// STIX requires an identity to have a name, so producers invent one to state only the sectors and countries of victims.
+pub(super) enum Placeholder {
+    /// Generic words and its own sectors, such as `Targeting Information` or `Energy sector`.
+    Generic,
+    /// `Identity (NAME)`, which reveals nothing if a campaign has that name.
+    Campaign(String),
+}
+
+/// Classifies an identity's placeholder name; `None` for any other object.
+fn classify_placeholder_identity(object: &Value<'_>) -> Option<Placeholder> {
+    let is_impersonal = object.text_at("identity_class")? == "organization"
+        && object.fields().all(|(key, _)| IMPERSONAL_PROPERTIES.contains(&key));
+    if !is_impersonal {
+        return None;
+    }
+
+    let name = object.text_at("name")?;
+    if let Some(campaign) = name.strip_prefix("Identity (").and_then(|rest| rest.strip_suffix(')')) {
+        return Some(Placeholder::Campaign(campaign.to_owned()));
+    }
+
+    let name = name.to_lowercase();
+    let sectors = read_string_list(object, "sectors").join(" ").to_lowercase();
+    let sectors: HashSet<&str> = split_words(&sectors).collect();
+    // Beside other words, "Identity" can be part of a company's name.
+    let is_generic = name == "identity"
+        || split_words(&name).all(|word| PLACEHOLDER_WORDS.contains(&word) || sectors.contains(word));
+    is_generic.then_some(Placeholder::Generic)
+}
+
+fn split_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty())
 }

@@ -6,10 +6,8 @@ use cresset_protocol::object::marking::{Marking, MarkingError, Pap};
 
 use super::document::OBJECTS;
 use super::marking_definitions::MarkingDefinitions;
-use super::selector::{self, Selector, Step};
-use super::validate::read_text;
 use crate::formats::format::Warning;
-use crate::values::json::{Kind, Value};
+use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{LabelCollector, StatedHandling, escape_for_display};
 
 /// The markings of one object and of its properties.
@@ -74,7 +72,7 @@ fn group_by_selector(
 ) -> BTreeMap<Selector, StatedHandling> {
     let mut parts: BTreeMap<Selector, StatedHandling> = BTreeMap::new();
     for (stated, text) in granular {
-        let selector = selector::parse(text).filter(|selector| selector::has_target_in(object, selector));
+        let selector = parse_selector(text).filter(|selector| has_target_in(object, selector));
         if selector.is_none() {
             warnings
                 .push(Warning::SelectorWithoutTarget { selector: escape_for_display(text), place: name.to_owned() });
@@ -168,7 +166,7 @@ struct NestedMarkingReader<'n> {
 
 impl NestedMarkingReader<'_> {
     fn collect_nested_markings(&mut self, object: &Value<'_>) {
-        let is_bundle = read_text(object, "type").as_deref() == Some("bundle");
+        let is_bundle = object.has_text("type", "bundle");
         for (key, value) in object.fields() {
             if !(matches!(key, "object_marking_refs" | "granular_markings") || is_bundle && key == OBJECTS) {
                 self.collect_property_markings(key, value, &mut Vec::new(), &[]);
@@ -249,4 +247,77 @@ fn is_non_empty_value(list: &Value<'_>) -> bool {
 pub(super) fn keep_only_restrictions(stated: &StatedHandling) -> StatedHandling {
     let pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
     StatedHandling { tlp: None, floor: stated.floor.max(stated.tlp), pap, ..stated.clone() }
+}
+
+/// The path from an object to one of its properties. An empty path selects the object itself.
+///
+/// STIX 2.1 section 7.2.3 writes it as `aliases.[1]` or `extensions.pdf-ext.version`.
+pub(super) type Selector = Vec<Step>;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Step {
+    Key(String),
+    /// A member of a list, from 0.
+    Index(usize),
+}
+
+impl From<json::Step<'_>> for Step {
+    fn from(step: json::Step<'_>) -> Self {
+        match step {
+            json::Step::Key(key) => Self::Key(key.to_owned()),
+            json::Step::Index(index) => Self::Index(index),
+        }
+    }
+}
+
+pub(super) fn parse_selector(text: &str) -> Option<Selector> {
+    let step = |part: &str| match part.strip_prefix('[') {
+        Some(index) => index.strip_suffix(']')?.parse().ok().map(Step::Index),
+        None => (!part.is_empty()).then(|| Step::Key(part.to_owned())),
+    };
+    text.split('.').take(STEPS_MAX + 1).map(step).collect::<Option<Selector>>().filter(|steps| steps.len() <= STEPS_MAX)
+}
+
+/// Maximum steps in a selector: the nesting limit of documents.
+const STEPS_MAX: usize = cresset_protocol::limits::NESTING_DEPTH_MAX;
+
+pub(super) fn format_selector(selector: &[Step]) -> String {
+    let step = |step: &Step| match step {
+        Step::Key(key) => key.clone(),
+        Step::Index(index) => format!("[{index}]"),
+    };
+    selector.iter().map(step).collect::<Vec<_>>().join(".")
+}
+
+pub(super) fn has_target_in(object: &Value<'_>, selector: &[Step]) -> bool {
+    selector.iter().try_fold(object, follow_step).is_some()
+}
+
+fn follow_step<'v, 'a>(value: &'v Value<'a>, step: &Step) -> Option<&'v Value<'a>> {
+    match (step, &value.kind) {
+        (Step::Key(key), _) => value.get(key),
+        (Step::Index(index), Kind::Array(members)) => members.get(*index),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selectors_are_read_and_followed() {
+        let object = crate::values::json::parse(br#"{"a":[{"b-c":1},[2]],"d":{}}"#).unwrap();
+        for there in ["a", "a.[0]", "a.[0].b-c", "a.[1].[0]", "d"] {
+            let selector = parse_selector(there).unwrap();
+            assert!(has_target_in(&object, &selector), "{there}");
+            assert_eq!(format_selector(&selector), there);
+        }
+        for absent in ["b", "a.[2]", "a.0", "d.[0]", "a.[0].b-c.x"] {
+            assert!(!has_target_in(&object, &parse_selector(absent).unwrap()), "{absent}");
+        }
+        for wrong in ["", "a.", ".a", "a.[", "a.[-1]", "a.[x]", "a.[99999999999999999999]", &"a.".repeat(100_000)] {
+            assert_eq!(parse_selector(wrong), None);
+        }
+    }
 }

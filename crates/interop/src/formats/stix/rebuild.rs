@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_protocol::object::cti::{PathStep, UnitKind};
-use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
-use super::definition::tlp_marking_ref;
+use super::definition::{build_statement_marking, tlp_marking_ref};
 use super::document::{DocumentShape, OBJECTS, ObjectEditor, read_string_list};
 use super::lattice::add_limits;
-use super::pap::RedPapLabeller;
-use super::selector::{self, Step};
+use super::marking_definitions::MarkingDefinitions;
+use super::object_markings::{self, Step};
 use super::units::{CREATOR, REFERENCE};
-use super::validate::{InvalidStixObject, is_essential_property, is_observable, read_text, validate};
+use super::validate::{InvalidStixObject, is_essential_property, is_observable, validate};
 use super::well_known::tlp_for_definition_id;
 use crate::formats::format::{Loss, RebuildError};
 use crate::formats::signs::FIELD;
@@ -94,7 +94,7 @@ fn validate_or_count_loss(object: &Value<'_>, invalid_counts: &mut BTreeMap<Stri
     }
 
     // A withheld creator has no type. Reporting its loss would reveal its existence.
-    if let Some(type_name) = read_text(object, "type") {
+    if let Some(type_name) = object.text_at("type") {
         *invalid_counts.entry(crate::values::labelling::escape_for_display(&type_name)).or_default() += 1;
     }
     false
@@ -189,7 +189,7 @@ fn repair_and_relabel_object(
     is_full: bool,
     defaults: DefaultTlpMode,
 ) -> Option<String> {
-    let type_name = read_text(object, "type")?;
+    let type_name = object.text_at("type")?;
     let mut changes = Vec::new();
     let mut granular = granular_marking_refs(object);
 
@@ -263,24 +263,25 @@ fn needs_placeholder(object: &Value<'_>, type_name: &str, key: &str) -> bool {
 }
 
 fn granular_marking_refs(object: &Value<'_>) -> Vec<String> {
-    let entries = object.get("granular_markings").into_iter().flat_map(Value::members);
-    entries.filter_map(|entry| read_text(&entry, "marking_ref").map(Into::into)).collect()
+    let entries = object.members_at("granular_markings");
+    entries.filter_map(|entry| entry.text_at("marking_ref").map(Into::into)).collect()
 }
 
 /// Adjusts a granular marking to a redacted object, returning its definition id and new JSON. List indices may have changed, so a
 /// selector for a list member is widened to the whole list.
 fn adjust_selectors_after_redaction(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
-    let selectors = read_string_list(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
+    let selectors =
+        read_string_list(entry, "selectors").into_iter().filter_map(|text| object_markings::parse_selector(&text));
     let remaining = selectors.filter_map(|mut steps| {
         steps.truncate(steps.iter().take_while(|step| matches!(step, Step::Key(_))).count());
-        (!steps.is_empty() && selector::has_target_in(object, &steps))
-            .then(|| quote_json_string(&selector::to_text(&steps)))
+        (!steps.is_empty() && object_markings::has_target_in(object, &steps))
+            .then(|| quote_json_string(&object_markings::format_selector(&steps)))
     });
     let remaining = Vec::from_iter(BTreeSet::from_iter(remaining));
 
     let mut edited = ObjectEditor::from_object(entry);
     edited.set("selectors", format!("[{}]", remaining.join(",")));
-    (!remaining.is_empty()).then(|| (read_text(entry, "marking_ref").map(Into::into), edited.finish()))
+    (!remaining.is_empty()).then(|| (entry.text_at("marking_ref").map(Into::into), edited.finish()))
 }
 
 /// New `object_marking_refs` with the effective TLP, if the object's own markings are less strict.
@@ -295,5 +296,72 @@ fn tighten_marking_refs(object: &Value<'_>, type_name: &str, marking: &Marking, 
     let is_2_1 = object.get("spec_version").is_some_and(|it| it.raw == "\"2.1\"") || is_observable(type_name);
     ids.retain(|id| tlp_for_definition_id(id).is_none());
     ids.push(tlp_marking_ref(tlp, is_2_1).into());
-    Some(format!("[{}]", Vec::from_iter(ids.iter().map(|id| quote_json_string(id))).join(",")))
+    Some(serde_json::json!(ids).to_string())
+}
+
+/// Labels the objects of one view.
+pub(super) struct RedPapLabeller {
+    known: MarkingDefinitions,
+    ids: BTreeSet<String>,
+    definition: serde_json::Value,
+    /// The widest marking among the objects that were labelled.
+    widest: Option<Marking>,
+}
+
+impl RedPapLabeller {
+    /// `None` if nothing in the view is PAP:RED.
+    pub(super) fn from_view(view: &VerifiedView) -> Result<Option<Self>, RebuildError> {
+        if view.units().markings().all(|marking| marking.pap != Pap::Red) {
+            return Ok(None);
+        }
+
+        let mut known = MarkingDefinitions::default();
+        let mut ids = BTreeSet::new();
+        json::each_member(view.units(), &[OBJECTS], |member| {
+            let object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+            if object.has_text("type", "marking-definition") {
+                known.add_if_marking_definition(&object, &mut Vec::new());
+                ids.extend(object.text_at("id").map(String::from));
+            }
+            Ok(())
+        })?;
+        Ok(Some(Self { known, ids, definition: build_statement_marking(Pap::Red.label()), widest: None }))
+    }
+
+    /// The object with the label, or `None` if it needs none. `granular` are the definitions that mark its properties.
+    fn add_red_pap_if_missing(&mut self, object: &Value<'_>, marking: &Marking, granular: &[String]) -> Option<String> {
+        if marking.pap != Pap::Red || object.has_text("type", "marking-definition") {
+            return None;
+        }
+        let mut references: Vec<String> =
+            read_string_list(object, "object_marking_refs").into_iter().map(Into::into).collect();
+        if references
+            .iter()
+            .chain(granular)
+            .any(|id| self.known.resolve_and_track_unreadable(id, &mut Vec::new()).pap == Some(Pap::Red))
+        {
+            return None;
+        }
+
+        if self.widest.as_ref().is_none_or(|widest| marking.tlp < widest.tlp) {
+            self.widest = Some(marking.clone());
+        }
+        references.push(self.definition_id()?.to_owned());
+
+        let mut edited = ObjectEditor::from_object(object);
+        edited.set("object_marking_refs", serde_json::json!(references).to_string());
+        Some(edited.finish())
+    }
+
+    /// The label's definition and the marking to serve it under, if it was used and the view lacks it.
+    fn into_definition(self) -> Option<(String, Marking)> {
+        if self.ids.contains(self.definition_id()?) {
+            return None;
+        }
+        Some((self.definition.to_string(), self.widest?))
+    }
+
+    fn definition_id(&self) -> Option<&str> {
+        self.definition.get("id")?.as_str()
+    }
 }

@@ -10,7 +10,7 @@ use super::lattice::restricting_tlp;
 use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::ObjectAnalysis;
 use super::stored::{OutsideObject, OutsideObjects};
-use super::validate::{InvalidStixObject, TIMES, read_text, read_timestamp, validate, validate_and_count_values};
+use super::validate::{InvalidStixObject, TIMES, read_timestamp, validate, validate_and_count_values};
 use super::values::{TOO_MANY_VALUES, VALUES_MAX};
 use crate::formats::format::Warning;
 use crate::formats::signs::{self, RestrictionSigns};
@@ -134,7 +134,7 @@ fn validate_and_repair_objects(
         }
 
         // Note whether anything worth publishing remains. Definitions of markings and extensions do not count.
-        results.has_content |= read_text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
+        results.has_content |= object.text_at("type").is_some_and(|name| !name.ends_with("-definition"));
     }
     Ok(results)
 }
@@ -150,7 +150,7 @@ impl ValidationResults {
         lines: &mut LineCounter<'_>,
     ) -> Result<(), InvalidObjectAt> {
         // Describe the fault for the user, counting objects from 1.
-        let id = read_text(object, "id").map(|id| format!(" ({})", escape_for_display(&id))).unwrap_or_default();
+        let id = object.text_at("id").map(|id| format!(" ({})", escape_for_display(&id))).unwrap_or_default();
         let cause = format!("invalid STIX object {}{id}: {error}", position + 1);
         let (offset, line) = lines.advance_to_value(object);
 
@@ -178,7 +178,7 @@ impl ValidationResults {
 fn repair_timestamps(object: &Value<'_>) -> Option<String> {
     let mut edited = ObjectEditor::from_object(object);
     for key in TIMES.into_iter().chain(["created", "modified"]).filter(|key| read_timestamp(object, key).is_none()) {
-        if let Some(instant) = read_text(object, key).and_then(|text| text.parse::<Timestamp>().ok()) {
+        if let Some(instant) = object.text_at(key).and_then(|text| text.parse::<Timestamp>().ok()) {
             let digits = if instant.subsec_nanosecond() % 1_000_000 == 0 { 3 } else { 9 };
             edited.set(key, format!("\"{instant:.digits$}\""));
         }
@@ -230,7 +230,7 @@ fn find_restriction_signs(key: &str, value: &Value<'_>) -> RestrictionSigns {
 /// Warnings that tell the publisher which objects were skipped.
 pub(super) fn skipped_object_warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
     let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
-    let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| read_text(&entry, "cause"));
+    let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| entry.text_at("cause"));
     // Sanitise the text, because the header may have been submitted with the document.
     let shown = causes.map(|cause| cause.chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect());
     let mut warnings: Vec<_> = shown.map(Warning::InvalidObject).collect();

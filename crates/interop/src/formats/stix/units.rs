@@ -15,12 +15,12 @@ use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::{
     ObjectAnalysis, add_identifier_role_to_marking, combine_selected_part_limits, read_role_from_labels,
 };
-use super::selector;
-use super::validate::{read_text, read_timestamp, split_id};
+use super::object_markings;
+use super::validate::{read_timestamp, split_id};
 use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
 use crate::formats::format::ParseError;
-use crate::formats::indicator::derive_name_based_uuid;
 use crate::values::json::{self, DerivedUnit, Kind, Step, UnitSpec, Value, quote_json_string};
+use crate::values::uuids::derive_name_based_uuid;
 
 /// The member of the container that names the creator. It is not in the document.
 pub(super) const CREATOR: &str = "x_cresset_creator";
@@ -151,7 +151,7 @@ impl DocumentMetadata {
         let mut best_title = None;
         let mut creator_name = None;
         for (position, (object, facts)) in document.objects().zip(analysis.own_objects()).enumerate() {
-            let Some(name) = read_text(&object, "name") else { continue };
+            let Some(name) = object.text_at("name") else { continue };
             let name_marking = facts.strictest_marking_at(&selector_for_key("name"));
 
             // An author's name is not a title. Nor is that of a definition, or of a possible victim or person.
@@ -411,6 +411,6 @@ const OF_OBSERVATION: [(&str, &str); 4] = [
 /// Longer properties are not copied.
 const COPIED_BYTES_MAX: usize = 256;
 
-fn selector_for_key(name: &str) -> [selector::Step; 1] {
-    [selector::Step::Key(name.to_owned())]
+fn selector_for_key(name: &str) -> [object_markings::Step; 1] {
+    [object_markings::Step::Key(name.to_owned())]
 }

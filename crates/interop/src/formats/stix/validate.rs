@@ -131,13 +131,13 @@ pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, Inv
         return Err(InvalidStixObject::NotAnObject);
     }
 
-    let type_name = read_text(object, "type").ok_or(InvalidStixObject::Missing("type"))?;
+    let type_name = object.text_at("type").ok_or(InvalidStixObject::Missing("type"))?;
     if !is_valid_type_name(&type_name) {
         return Err(InvalidStixObject::Type);
     }
 
     // An id has the form `TYPE--UUID`, with the object's own type.
-    let id = read_text(object, "id").ok_or(InvalidStixObject::Missing("id"))?;
+    let id = object.text_at("id").ok_or(InvalidStixObject::Missing("id"))?;
     if split_id(&id).is_none_or(|(id_type, _)| id_type != type_name) {
         return Err(InvalidStixObject::Id(escape_for_display(&type_name)));
     }
@@ -173,7 +173,7 @@ fn check_required_properties(object: &Value<'_>, type_name: &str, is_2_1: bool) 
         if !has(key) {
             return Err(InvalidStixObject::Missing(key));
         }
-        if key.ends_with("_ref") && read_text(object, key).is_none_or(|id| split_id(&id).is_none()) {
+        if key.ends_with("_ref") && object.text_at(key).is_none_or(|id| split_id(&id).is_none()) {
             return Err(InvalidStixObject::Reference(key));
         }
     }
@@ -193,7 +193,7 @@ fn check_times(object: &Value<'_>) -> Result<(), InvalidStixObject> {
         |key| object.get(key).map(|_| read_timestamp(object, key).ok_or(InvalidStixObject::Timestamp(key))).transpose();
 
     // Custom types may use these names for something else.
-    if read_text(object, "type").is_some_and(|type_name| is_domain_object(&type_name)) {
+    if object.text_at("type").is_some_and(|type_name| is_domain_object(&type_name)) {
         for key in TIMES {
             checked(key)?;
         }
@@ -241,17 +241,13 @@ pub(super) fn split_id(id: &str) -> Option<(&str, ObjectUuid)> {
     Some((start.strip_suffix("--")?, ObjectUuid::parse_hyphenated(uuid).ok()?))
 }
 
-pub(super) fn read_text<'a>(object: &Value<'a>, key: &str) -> Option<Cow<'a, str>> {
-    object.get(key)?.text()
-}
-
 pub(super) fn read_timestamp(object: &Value<'_>, key: &str) -> Option<Timestamp> {
-    read_text(object, key).filter(|time| time.ends_with('Z') && time.get(10..11) == Some("T"))?.parse().ok()
+    object.text_at(key).filter(|time| time.ends_with('Z') && time.get(10..11) == Some("T"))?.parse().ok()
 }
 
 /// The pattern of an indicator, if it is in STIX's own language.
 pub(super) fn read_stix_pattern<'a>(indicator: &Value<'a>) -> Option<Cow<'a, str>> {
-    let is_stix = read_text(indicator, "pattern_type").is_none_or(|language| language == "stix");
+    let is_stix = indicator.text_at("pattern_type").is_none_or(|language| language == "stix");
     if !is_stix {
         return None;
     }

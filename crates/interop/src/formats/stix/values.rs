@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::pattern::{Comparison, Pattern};
-use super::validate::{is_observable, read_stix_pattern, read_text};
+use super::validate::{is_observable, read_stix_pattern};
 use crate::formats::format::ParseError;
 use crate::formats::indicator::RULE_TYPES;
 use crate::values::json::Value;
@@ -34,7 +34,7 @@ pub(super) fn extract_values(object: &Value<'_>, type_name: &str) -> Vec<StixVal
     let mut found = match type_name {
         "indicator" => extract_indicator_values(object),
         "vulnerability" => {
-            let name = read_text(object, "name").filter(|name| CveId::read(name).is_some());
+            let name = object.text_at("name").filter(|name| CveId::read(name).is_some());
             Vec::from_iter(name.map(|name| new_observed_value("vulnerability", name.into_owned(), "name")))
         }
         // STIX 2.0 embeds observables in `observed-data`.
@@ -76,9 +76,9 @@ fn new_detection_value(type_name: &'static str, value: String) -> StixValue {
 
 /// Reads a rule in another language, such as YARA, as one value.
 fn extract_non_stix_detection_rule(indicator: &Value<'_>) -> Option<StixValue> {
-    let language = read_text(indicator, "pattern_type").unwrap_or_default();
+    let language = indicator.text_at("pattern_type").unwrap_or_default();
     let rule_type = RULE_TYPES.into_iter().find(|known| *known == language)?;
-    Some(new_detection_value(rule_type, read_text(indicator, "pattern")?.into_owned()))
+    Some(new_detection_value(rule_type, indicator.text_at("pattern")?.into_owned()))
 }
 
 /// Extracts the values, such as addresses and hashes, that a STIX pattern looks for, each with its MISP type. A
@@ -139,7 +139,7 @@ fn match_host_and_port(pattern: &Pattern) -> Option<(&'static str, String)> {
 }
 
 fn extract_observable_values(observable: &Value<'_>) -> Vec<StixValue> {
-    let type_name = read_text(observable, "type").unwrap_or_default();
+    let type_name = observable.text_at("type").unwrap_or_default();
     let type_name = strip_vendor_prefix(&type_name);
     let own = observable.fields().map(|(key, value)| (key, key.to_owned(), value));
     let hashes =

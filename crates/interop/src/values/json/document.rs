@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::object::cti::PathStep;
 
+use super::parser::{Kind, parse};
 use crate::values::error::RebuildError;
-use crate::values::json::parser::{Kind, parse};
 
 /// Builds a document from fields in any order. Members keep the order in which they first appear.
 #[derive(Default)]
@@ -87,6 +87,11 @@ impl DocumentBuilder {
         let mut out = String::new();
         write_node(self.root.as_ref()?, &mut out);
         Some(out.into_bytes())
+    }
+
+    /// Like [`Self::finish`], but `{}` if nothing was inserted.
+    pub fn finish_or_empty(&self) -> Vec<u8> {
+        self.finish().unwrap_or_else(|| b"{}".to_vec())
     }
 }
 

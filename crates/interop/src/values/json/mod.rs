@@ -6,20 +6,16 @@
 //! Each JSON format [`cut`]s its documents into units with its own rule, and [`rebuild`]s them from any subset of the units.
 
 mod document;
-mod in_order;
-mod marks;
 mod parser;
 mod rebuild;
-mod steps;
 mod units;
 
-pub use crate::values::error::{JsonError, JsonErrorKind};
+pub use self::parser::{Kind, LongArray, Value, bytes_parsed, marks, parse, parse_large, parse_sequence};
+pub(crate) use self::units::PathStepAllocator;
+pub use super::error::{JsonError, JsonErrorKind};
 pub use document::{DocumentBuilder, quote_json_string, write_key};
-pub use marks::marks;
-pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};
 pub(crate) use parser::{find_token_offset, is_unescaped, parse_record_sequence};
 pub use rebuild::{RebuiltMember, each_member, generalised_losses, rebuild};
-pub(crate) use steps::PathStepAllocator;
 pub use units::{DerivedUnit, Step, UnitSpec, cut, is_derived, keys};
 
 #[cfg(test)]

@@ -73,6 +73,16 @@ impl<'a> Value<'a> {
         self.get(key)?.text()
     }
 
+    /// Whether the string under a key is `text`.
+    pub fn has_text(&self, key: &str, text: &str) -> bool {
+        self.text_at(key).is_some_and(|stated| stated == text)
+    }
+
+    /// The members of the array under a key; none if there is no such array.
+    pub fn members_at<'v>(&'v self, key: &str) -> impl Iterator<Item = Cow<'v, Value<'a>>> + use<'v, 'a> {
+        self.get(key).into_iter().flat_map(Value::members)
+    }
+
     pub fn is_object(&self) -> bool {
         matches!(self.kind, Kind::Object(_))
     }
@@ -539,6 +549,23 @@ pub(crate) fn is_unescaped(inside: &str) -> bool {
 fn decode_string(raw: &str) -> Option<Cow<'_, str>> {
     let inner = raw.strip_prefix('"')?.strip_suffix('"')?;
     if inner.contains('\\') { serde_json::from_str(raw).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }
+}
+
+/// The brackets, commas and colons outside the strings of a JSON text. Does not validate the text.
+///
+/// Memory use can be estimated from them before parsing.
+pub fn marks(json: &[u8]) -> impl Iterator<Item = u8> {
+    let mut is_text = false;
+    let mut is_escaped = false;
+    json.iter().copied().filter(move |byte| {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = is_text,
+            b'"' => is_text = !is_text,
+            _ => return !is_text && b"[]{},:".contains(byte),
+        }
+        false
+    })
 }
 
 #[cfg(test)]

@@ -1,24 +1,21 @@
 //! Shared code for reading and writing handling labels. See [`crate::labels`] for the rules and the public API.
 
-mod conditions;
-mod iep_terms;
 mod label;
 mod stated;
-mod stated_pap;
 mod written;
 
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
-pub(crate) use conditions::format_condition_tags;
-pub(crate) use iep_terms::LIMITS;
+use super::warning::Warning;
+
+pub use self::label::states_pap_amber;
+pub(crate) use self::stated::{
+    HELD, LIMITS, LabelCollector, StatedHandling, add_iep_term, escape_for_display, format_condition_tags,
+};
 pub(crate) use label::{Label, fold_look_alike, is_invisible, lowercase_and_remove_whitespace};
 pub use stated::is_stricter_than_green;
-pub(crate) use stated::{HELD, LabelCollector, StatedHandling, add_iep_term, escape_for_display};
-pub use stated_pap::states_pap_amber;
 pub use written::{MarkingPart, WrittenLabels};
 pub(crate) use written::{choose_tlp_to_write, describe_four_level_tlp_loss, list_marking_losses, to_four_level_tlp};
-
-use crate::values::warning::Warning;
 
 /// Handling rules that restrict nothing, as a base for a single restriction.
 pub(crate) fn unrestricted_handling_rules() -> HandlingRules {

@@ -1,11 +1,19 @@
-//! Keys for an index of keyed hashes, which cannot be searched by prefix.
+//! The index keys of observables, and the search values that look them up.
 //!
-//! A key has levels, each hashed on its own: an address is its /16, its /24 and itself, a host name its last two labels, its last three
-//! and itself. The first levels of a key therefore find everything in a network or below a domain. Letter case is ignored.
+//! An index of keyed hashes cannot be searched by prefix. So its keys have levels, each hashed on its own: an address is its
+//! /16, its /24 and itself, a host name its last two labels, its last three and itself. The first levels of a key therefore find
+//! everything in a network or below a domain. Letter case is ignored.
+//!
+//! In an ordered index, related values share a prefix.
 
+use std::net::IpAddr;
+
+use data_encoding::HEXLOWER;
 use ipnet::IpNet;
+use sha2::{Digest as _, Sha256};
 
-use super::{DomainName, Observable};
+use super::unit::wrap_noncanonical_spelling_as_text;
+use super::{DomainName, Host, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
 /// The total hash bytes in a complete key.
 pub const INDEX_KEY_BYTES: usize = 7;
@@ -130,17 +138,39 @@ impl Observable {
         let levels = [family.outer, family.inner, host.prefix_len()].map(|length| encode_prefix(&host, length));
         IndexKey::new(family.addresses, levels, &family.widths)
     }
+
+    /// The observable's key in an ordered index.
+    ///
+    /// Addresses are hexadecimal and names are reversed, so that a network, or a domain with its subdomains, is one key range.
+    pub fn key(&self) -> String {
+        let key = match self {
+            Self::Address(address) => key_prefix_for_ip_family(*address, "ip") + &address_to_hex(*address),
+            Self::Network(network) => format_network_lookup_key(network),
+            Self::Service(Host::Address(address), port) => format!("port:{}:{port}", address_to_hex(*address)),
+            Self::Service(Host::Domain(name), port) => format!("port:{}:{port}", name.reverse_labels()),
+            Self::Domain(name) => format!("{DOMAIN}{}", name.reverse_labels()),
+            Self::Url(url) => format!("url:{url}"),
+            Self::Digest(digest) => format!("hash:{digest}"),
+            Self::FuzzyHash(text) => format!("ssdeep:{text}"),
+            Self::Mailbox(mailbox) => format!("mail:{mailbox}"),
+            Self::FileName(text) => format!("file:{text}"),
+            Self::AutonomousSystem(number) => format!("as:{number}"),
+            Self::Vulnerability(id) => format!("cve:{id}"),
+            Self::Text(text) => format!("text:{text}"),
+        };
+        shorten_long_key_with_digest(key)
+    }
 }
 
 /// Keys of the networks that may contain a network or an address.
-pub(super) fn build_supernet_keys(network: &IpNet) -> Vec<IndexKey> {
+fn build_supernet_keys(network: &IpNet) -> Vec<IndexKey> {
     let family = FamilyLayout::for_network(network);
     let anchors = family.indexed_prefix_lengths().into_iter().filter(|anchor| *anchor <= network.prefix_len());
     anchors.map(|anchor| family.build_supernet_key(network, anchor)).collect()
 }
 
 /// Key prefixes of the addresses and networks in a network, except those covered by [`build_supernet_keys`].
-pub(super) fn build_subnet_key_prefixes(network: &IpNet) -> Vec<IndexKey> {
+fn build_subnet_key_prefixes(network: &IpNet) -> Vec<IndexKey> {
     let family = FamilyLayout::for_network(network);
     let length = network.prefix_len();
     let levels: &[u8] = match length {
@@ -157,9 +187,194 @@ pub(super) fn build_subnet_key_prefixes(network: &IpNet) -> Vec<IndexKey> {
     network.subnets(split).into_iter().flatten().flat_map(keys).collect()
 }
 
-pub(super) fn subdomain_key_prefix(domain: &DomainName) -> IndexKey {
+fn subdomain_key_prefix(domain: &DomainName) -> IndexKey {
     let labels = domain.as_str().split('.').count().min(3);
     IndexKey::new(IndexKind::Domain, (2..=labels).map(|count| encode_last_labels(domain, count)), &DOMAIN_WIDTHS)
+}
+
+/// Longer keys are truncated, and end in a digest of the whole key in lower case, so that an index can ignore case.
+const KEY_BYTES_MAX: usize = 300;
+
+pub(super) const DOMAIN: &str = "domain:";
+
+fn format_network_lookup_key(network: &IpNet) -> String {
+    format!(
+        "{}{}/{}",
+        key_prefix_for_ip_family(network.addr(), "net"),
+        address_to_hex(network.addr()),
+        network.prefix_len()
+    )
+}
+
+/// Key prefixes of the addresses and networks in a network: up to eight each if its length is not a multiple of four.
+fn list_key_prefixes_in_network(network: &IpNet) -> impl Iterator<Item = String> {
+    let length = usize::from(network.prefix_len());
+    let whole = length / DIGIT_BITS;
+    let rest = length % DIGIT_BITS;
+
+    let digits = address_to_hex(network.addr());
+    let head = digits.get(..whole).unwrap_or_default().to_owned();
+    let first = digits.get(whole..=whole).and_then(|digit| u8::from_str_radix(digit, 16).ok()).unwrap_or(0);
+    let next: Vec<String> = match rest {
+        0 => vec![String::new()],
+        rest => (0..1_u8 << (DIGIT_BITS - rest)).map(|low| format!("{:x}", first | low)).collect(),
+    };
+
+    let kinds = [key_prefix_for_ip_family(network.addr(), "ip"), key_prefix_for_ip_family(network.addr(), "net")];
+    kinds.into_iter().flat_map(move |kind| {
+        let head = head.clone();
+        next.clone().into_iter().map(move |digit| format!("{kind}{head}{digit}"))
+    })
+}
+
+const DIGIT_BITS: usize = 4;
+
+fn key_prefix_for_ip_family(address: IpAddr, kind: &str) -> String {
+    format!("{kind}{}:", if address.is_ipv4() { 4 } else { 6 })
+}
+
+fn address_to_hex(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
+        IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
+    }
+}
+
+fn shorten_long_key_with_digest(key: String) -> String {
+    if key.len() <= KEY_BYTES_MAX {
+        return key;
+    }
+    let head = key.get(..key.floor_char_boundary(KEY_BYTES_MAX - 2 * Sha256::output_size())).unwrap_or_default();
+    format!("{head}{}", HEXLOWER.encode(&Sha256::digest(key.to_lowercase())))
+}
+
+/// A search value with all its possible interpretations.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SearchValue {
+    first: SearchTarget,
+    /// Further interpretations: `evil.exe` is a host name and a file name; `64500` is a text and an autonomous system.
+    others: Vec<Observable>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum SearchTarget {
+    /// This observable and, for an address, the networks that contain it.
+    Exactly(Observable),
+    /// Addresses and networks that overlap this network.
+    Network(IpNet),
+    Below(DomainName),
+}
+
+/// A range of index keys to search.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyRange {
+    Exactly(String),
+    Prefix(String),
+}
+
+impl SearchValue {
+    /// Parses a value as a user types or pastes it. `*.evil.example` matches all subdomains.
+    pub fn read(text: &str) -> Self {
+        if let Some(domain) = parse_wildcard_domain(&refang::strip_invisible_and_trim(text)) {
+            let others = list_wildcards_at_and_above(domain.as_str()).collect();
+            return Self { first: SearchTarget::Below(domain), others };
+        }
+        let value = Observable::parse_possibly_composite(text);
+        let mut others = Vec::from_iter(wrap_noncanonical_spelling_as_text(text, &value));
+        if let Observable::Network(network) = value {
+            return Self { first: SearchTarget::Network(network), others };
+        }
+        others.extend(identifier::parse_bare_asn(text.trim()).map(Observable::AutonomousSystem));
+        others.push(Observable::file_name(text));
+        if let Observable::Domain(name) = &value {
+            others.extend(list_wildcards_at_and_above(name.as_str()).skip(1));
+        }
+        // A trailing comma or full stop can be part of a URL, but usually belongs to the surrounding sentence.
+        let bare = Some(refang::strip_surrounding_marks(text.trim()))
+            .filter(|bare| *bare != text.trim())
+            .map(Observable::read);
+        others.extend(bare.filter(|bare| *bare != value && !matches!(bare, Observable::Text(_))));
+        Self { first: SearchTarget::Exactly(value), others }
+    }
+
+    /// A human-readable name for the value's main interpretation.
+    pub fn kind(&self) -> &'static str {
+        match &self.first {
+            SearchTarget::Exactly(observable) => observable.kind(),
+            SearchTarget::Network(_) => "network",
+            SearchTarget::Below(_) => "names below a domain",
+        }
+    }
+
+    /// The ranges to search in an ordered index. Check each result with [`Self::accepts`].
+    pub fn keys(&self) -> Vec<KeyRange> {
+        let others = self.others.iter().map(|other| KeyRange::Exactly(other.key()));
+        let first: Vec<KeyRange> = match &self.first {
+            SearchTarget::Exactly(observable) => {
+                let around = if let Observable::Address(address) = observable {
+                    supernet_key_ranges(&(*address).into())
+                } else {
+                    Vec::new()
+                };
+                std::iter::once(KeyRange::Exactly(observable.key())).chain(around).collect()
+            }
+            SearchTarget::Network(network) => list_key_prefixes_in_network(network)
+                .map(KeyRange::Prefix)
+                .chain(supernet_key_ranges(network))
+                .collect(),
+            SearchTarget::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reverse_labels()))],
+        };
+        first.into_iter().chain(others).collect()
+    }
+
+    /// The keys to search in a hashed index. Check each result with [`Self::accepts`].
+    pub fn index_keys(&self) -> Vec<IndexKey> {
+        let mut keys = match &self.first {
+            SearchTarget::Exactly(observable @ Observable::Address(address)) => {
+                [vec![observable.index_key()], build_supernet_keys(&(*address).into())].concat()
+            }
+            SearchTarget::Exactly(observable) => vec![observable.index_key()],
+            SearchTarget::Network(network) => {
+                [build_subnet_key_prefixes(network), build_supernet_keys(network)].concat()
+            }
+            SearchTarget::Below(domain) => vec![subdomain_key_prefix(domain)],
+        };
+        keys.extend(self.others.iter().map(Observable::index_key));
+        keys
+    }
+
+    /// Whether an observable matches this search value.
+    pub fn accepts(&self, observable: &Observable) -> bool {
+        let is_first = match (&self.first, observable) {
+            (SearchTarget::Exactly(Observable::Address(host)), Observable::Network(network)) => network.contains(host),
+            (SearchTarget::Exactly(sought), observable) => sought == observable,
+            (SearchTarget::Network(sought), Observable::Address(address)) => sought.contains(address),
+            (SearchTarget::Network(sought), Observable::Network(network)) => {
+                sought.contains(network) || network.contains(sought)
+            }
+            (SearchTarget::Below(domain), Observable::Domain(name)) => name.is_below(domain),
+            _ => false,
+        };
+        is_first || self.others.contains(observable)
+    }
+}
+
+/// The domain of `*.evil.example` and `.evil.example`.
+fn parse_wildcard_domain(text: &str) -> Option<DomainName> {
+    let plain = (text.len() <= RECOGNISED_BYTES_MAX).then(|| refang::refang(refang::strip_quotes(text)))?;
+    plain.strip_prefix("*.").or_else(|| plain.strip_prefix('.')).and_then(DomainName::read)
+}
+
+/// The wildcards of a name and of its parents. A name finds those that cover it, as an address finds its networks.
+fn list_wildcards_at_and_above(name: &str) -> impl Iterator<Item = Observable> {
+    let names = std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1));
+    names.filter(|name| name.contains('.')).map(Observable::wildcard_below)
+}
+
+/// Keys of all networks that contain `network`, except /0.
+fn supernet_key_ranges(network: &IpNet) -> Vec<KeyRange> {
+    let wider = (1..network.prefix_len()).filter_map(|length| IpNet::new(network.addr(), length).ok());
+    wider.map(|network| KeyRange::Exactly(format_network_lookup_key(&network.trunc()))).collect()
 }
 
 #[cfg(test)]

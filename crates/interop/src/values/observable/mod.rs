@@ -15,16 +15,13 @@
 //!
 //! Invisible characters and defanging are removed first (see `refang`).
 
-mod address;
 mod digest;
 mod identifier;
 mod index;
-mod key;
 mod mailbox;
 mod name;
 mod plain;
 mod refang;
-mod search_value;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -37,15 +34,14 @@ use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
 
+pub use self::index::{INDEX_KEY_BYTES, IndexKey, IndexKind, KeyRange, SearchValue};
 pub use digest::Digest;
 pub use identifier::CveId;
-pub use index::{INDEX_KEY_BYTES, IndexKey, IndexKind};
 pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
 pub use plain::{clean_and_refang, plain_value};
 pub(crate) use refang::{is_invisible, join_defanged_value, strip_surrounding_marks};
 pub use refang::{join_defanged, strip_quotes};
-pub use search_value::{KeyRange, SearchValue};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
 pub(crate) use unit::parse_typed_value;
@@ -222,7 +218,7 @@ fn parse_bare_observable(text: &str) -> Option<Observable> {
 
 /// Parses an address or network. Leading zeros are rejected, because some programs read them as octal.
 fn parse_address_or_network(text: &str) -> Option<Observable> {
-    address::parse_address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonicalise_network))
+    name::parse_address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonicalise_network))
 }
 
 /// Clears a network's host bits. A single-address network becomes an address.

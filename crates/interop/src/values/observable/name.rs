@@ -1,4 +1,4 @@
-//! Domains and hosts.
+//! Domains, IP addresses and hosts.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use idna::AsciiDenyList;
 use idna::uts46::{DnsLength, Hyphens, Uts46};
 use psl::Psl;
 
-use super::{address, refang};
+use super::refang;
 
 /// Longest name and label (RFC 1035 2.3.4).
 const NAME_BYTES_MAX: usize = 253;
@@ -88,12 +88,12 @@ pub enum Host {
 impl Host {
     /// Reads an address or a name of at least two labels.
     pub fn read(text: &str) -> Option<Self> {
-        if let Some(address) = address::parse_address(text) {
+        if let Some(address) = parse_address(text) {
             return Some(Self::Address(address));
         }
         // The UTS 46 mapping turns full-width and similar digits into ASCII, so try parsing an address again.
         let ascii = to_dns_ascii(text)?;
-        let address = address::parse_address(&ascii).map(Self::Address);
+        let address = parse_address(&ascii).map(Self::Address);
         address.or_else(|| DomainName::new(&ascii).map(Self::Domain))
     }
 }
@@ -131,4 +131,10 @@ fn to_dns_ascii(text: &str) -> Option<String> {
     let mapped =
         Uts46::new().to_ascii(text.as_bytes(), AsciiDenyList::URL, Hyphens::Allow, DnsLength::VerifyAllowRootDot);
     mapped.ok().map(String::from)
+}
+
+/// An address, in brackets or not.
+pub(super) fn parse_address(text: &str) -> Option<IpAddr> {
+    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).filter(|bare| bare.contains(':'));
+    bare.unwrap_or(text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }

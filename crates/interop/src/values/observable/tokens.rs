@@ -9,7 +9,7 @@ use psl::Psl;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
-use super::{address, refang};
+use super::{name, refang};
 
 /// The first code point of scripts written without spaces, in which each character is a token.
 const UNSPACED_SCRIPTS: char = '\u{2e80}';
@@ -124,7 +124,7 @@ impl<'t> Tokens<'t> {
         for (length, end) in possible_ends.into_iter().rev() {
             let Some(prefix) = candidate.get(..length) else { continue };
             let is_plausible = prefix.contains(':') && prefix.contains(char::is_numeric);
-            if is_plausible && let Some(address) = address::parse_address(prefix) {
+            if is_plausible && let Some(address) = name::parse_address(prefix) {
                 return Some((address, end));
             }
         }

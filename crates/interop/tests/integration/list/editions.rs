@@ -14,7 +14,10 @@ fn import(text: &str) -> Result<Vec<u8>, IntakeError> {
 
 fn edition(text: &str) -> Edition {
     let document = import(text).unwrap();
-    ListDocument::parse(&document).unwrap().into_edition(&[7; 32], None, |text| text == "erased.example").unwrap()
+    ListDocument::parse(&document)
+        .unwrap()
+        .into_answered_edition(&[7; 32], None, &|text| text == "erased.example", None)
+        .unwrap()
 }
 
 fn document(text: &str) -> String {

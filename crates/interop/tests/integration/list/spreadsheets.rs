@@ -161,7 +161,8 @@ fn a_restricting_sheet_name_is_a_new_question_for_a_feeds_reviewer() {
         options.feed = Some(FeedOptions::parse("any", None).unwrap());
         let formats = Formats::default();
         let (imported, _) = formats.import_with_options(file, FileImportOptions::default(), &options, 1 << 20).unwrap();
-        let edition = ListDocument::parse(&imported.document).unwrap().into_edition(&[0; 32], None, |_| false);
+        let edition =
+            ListDocument::parse(&imported.document).unwrap().into_answered_edition(&[0; 32], None, &|_| false, None);
         edition.unwrap().header.unclear_lines.map(|lines| lines.len())
     };
     assert_eq!([header("Hosts"), header("Do not share")], [Some(0), Some(1)]);

@@ -3,6 +3,8 @@ use cresset_interop::fields::last_modified;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::misp::served::{number_of, number_of_name};
 use cresset_interop::observable::{of_unit, readings};
+use cresset_interop::passage::passages;
+use cresset_interop::words::NormalisedWords;
 use cresset_protocol::object::cti::{CtiObject, UnitKind};
 use cresset_protocol::object::schema::MispSchema;
 use serde_json::{Value, json};
@@ -164,4 +166,63 @@ fn an_event_is_sorted_by_its_record_as_by_its_fields() {
         [key("timestamp desc, uuid"), key("publish_timestamp"), key("uuid, info")],
         [Some(true), Some(true), None]
     );
+}
+
+const TITLE: &str = "Operation Großer Bär: APT28 and Log4j (part 2)";
+
+fn event_with_words() -> Value {
+    json!({ "Event": {
+        "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1790000000", "info": TITLE,
+        "Tag": [{ "name": "tlp:green" }, { "name": "Cozy Bear" }],
+        "Attribute": [
+            { "type": "filename", "value": "Your invoice.pdf", "comment": "Second stage" },
+            { "type": "url", "value": "https://evil.example/gate" },
+            { "type": "text", "value": "Taken back", "deleted": true },
+        ],
+    }})
+}
+
+/// Whether the search finds the event, and whether the index has it as a candidate.
+fn outcome(filters: &Value) -> (bool, bool) {
+    let criteria = SearchCriteria::read(filters.as_object().unwrap(), RestSearchScope::Events, 0).unwrap();
+    let object = MispFormat.parse(event_with_words().to_string().as_bytes()).unwrap();
+    let served = serve(event_with_words());
+    let mut texts = Vec::new();
+    for unit in object.units.iter() {
+        texts.extend(passages(&MispSchema, &unit).iter().map(|passage| NormalisedWords::of(&passage.text)));
+    }
+    let has = |phrase: &Phrase| texts.iter().any(|words: &NormalisedWords| words.contain(phrase));
+    let is_found = criteria.may_hold(&IndexEntry::from(&served)) && criteria.accept_event(&served);
+    (is_found, criteria.required_words().iter().all(|phrases| phrases.iter().any(has)))
+}
+
+#[test]
+fn whatever_is_found_is_a_candidate() {
+    let ends = Vec::from_iter(TITLE.char_indices().map(|(at, _)| at).chain([TITLE.len()]));
+    for (start, end) in ends.iter().flat_map(|start| ends.iter().step_by(3).map(move |end| (*start, *end))) {
+        let Some(part) = TITLE.get(start..end).filter(|part| !part.trim().is_empty()) else { continue };
+        assert_eq!(outcome(&json!({ "eventinfo": part })), (true, true), "{part}");
+    }
+    for filters in [
+        json!({ "eventinfo": ["absent words", "tion gro"] }),
+        json!({ "eventinfo": "%tion%and log%" }),
+        json!({ "eventinfo": "!absent words" }),
+        json!({ "searchall": "our invo" }),
+        json!({ "searchall": "second stage" }),
+        json!({ "searchall": "cozy bear" }),
+        json!({ "searchall": "evil.example/gate" }),
+        json!({ "searchall": "taken back", "deleted": [0, 1] }),
+    ] {
+        assert_eq!(outcome(&filters), (true, true), "{filters}");
+    }
+}
+
+#[test]
+fn several_words_rule_events_out_unless_a_stand_in_title_has_them() {
+    for filter in ["eventinfo", "searchall"] {
+        assert_eq!(outcome(&json!({ filter: "Operation Heron" })), (false, false), "{filter}");
+    }
+    for part in ["ransomware", "not disclosed", "(title with", "indicators (stix)"] {
+        assert_eq!(find_required_phrase(part), None, "{part}");
+    }
 }

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::document::{DecodedFile, ListFileKind, too_much_text_error};
-use super::json_shape::{self as shape, ObjectRole};
-use crate::file_intake::list::cell;
+use crate::file_intake::list::cell::{self, sanitise_and_shorten_name};
 use crate::file_intake::list::column::{ColumnMeaning, is_family_header};
+use crate::file_intake::list::hint::{self, has_word, split_words};
 use crate::file_intake::list::limits::LIST_BYTES_MAX;
 use crate::file_intake::list::list_role::ListRole;
 use crate::file_intake::list::record::COLUMNS_MAX;
@@ -65,7 +65,7 @@ pub(super) fn convert_records_to_tables(
     let json_error = |error| IntakeError::from_json_error(text, error);
     let mut documents = json::parse_record_sequence(text).map_err(json_error)?.peekable();
     let first = documents.next().ok_or_else(no_records_error)?.map_err(json_error)?;
-    if is_nested && !shape::has_indicator(&first) {
+    if is_nested && !has_indicator(&first) {
         return Err(no_records_error());
     }
 
@@ -74,11 +74,11 @@ pub(super) fn convert_records_to_tables(
         for document in std::iter::once(Ok(first)).chain(documents) {
             collector.add_entries("", &document.map_err(json_error)?)?;
         }
-    } else if shape::is_envelope(&first) {
+    } else if is_envelope(&first) {
         collector.add_envelope("", &first)?;
     } else {
-        shape::refuse_error_reply(&first, ObjectRole::OnlyRecord)?;
-        if is_nested || !shape::has_indicator(&first) {
+        refuse_error_reply(&first, ObjectRole::OnlyRecord)?;
+        if is_nested || !has_indicator(&first) {
             return Err(no_records_error());
         }
         collector.add_entry("", &first)?;
@@ -160,15 +160,15 @@ impl RecordCollector {
             let cause = "its records are JSON arrays, whose members have no names";
             return Err(IntakeError::new(cause, "download it as CSV, or as JSON objects"));
         }
-        if shape::has_own_records(entry) {
+        if has_own_records(entry) {
             return self.add_envelope(path, entry);
         }
-        shape::refuse_error_reply(entry, ObjectRole::Record)?;
+        refuse_error_reply(entry, ObjectRole::Record)?;
 
         // A plain string is named by the key of its list.
         let name = match path.rsplit('.').next().unwrap_or_default() {
             _ if entry.is_object() => "",
-            key if key.is_empty() || shape::is_list_key(key) => "value",
+            key if key.is_empty() || is_list_key(key) => "value",
             key => key,
         };
         let mut fields = Fields::new();
@@ -178,18 +178,18 @@ impl RecordCollector {
 
     /// Adds the lists in an object, after its other members, which may label them.
     fn add_envelope(&mut self, path: &str, envelope: &Value<'_>) -> Result<(), IntakeError> {
-        shape::refuse_error_reply(envelope, ObjectRole::Envelope)?;
-        let is_keyed = shape::is_keyed_by_id(envelope);
-        let has_ids = is_keyed && envelope.fields().any(|(key, member)| shape::is_keyed_entry(key, member));
+        refuse_error_reply(envelope, ObjectRole::Envelope)?;
+        let is_keyed = is_keyed_by_id(envelope);
+        let has_ids = is_keyed && envelope.fields().any(|(key, member)| is_keyed_entry(key, member));
         let outer_fields = self.inherited.len();
 
         let mut keyed = Vec::new();
         let mut lists = Vec::new();
         for (key, member) in envelope.fields() {
             refuse_foreign_key(key)?;
-            if is_keyed && (!has_ids || shape::is_keyed_entry(key, member)) {
+            if is_keyed && (!has_ids || is_keyed_entry(key, member)) {
                 keyed.push((key, member));
-            } else if shape::holds_entries(key, member) {
+            } else if holds_entries(key, member) {
                 lists.push((join_path(path, key)?, member));
             } else {
                 self.add_metadata(key, member)?;
@@ -245,7 +245,7 @@ impl RecordCollector {
         for field in fields {
             let name = field.0.rsplit('.').next().unwrap_or_default();
             let is_set = !["", "false", "0"].contains(&field.1.as_str());
-            self.has_more_pages |= is_set && shape::is_key_in("hasmore more next nextcursor nextlink nextpage", name);
+            self.has_more_pages |= is_set && is_key_in("hasmore more next nextcursor nextlink nextpage", name);
             if !field.1.is_empty() && describes_records(&field.0) && !self.inherited.contains(&field) {
                 self.inherited.push(field.clone());
             }
@@ -325,7 +325,7 @@ fn describes_records(key: &str) -> bool {
     use ColumnMeaning::{Benign, Category, Detection, Distribution, Label, Type, Victim};
     let meaning = ColumnMeaning::from_header(key);
     is_family_header(key)
-        || shape::is_key_in("active isactive delisted removed", key)
+        || is_key_in("active isactive delisted removed", key)
         || matches!(meaning, Some(Benign | Category | Detection | Distribution | Label | Type | Victim))
 }
 
@@ -334,7 +334,7 @@ fn flatten(path: &str, value: &Value<'_>, fields: &mut Fields) -> Result<(), Int
     if fields.len() >= METADATA_MAX {
         return Err(IntakeError::limit_error(METADATA_MAX, "fields in a record"));
     }
-    if (value.is_array() || value.is_object()) && !shape::is_set(value) {
+    if (value.is_array() || value.is_object()) && !is_set(value) {
         fields.push((path.to_owned(), String::new()));
     }
 
@@ -367,4 +367,137 @@ fn join_path(path: &str, key: &str) -> Result<String, IntakeError> {
         return Err(IntakeError::limit_error(PATH_BYTES_MAX, "bytes in a nested key"));
     }
     Ok(if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") })
+}
+
+/// Keys that say only that the feed's entries follow.
+const LIST_KEYS: &str = "blacklist blocked blocklist data deny denylist entries indicators iocs items list observables records \
+                         response result results rows values";
+/// Keys of an envelope whose content is about the feed itself.
+const METADATA_KEYS: &str = "author authors contact contacts info license links maintainers meta metadata mirrors pagination \
+                             paging query reference references request source sources warnings";
+/// The keys in which an API explains why it has no data.
+const MESSAGE_KEYS: &str = "code detail documentationurl message msg querystatus retryafter";
+const FAILURES: &str = "denied error exceeded fail failed failure forbidden illegal invalid unauthorized";
+/// An object with more members than this is a record, whose `error` describes the listed site.
+const ERROR_MEMBERS_MAX: usize = 4;
+
+/// Whether a key is in a list, whatever its case and punctuation.
+fn is_key_in(list: &str, key: &str) -> bool {
+    let joined = split_words(key).concat();
+    !joined.is_empty() && has_word(list, &joined)
+}
+
+fn is_list_key(key: &str) -> bool {
+    is_key_in(LIST_KEYS, key)
+}
+
+fn names_values(key: &str) -> bool {
+    ColumnMeaning::from_header(key).is_some_and(ColumnMeaning::is_indicator_value_column)
+}
+
+pub(super) fn has_indicator(value: &Value<'_>) -> bool {
+    value.text().is_some_and(|text| cell::has_only_values(&text))
+        || value.members().any(|member| has_indicator(&member))
+        || value.fields().any(|(_, member)| has_indicator(member))
+}
+
+/// Whether the member of an envelope is a list of entries, or has one inside.
+fn holds_entries(key: &str, value: &Value<'_>) -> bool {
+    if is_key_in(METADATA_KEYS, key) {
+        return false;
+    }
+    if value.is_array() {
+        return is_list_key(key) || has_indicator(value) || value.members().next().is_none() && names_values(key);
+    }
+    is_keyed_by_id(value) || value.fields().any(|(key, member)| holds_entries(key, member))
+}
+
+/// Whether most keys of an object are ids or indicators, or all lead to records of one shape.
+fn is_keyed_by_id(object: &Value<'_>) -> bool {
+    let count = object.fields().count();
+    if 2 * object.fields().filter(|(key, member)| is_keyed_entry(key, member)).count() > count {
+        return true;
+    }
+
+    let Some((_, first)) = object.fields().next() else { return false };
+    let has_same_keys = |member: &Value<'_>| member.fields().map(|(key, _)| key).eq(first.fields().map(|(key, _)| key));
+    count > 2 && object.fields().all(|(_, member)| has_same_keys(member) && has_own_indicator(member))
+}
+
+fn is_keyed_entry(key: &str, member: &Value<'_>) -> bool {
+    let is_id = || key.contains(|c: char| c.is_ascii_digit()) && !names_values(key);
+    let is_record = || member.is_object() || member.members().next().is_some_and(|first| first.is_object());
+    cell::has_only_values(key) || is_id() && (is_record() || key.parse::<u64>().is_ok()) && has_indicator(member)
+}
+
+fn has_own_indicator(object: &Value<'_>) -> bool {
+    object
+        .fields()
+        .any(|(key, member)| member.text().is_some_and(|text| cell::has_only_values(&text)) && names_values(key))
+}
+
+/// Whether the only object of a file wraps its records. Otherwise it is one.
+fn is_envelope(root: &Value<'_>) -> bool {
+    let mut lists = root.fields().filter(|(key, member)| holds_entries(key, member));
+    if !has_own_indicator(root) {
+        return lists.next().is_some() || is_keyed_by_id(root);
+    }
+    // An envelope can state its own `url`, and a record can have a list with one address.
+    lists.any(|(key, member)| is_list_key(key) || names_values(key) || member.members().take(2).count() != 1)
+}
+
+/// Whether one object among several is a page or a report with records of its own.
+fn has_own_records(object: &Value<'_>) -> bool {
+    object.fields().any(|(key, member)| {
+        member.members().next().is_some_and(|first| first.is_object())
+            && is_list_key(key)
+            && (hint::has_hostile_word(&split_words(key)) || !has_own_indicator(object))
+    })
+}
+
+pub(super) fn is_set(value: &Value<'_>) -> bool {
+    if value.is_array() || value.is_object() {
+        return value.members().next().is_some() || value.fields().next().is_some();
+    }
+    !["null", "false", "0", ""].contains(&value.raw.trim_matches('"'))
+}
+
+/// Where an object stands in its file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ObjectRole {
+    Envelope,
+    OnlyRecord,
+    Record,
+}
+
+/// Refuses an error reply, which often quotes the client's address or a link to the manual.
+fn refuse_error_reply(object: &Value<'_>, role: ObjectRole) -> Result<(), IntakeError> {
+    if role == ObjectRole::Record && object.fields().nth(ERROR_MEMBERS_MAX).is_some() {
+        return Ok(());
+    }
+
+    for (key, member) in object.fields() {
+        let is_error = match key.to_ascii_lowercase().replace('_', "").as_str() {
+            "error" | "errors" | "errormessage" | "errorcode" | "exception" => is_set(member),
+            _ if role == ObjectRole::Record => false,
+            _ if role == ObjectRole::OnlyRecord && is_key_in(MESSAGE_KEYS, key) => true,
+            "ok" | "success" => !is_set(member),
+            "code" | "querystatus" | "result" | "status" | "statuscode" => states_failure(member),
+            _ => false,
+        };
+        if is_error {
+            // Its text is left out, since it may repeat the API key.
+            let cause = format!(
+                "it is not a list of indicators, but an error reply in JSON: see its `{}`",
+                sanitise_and_shorten_name(key)
+            );
+            return Err(IntakeError::new(cause, "check the address, the key and the source's rate limit"));
+        }
+    }
+    Ok(())
+}
+
+fn states_failure(status: &Value<'_>) -> bool {
+    let Some(text) = status.text_or_number() else { return status.raw == "false" };
+    matches!(text.parse::<u16>(), Ok(400..600)) || hint::has_any_word(&split_words(&text), FAILURES)
 }

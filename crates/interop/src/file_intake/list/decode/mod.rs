@@ -5,7 +5,6 @@
 mod document;
 mod hyperlinks;
 mod json_records;
-mod json_shape;
 mod n6;
 mod openioc;
 mod pdf;

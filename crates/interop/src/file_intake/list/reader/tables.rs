@@ -1,17 +1,22 @@
-//! Finds where the tables in a text or sheet begin and end, and reads their rows.
+//! Finds where the tables in a text, sheet or JSON file begin and end, and reads their rows.
+//!
+//! The header and rows of a table that was made of JSON records are certain, so no line of it is guessed.
+
+use cresset_protocol::object::marking::Tlp;
 
 use super::{LineCursor, ListReader, PreviousLine, TABLES_MAX};
-use crate::file_intake::list::column::{ColumnChoice, ColumnMeaning};
+use crate::file_intake::list::column::{ColumnChoice, ColumnMeaning, TableSource};
 use crate::file_intake::list::event::LabelScope;
-use crate::file_intake::list::hint::TypeHint;
-use crate::file_intake::list::labels::ListLabels;
-use crate::file_intake::list::layout::LineOutcome;
+use crate::file_intake::list::hint::{self, TypeHint};
+use crate::file_intake::list::labels::{ListLabels, keep_only_restrictions};
+use crate::file_intake::list::limits::too_many_lines_error;
 use crate::file_intake::list::line::is_comment;
+use crate::file_intake::list::list_role::ListRole;
 use crate::file_intake::list::record::{Record, Separator};
-use crate::file_intake::list::report::NoteKind;
+use crate::file_intake::list::report::{LineOutcome, NoteKind};
 use crate::file_intake::list::row_reader::TableRow;
 use crate::file_intake::list::table::{Header, Table};
-use crate::file_intake::list::{cell, edition, prose};
+use crate::file_intake::list::{category, cell, edition, prose, syntax};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
@@ -144,12 +149,7 @@ impl ListReader<'_> {
     }
 
     /// Adds the values of a table row to the event, and reports a cell that was left out.
-    pub(super) fn add_table_row(
-        &mut self,
-        cursor: LineCursor<'_>,
-        record: &Record,
-        parsed: TableRow,
-    ) -> Result<(), IntakeError> {
+    fn add_table_row(&mut self, cursor: LineCursor<'_>, record: &Record, parsed: TableRow) -> Result<(), IntakeError> {
         let TableRow { mut row, unread } = parsed;
         let line = self.event.report.line_location(cursor.number);
         if let Some(cell) = unread {
@@ -260,7 +260,7 @@ impl ListReader<'_> {
         Ok(true)
     }
 
-    pub(super) fn switch_to_table(&mut self, table: Table) {
+    fn switch_to_table(&mut self, table: Table) {
         self.end_table();
         self.event.report.known_feed = self.event.report.known_feed.or(table.known_feed);
         let choices = self.choices;
@@ -289,6 +289,100 @@ impl ListReader<'_> {
             }
         }
     }
+
+    /// Reads the list at the keys `path`. Its records are reported as lines, from 1.
+    pub(in crate::file_intake::list) fn read_records(
+        &mut self,
+        title: &str,
+        path: &str,
+        text: &str,
+        is_only_list: bool,
+    ) -> Result<(), IntakeError> {
+        let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
+        self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines_error)?;
+        let Some((header, rows)) = lines.split_first() else { return Ok(()) };
+        let headers = TAB.split(header);
+        self.begin_sheet(title);
+        if headers.len() == 1 && syntax::is_name_list(rows) {
+            self.section.expect_hosts();
+        }
+
+        for key in path.split('.') {
+            self.event.apply_list_wide_labels(keep_only_restrictions(signs::in_cell(&key.replace('_', " "))).into());
+        }
+        for key in &headers {
+            self.apply_label_in_key(key);
+        }
+
+        // One of several lists may be an allow list, and a lone object a reply that quotes the client's address.
+        let role = ListRole::from_path(path);
+        let may_guess_values = role.is_denied || is_only_list && (rows.len() > 1 || !path.is_empty());
+        self.switch_to_table(Table::from_records(
+            &headers,
+            rows,
+            self.choices,
+            TableSource::Json { may_guess_values },
+        )?);
+
+        let start = LineCursor { number: 1, line: header, lines: &[], signs: RestrictionSigns::default() };
+        if rows.is_empty() {
+            self.record_outcome(start, LineOutcome::Header, ListLabels::default());
+        }
+        for (number, line) in (1..).zip(rows) {
+            self.read_record(LineCursor { number, line, ..start }, &role)?;
+        }
+
+        self.end_table();
+        self.event.end_sheet();
+        Ok(())
+    }
+
+    /// Restricts the whole list by a key such as `TLP:RED`. A key such as `confidential` depends on its value.
+    pub(in crate::file_intake::list) fn apply_label_in_key(&mut self, key: &str) {
+        let found = signs::in_text(&key.replace(['_', '.'], " "));
+        let suspected = if key.contains(' ') { found.suspected } else { None };
+        self.event.apply_list_wide_labels(keep_only_restrictions(RestrictionSigns { suspected, ..found }).into());
+    }
+
+    fn read_record(&mut self, cursor: LineCursor<'_>, role: &ListRole) -> Result<(), IntakeError> {
+        let Some(table) = &mut self.table else { return Ok(()) };
+        let mut cells = TAB.split(cursor.line);
+        cells.resize(table.columns.len(), String::new());
+        let mut parsed = table.read_row(&cells, &self.section);
+        parsed.row.signs = parsed.row.signs.and(table.find_field_restrictions(&cells));
+
+        if parsed.row.entries.is_empty() {
+            self.read_record_without_values(cursor, &cells, &parsed);
+            return Ok(());
+        }
+
+        if role.is_of_victims {
+            parsed.row.mark_as_victims();
+        }
+        parsed.row.is_benign |= role.is_benign;
+        parsed.row.details.add_state(role.state);
+        self.add_table_row(cursor, &Record { cells, lines: 1 }, parsed)
+    }
+
+    /// Such a record may describe the file, so its restrictions apply to the whole list.
+    fn read_record_without_values(&mut self, cursor: LineCursor<'_>, cells: &[String], parsed: &TableRow) {
+        let mut signs = keep_only_restrictions(parsed.row.signs.and(parsed.row.comment_signs));
+        if parsed.row.distribution.is_some() {
+            signs.suspected = Some(Tlp::Red);
+        }
+        let describes_victims = |cell: &String| {
+            hint::mentions_victim_machines(&hint::split_words(cell)) || category::is_victim_category(cell)
+        };
+        if signs::names_victim(cursor.line.trim()) || parsed.unread.is_none() && cells.iter().any(describes_victims) {
+            self.section.begin_victim_section();
+        }
+
+        self.other_lines += usize::from(parsed.unread.is_some());
+        let is_metadata = cells.iter().any(|cell| cell == "metadata") && parsed.row.unread.is_empty();
+        let outcome =
+            if is_metadata || cursor.line.trim().is_empty() { LineOutcome::Text } else { LineOutcome::NotUnderstood };
+        self.apply_labels_and_record_outcome(cursor, signs, LabelScope::List, outcome);
+    }
 }
 
 /// Whether a line has as many cells as the table, or has a value and stands below a CSV header.
@@ -315,3 +409,5 @@ fn find_lone_cell(record: &Record) -> Option<&str> {
     let first = filled.next()?;
     filled.next().is_none().then_some(first.as_str())
 }
+
+const TAB: Separator = Separator::Character('\t');

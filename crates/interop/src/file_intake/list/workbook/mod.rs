@@ -1,6 +1,5 @@
 //! Spreadsheets (`.xlsx` and `.ods`). Each sheet becomes tab-separated text with one line a row, as a CSV export would have it.
 
-mod limits;
 mod scan;
 
 use std::collections::BTreeSet;
@@ -9,14 +8,15 @@ use std::io::Cursor;
 use calamine::{Data, Ods, Reader, SheetType, SheetVisible, Xlsx};
 use minicbor::{Decode, Encode};
 
+use self::scan::{
+    CELLS_MAX, HiddenRows, SHEETS_MAX, too_large_error, too_many_cells_error, too_much_text_error, unreadable_error,
+};
 use super::limits::{LINES_MAX, LIST_BYTES_MAX, too_many_lines_error};
 use super::record::COLUMNS_MAX;
 use crate::formats::extract::{self, TextFragment};
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
 use crate::values::parser::ParserJob;
-use limits::{CELLS_MAX, SHEETS_MAX, too_large_error, too_many_cells_error, too_much_text_error, unreadable_error};
-use scan::HiddenRows;
 
 /// Days from 1900 to the year 9999.
 const DATE_SERIALS: std::ops::Range<f64> = 1.0..2_958_000.0;

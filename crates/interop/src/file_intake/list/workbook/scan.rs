@@ -9,10 +9,9 @@ use quick_xml::XmlVersion;
 use quick_xml::events::{BytesStart, Event};
 use zip::ZipArchive;
 
-use super::{
-    CELLS_MAX, LIST_BYTES_MAX, SHEETS_MAX, too_large_error, too_many_cells_error, too_much_text_error, unreadable_error,
-};
+use crate::file_intake::list::LIST_BYTES_MAX;
 use crate::formats::intake::IntakeError;
+use crate::values::labelling::escape_for_display;
 
 /// Maximum elements in the styles, themes, relationships and sheet list. Excel allows 65,490 cell styles.
 const SETTINGS_MAX: usize = 400_000;
@@ -307,4 +306,25 @@ fn has_value_attribute(cell: &BytesStart<'_>) -> bool {
 fn sum_value_attribute_bytes(cell: &BytesStart<'_>) -> usize {
     let names = ["string-value", "date-value", "time-value", "formula"];
     names.iter().filter_map(|name| find_attribute(cell, name)).map(|value| value.len()).sum()
+}
+
+pub(super) const SHEETS_MAX: usize = 1_000;
+/// Maximum filled cells in all sheets. In OpenDocument, the empty cells between them count too: the library allocates them.
+pub(super) const CELLS_MAX: usize = 3_000_000;
+const AS_CSV: &str = "save the indicators as CSV and publish that";
+
+pub(super) fn unreadable_error(cause: impl std::fmt::Display) -> IntakeError {
+    IntakeError::new(format!("the spreadsheet cannot be read: {}", escape_for_display(&cause.to_string())), AS_CSV)
+}
+
+pub(super) fn too_large_error(limit: &str) -> IntakeError {
+    IntakeError::new(format!("the spreadsheet has more than {limit}"), "publish it in parts, or save it as CSV")
+}
+
+pub(super) fn too_many_cells_error() -> IntakeError {
+    too_large_error(&format!("{CELLS_MAX} cells"))
+}
+
+pub(super) fn too_much_text_error() -> IntakeError {
+    too_large_error(&format!("{} MiB of text", LIST_BYTES_MAX >> 20))
 }

@@ -1,10 +1,10 @@
 //! Tests 6.1.8 to 6.1.10: CVSS objects are well-formed, computed correctly, and agree with their vectors.
 
-use cvss::v3::Metric;
-use cvss::{v2, v3, v4};
+use cvss::v3::{self, Metric};
+use cvss::{v2, v4};
 
 use super::ValidationReport;
-use super::node::LocatedValue;
+use super::report::LocatedValue;
 
 /// A property, its metric in the vector, and its values. A value is abbreviated by its first letter unless `=` says otherwise.
 type CvssProperty = (&'static str, &'static str, &'static str);

@@ -3,23 +3,17 @@
 //! Tests that need a registry not shipped with the hub are partial or absent: see `protocol-spec/04-object.md`.
 
 mod cvss;
-mod cwe;
 mod document;
-mod node;
 mod products;
 mod profiles;
 mod report;
 mod shape;
-mod shape_check;
-mod structure;
 mod syntax;
-mod tracking;
 mod vulnerabilities;
 
+use self::report::{LocatedValue, ValidationReport};
 use super::CsafVersion;
 use crate::values::json::Value;
-use node::LocatedValue;
-use report::ValidationReport;
 pub use report::{SCHEMA, Violation};
 pub(super) use syntax::parse_timestamp;
 
@@ -29,10 +23,10 @@ pub fn validate(document: &Value<'_>) -> Vec<Violation> {
     let version =
         if root.text_at_equals("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
     let mut report = ValidationReport { version, violations: Vec::new() };
-    structure::ROOT.check(SCHEMA, &root, &mut report);
+    shape::ROOT.check(SCHEMA, &root, &mut report);
     let tree = products::ProductGroups::validate_tree_and_collect_groups(&root, &mut report);
     document::run_mandatory_document_tests(&root, &mut report);
-    let released = tracking::validate_and_get_release_time(&root, &mut report);
+    let released = document::validate_and_get_release_time(&root, &mut report);
     vulnerabilities::run_mandatory_vulnerability_tests(&root, &tree, released, &mut report);
     profiles::check_profile_requirements(&root, &tree, &mut report);
     report.add_violation_unless(

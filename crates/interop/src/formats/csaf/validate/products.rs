@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
-use super::node::LocatedValue;
+use super::report::LocatedValue;
 use super::{ValidationReport, syntax};
 
 /// Maximum number of product IDs that a document's groups may expand to. The cost is statements times group size.

@@ -1,8 +1,8 @@
 //! Test 6.1.27: the requirements of each profile.
 
 use super::ValidationReport;
-use super::node::LocatedValue;
 use super::products::{ProductGroups, ProductIds};
+use super::report::LocatedValue;
 
 /// Checks the requirements of the CSAF profile that the document's category names. Other categories have none.
 pub(super) fn check_profile_requirements<'a>(

@@ -1,14 +1,17 @@
 //! Mandatory tests of vulnerabilities.
+//!
+//! Test 6.1.11 is applied in part. The CWE catalogue does not ship with the hub, and renames weaknesses between its versions, so
+//! only a name that is known to belong to another ID is refused.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use jiff::Timestamp;
 
-use super::node::LocatedValue;
 use super::products::{ProductGroups, ProductIds};
+use super::report::LocatedValue;
 use super::syntax::parse_timestamp;
-use super::{ValidationReport, cvss, cwe};
+use super::{ValidationReport, cvss};
 
 /// The groups of product statuses that exclude each other.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,7 +85,7 @@ pub(super) fn run_mandatory_vulnerability_tests<'a>(
 /// Checks each CWE entry of a vulnerability.
 fn check_weaknesses(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     for weakness in vulnerability.find_all("cwe").iter().chain(&vulnerability.find_all("cwes/*")) {
-        cwe::check_id_matches_name(weakness, report);
+        check_id_matches_name(weakness, report);
     }
 }
 
@@ -337,5 +340,37 @@ fn check_exploitation_dates(vulnerability: &LocatedValue<'_>, report: &mut Valid
         let is_ordered =
             parse_timestamp(&known.text_at("exploitation_date")) <= parse_timestamp(&known.text_at("date"));
         report.add_violation_unless(is_ordered, "6.1.53", &known, "`exploitation_date` is later than `date`");
+    }
+}
+
+/// Weaknesses that advisories name most often.
+const COMMON: [(&str, &str); 20] = [
+    ("CWE-20", "Improper Input Validation"),
+    ("CWE-22", "Improper Limitation of a Pathname to a Restricted Directory ('Path Traversal')"),
+    ("CWE-78", "Improper Neutralization of Special Elements used in an OS Command ('OS Command Injection')"),
+    ("CWE-79", "Improper Neutralization of Input During Web Page Generation ('Cross-site Scripting')"),
+    ("CWE-89", "Improper Neutralization of Special Elements used in an SQL Command ('SQL Injection')"),
+    ("CWE-119", "Improper Restriction of Operations within the Bounds of a Memory Buffer"),
+    ("CWE-125", "Out-of-bounds Read"),
+    ("CWE-190", "Integer Overflow or Wraparound"),
+    ("CWE-200", "Exposure of Sensitive Information to an Unauthorized Actor"),
+    ("CWE-287", "Improper Authentication"),
+    ("CWE-306", "Missing Authentication for Critical Function"),
+    ("CWE-352", "Cross-Site Request Forgery (CSRF)"),
+    ("CWE-400", "Uncontrolled Resource Consumption"),
+    ("CWE-416", "Use After Free"),
+    ("CWE-476", "NULL Pointer Dereference"),
+    ("CWE-502", "Deserialization of Untrusted Data"),
+    ("CWE-787", "Out-of-bounds Write"),
+    ("CWE-798", "Use of Hard-coded Credentials"),
+    ("CWE-862", "Missing Authorization"),
+    ("CWE-918", "Server-Side Request Forgery (SSRF)"),
+];
+
+fn check_id_matches_name(weakness: &LocatedValue<'_>, report: &mut ValidationReport) {
+    if let Some((id, _)) =
+        COMMON.iter().find(|(id, name)| weakness.text_at_equals("name", name) && !weakness.text_at_equals("id", id))
+    {
+        report.add_violation("6.1.11", weakness, format!("this weakness name belongs to {id}"));
     }
 }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use lopdf::{Dictionary, Document, Object};
 
-use super::objects::{PdfObjects, decode_stream};
-use super::syntax::{Lexer, Token, to_integer};
+use super::objects::{Lexer, PdfObjects, Token, decode_stream, to_integer};
 use crate::formats::extract::{Result, TextCollector};
 
 /// Budget charged for each entry in a font's tables.

@@ -6,7 +6,6 @@
 mod font;
 mod objects;
 mod page;
-mod syntax;
 
 use lopdf::{Object, decode_text_string};
 

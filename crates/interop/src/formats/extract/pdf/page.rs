@@ -6,8 +6,7 @@ use std::rc::Rc;
 use lopdf::{Dictionary, Object, Stream};
 
 use super::font::{Font, code_from_bytes};
-use super::objects::{PdfObjects, decode_stream};
-use super::syntax::{Lexer, Token, is_space};
+use super::objects::{Lexer, PdfObjects, Token, decode_stream, is_space};
 use crate::formats::extract::{ExtractionError, Result, TEXT_BYTES_MAX, TextCollector, TextLocation};
 
 /// Maximum depth of nested forms and of the page tree.

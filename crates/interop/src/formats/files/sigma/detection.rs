@@ -1,12 +1,13 @@
-//! The selections of a Sigma rule or filter: their values, and the modifiers that apply to them.
+//! The detection of a Sigma rule or filter: its selections, their modifiers, and the grammar of its condition.
 
 use std::collections::BTreeSet;
+use std::iter::Peekable;
 
 use ipnet::IpNet;
 
+use super::invalid_rule_error;
 use super::regex::{self, SigmaRegexError};
 use super::require::{ensure, is_in_word_list, require_key};
-use super::{condition, invalid_rule_error};
 use crate::formats::files::part::RuleError;
 use crate::formats::files::yaml::{ScalarType, YamlNode, YamlValue};
 use crate::values::labelling::escape_for_display;
@@ -72,8 +73,7 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
             Some((search, _aggregation)) if !is_filter => search,
             _ => text,
         };
-        condition::check_grammar_and_selection_names(search, names)
-            .map_err(|cause| invalid_rule_error(node.at, &cause))?;
+        check_grammar_and_selection_names(search, names).map_err(|cause| invalid_rule_error(node.at, &cause))?;
     }
     Ok(())
 }
@@ -81,12 +81,12 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
 /// Checks the total size of the conditions, and their number of patterns such as `1 of selection_*`.
 fn check_condition_limits(conditions: &YamlNode) -> Result<(), RuleError> {
     let texts = || conditions.list_items_or_self().iter().filter_map(YamlNode::text);
-    let cause = format!("`condition` must have 1 to {} bytes", condition::BYTES_MAX);
-    ensure((1..=condition::BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
+    let cause = format!("`condition` must have 1 to {} bytes", BYTES_MAX);
+    ensure((1..=BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
 
-    let patterns = texts().flat_map(condition::split_words).filter(|word| *word == "of").count();
-    let cause = format!("`condition` has more than {} patterns", condition::PATTERNS_MAX);
-    ensure(patterns <= condition::PATTERNS_MAX, conditions, &cause)
+    let patterns = texts().flat_map(split_words).filter(|word| *word == "of").count();
+    let cause = format!("`condition` has more than {} patterns", PATTERNS_MAX);
+    ensure(patterns <= PATTERNS_MAX, conditions, &cause)
 }
 
 fn check_selection(node: &YamlNode) -> Result<(), RuleError> {
@@ -249,4 +249,120 @@ fn has_wildcard(text: &str) -> bool {
 fn is_address_or_network(text: &str) -> bool {
     let is_address = text.split('/').next().is_some_and(|address| address.parse::<std::net::IpAddr>().is_ok());
     is_address && (!text.contains('/') || text.parse::<IpNet>().is_ok_and(|network| network == network.trunc()))
+}
+
+/// Maximum total size of a rule's conditions.
+pub(super) const BYTES_MAX: usize = 16 << 10;
+/// Maximum nesting of brackets and `not`. pySigma's parser is recursive.
+const NESTING_MAX: usize = 16;
+/// Maximum patterns such as `1 of selection_*` per rule. Each is compared with every selection.
+const PATTERNS_MAX: usize = 100;
+
+pub(super) fn split_words(text: &str) -> impl Iterator<Item = &str> {
+    let pieces = text.split_ascii_whitespace().flat_map(|word| word.split_inclusive(['(', ')']));
+    let apart = pieces.map(|piece| piece.split_at(piece.trim_end_matches(['(', ')']).len()));
+    apart.flat_map(|(word, bracket)| [word, bracket]).filter(|word| !word.is_empty())
+}
+
+pub(super) fn is_operand(word: &str) -> bool {
+    !["(", ")", "and", "or", "not"].contains(&word)
+}
+
+/// Checks the condition of a Sigma rule, such as `selection and not (1 of filter_*)`. It must be a well-formed
+/// Boolean expression, and refer only to `names`, the selections (named search patterns) that the rule defines. The
+/// error is a message for the rule's author.
+pub(super) fn check_grammar_and_selection_names(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    let mut words = split_words(text).peekable();
+    let mut nesting = Nesting::default();
+    let mut wants_operand = true;
+
+    // Operands and binary operators must alternate.
+    while let Some(word) = words.next() {
+        nesting.count_negation_and_check_limit(word)?;
+
+        match (wants_operand, word) {
+            // An operand is due. `not` and `(` may come before it.
+            (true, "not") => {}
+            (true, "(") => nesting.brackets += 1,
+            (true, first) => {
+                consume_operand(first, &mut words, names)?;
+                wants_operand = false;
+            }
+
+            // An operand has just ended, so only an operator or a closing bracket may follow.
+            (false, "and" | "or") => wants_operand = true,
+            (false, ")") if nesting.brackets > 0 => nesting.brackets -= 1,
+            (false, other) => return Err(format!("unexpected `{}` in the condition", escape_for_display(other))),
+        }
+    }
+
+    // The text must not end after an operator or inside brackets.
+    if wants_operand || nesting.brackets > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
+}
+
+/// Each open bracket, and each `not` in a row, counts as a level of nesting.
+#[derive(Default)]
+struct Nesting {
+    brackets: usize,
+    negations: usize,
+}
+
+impl Nesting {
+    fn count_negation_and_check_limit(&mut self, word: &str) -> Result<(), String> {
+        self.negations = if word == "not" { self.negations + 1 } else { 0 };
+        if self.brackets + self.negations > NESTING_MAX {
+            return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
+        }
+        Ok(())
+    }
+}
+
+/// Checks the operand that begins with `first`: a selection's name, or `1 of filter_*`, whose other words it consumes.
+fn consume_operand<'t>(
+    first: &str,
+    rest: &mut Peekable<impl Iterator<Item = &'t str>>,
+    names: &BTreeSet<&str>,
+) -> Result<(), String> {
+    if matches!(first, "1" | "any" | "all") && rest.next_if_eq(&"of").is_some() {
+        check_selection_pattern(rest.next().unwrap_or_default(), names)
+    } else {
+        check_selection_name(first, names)
+    }
+}
+
+/// Checks the pattern in `1 of selection_*`.
+fn check_selection_pattern(pattern: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    if !has_only_alphanumerics_or_symbols(pattern, "_*") {
+        let pattern = escape_for_display(pattern);
+        return Err(format!("the pattern `{pattern}` may have only letters, digits, `_` and `*`"));
+    }
+
+    let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
+    if !visible.any(|name| pattern == "them" || matches_wildcard_pattern(pattern, name)) {
+        return Err(format!("no selection matches `{}`", escape_for_display(pattern)));
+    }
+    Ok(())
+}
+
+fn check_selection_name(name: &str, names: &BTreeSet<&str>) -> Result<(), String> {
+    if !names.contains(name) {
+        return Err(format!("the condition names `{}`, which is not a selection", escape_for_display(name)));
+    }
+    if !has_only_alphanumerics_or_symbols(name, "_-") {
+        return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", escape_for_display(name)));
+    }
+    Ok(())
+}
+
+fn has_only_alphanumerics_or_symbols(word: &str, marks: &str) -> bool {
+    word.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c))
+}
+
+/// Whether a name fits a pattern in which `*` stands for anything.
+fn matches_wildcard_pattern(pattern: &str, name: &str) -> bool {
+    let mut pieces = pattern.split('*');
+    let rest = name.strip_prefix(pieces.next().unwrap_or_default());
+    let Some(last) = pieces.next_back() else { return rest == Some("") };
+    let rest = rest.and_then(|rest| pieces.try_fold(rest, |rest, piece| Some(rest.split_once(piece)?.1)));
+    rest.is_some_and(|rest| rest.ends_with(last))
 }

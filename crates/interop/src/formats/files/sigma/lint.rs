@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::require::{ensure, is_in_word_list, require_key};
-use super::{condition, detection, invalid_rule_error};
+use super::{detection, invalid_rule_error};
 use crate::formats::files::part::RuleError;
 use crate::formats::files::yaml::{ScalarType, YamlNode, YamlValue};
 
@@ -169,10 +169,10 @@ fn check_optional_correlation_keys(section: &YamlNode) -> Result<(), RuleError> 
 /// A condition such as `a and not b`, which must name the same rules as `rules` does.
 fn check_rule_expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<(), RuleError> {
     let text = node.text().unwrap_or_default();
-    let named: BTreeSet<&str> = condition::split_words(text).filter(|word| condition::is_operand(word)).collect();
+    let named: BTreeSet<&str> = detection::split_words(text).filter(|word| detection::is_operand(word)).collect();
     let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
     ensure(named.iter().all(is_plain), node, "`condition` must refer to rules by their `name`")?;
-    condition::check_grammar_and_selection_names(text, &named).map_err(|cause| invalid_rule_error(node.at, &cause))?;
+    detection::check_grammar_and_selection_names(text, &named).map_err(|cause| invalid_rule_error(node.at, &cause))?;
     let listed: BTreeSet<&str> =
         rules.into_iter().flat_map(YamlNode::list_items_or_self).filter_map(YamlNode::text).collect();
     ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")

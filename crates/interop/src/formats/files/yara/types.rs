@@ -6,9 +6,8 @@ use boreal_parser::expression::{
 };
 
 use super::error::{compile_error, ensure};
-use super::operators::{fold_constants, infer_result_type, is_usable_as_boolean, operands};
-use super::value_type::YaraType;
-use super::{lexical, modules, regex};
+use super::value_type::{self, YaraType};
+use super::{lexical, regex};
 use crate::formats::files::part::RuleError;
 use crate::values::labelling::escape_for_display;
 
@@ -316,10 +315,10 @@ impl TypeChecker<'_> {
     /// A module's array (`[]`) gives one loop variable. Its dictionary (`{}`) gives a key and a value.
     fn infer_collection_entry_types(&mut self, identifier: &Identifier) -> Result<Vec<YaraType>, RuleError> {
         match self.infer_identifier_type(identifier)? {
-            YaraType::Member(path) if modules::is_known_member_path(&format!("{path}[]")) => {
+            YaraType::Member(path) if value_type::is_known_member_path(&format!("{path}[]")) => {
                 Ok(vec![YaraType::from_member_path(path + "[]")])
             }
-            YaraType::Member(path) if modules::is_known_member_path(&format!("{path}{{}}")) => {
+            YaraType::Member(path) if value_type::is_known_member_path(&format!("{path}{{}}")) => {
                 Ok(vec![YaraType::Text, YaraType::from_member_path(path + "{}")])
             }
             YaraType::Unknown => Ok(vec![YaraType::Unknown]),
@@ -361,7 +360,7 @@ impl TypeChecker<'_> {
 
     /// Returns the type of `owner[index]`. In the paths of a module, `[]` marks an array and `{}` a dictionary.
     fn infer_subscript_type(&mut self, owner: YaraType, index: &Expression, at: usize) -> Result<YaraType, RuleError> {
-        let has_member = |path: &str, rest: &str| modules::is_known_member_path(&format!("{path}{rest}"));
+        let has_member = |path: &str, rest: &str| value_type::is_known_member_path(&format!("{path}{rest}"));
         match owner {
             YaraType::Unknown => self.check_usable_as_boolean(index).map(|()| YaraType::Unknown),
             YaraType::Member(path) if has_member(&path, "[]") => {
@@ -394,7 +393,7 @@ impl TypeChecker<'_> {
 fn infer_field_type(owner: YaraType, name: &str, at: usize) -> Result<YaraType, RuleError> {
     match owner {
         YaraType::Unknown => Ok(YaraType::Unknown),
-        YaraType::Member(path) if modules::is_known_member_path(&format!("{path}.{name}")) => {
+        YaraType::Member(path) if value_type::is_known_member_path(&format!("{path}.{name}")) => {
             Ok(YaraType::from_member_path(format!("{path}.{name}")))
         }
         other => {
@@ -412,6 +411,103 @@ fn infer_return_type(function: &YaraType, arguments: &[YaraType]) -> Option<Yara
             && arguments.iter().zip(letters.chars()).all(|(it, letter)| it.matches_type_letter(letter))
     };
     let prefix = format!("{path}(");
-    let signature = modules::members_with_prefix(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
+    let signature = value_type::members_with_prefix(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
     signature.map(|(_, type_name)| YaraType::from_name(type_name))
+}
+
+/// Returns the operands of an operator in a YARA condition: one for a unary operator such as `not a`, and two for a
+/// binary one such as `a + b`. Returns `None` for any other expression, including `and` and `or`.
+pub(super) fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>)> {
+    match &expression.expr {
+        // `matches` counts as unary, because its right side is a fixed pattern and not an expression.
+        E::Neg(operand) | E::BitwiseNot(operand) | E::Not(operand) | E::Defined(operand) | E::Matches(operand, _) => {
+            Some((&**operand, None))
+        }
+
+        E::Add(left, right)
+        | E::Sub(left, right)
+        | E::Mul(left, right)
+        | E::Div(left, right)
+        | E::Mod(left, right)
+        | E::BitwiseXor(left, right)
+        | E::BitwiseAnd(left, right)
+        | E::BitwiseOr(left, right)
+        | E::ShiftLeft(left, right)
+        | E::ShiftRight(left, right)
+        | E::Eq(left, right)
+        | E::NotEq(left, right)
+        | E::IEquals(left, right)
+        | E::Cmp { left, right, .. }
+        | E::Contains { haystack: left, needle: right, .. }
+        | E::StartsWith { expr: left, prefix: right, .. }
+        | E::EndsWith { expr: left, suffix: right, .. } => Some((&**left, Some(&**right))),
+
+        _ => None,
+    }
+}
+
+/// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
+fn infer_result_type(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
+    let are_numbers = left.is_number_or_unknown() && right.is_number_or_unknown();
+    let are_texts = left.is_text_or_unknown() && right.is_text_or_unknown();
+    let is_whole = |it: &YaraType| matches!(it, YaraType::Integer(_) | YaraType::Flag | YaraType::Unknown);
+
+    let accepts_operands = match operator {
+        E::Not(_) | E::Defined(_) => is_usable_as_boolean(left),
+        E::Eq(..) => are_numbers || are_texts || (is_whole(left) && is_whole(right)),
+        E::NotEq(..) | E::Cmp { .. } => are_numbers || are_texts,
+        E::Matches(..) | E::IEquals(..) | E::Contains { .. } | E::StartsWith { .. } | E::EndsWith { .. } => are_texts,
+        _ if are_numbers => return infer_arithmetic_type(operator, left, right),
+        _ => false,
+    };
+    accepts_operands.then_some(YaraType::Boolean)
+}
+
+/// The result type of an arithmetic or bitwise operator on numbers; `None` if it does not take a float and gets one.
+fn infer_arithmetic_type(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
+    let takes_floats = matches!(operator, E::Neg(_) | E::Add(..) | E::Sub(..) | E::Mul(..) | E::Div(..));
+    match (left, right) {
+        (YaraType::Float, _) | (_, YaraType::Float) => takes_floats.then_some(YaraType::Float),
+        (YaraType::Unknown, _) | (_, YaraType::Unknown) => Some(YaraType::Unknown),
+        _ => Some(YaraType::Integer(None)),
+    }
+}
+
+/// Folds integer constants. Both compilers do so too, and reject a rule if it fails.
+fn fold_constants(
+    operator: &ExpressionKind,
+    left: Option<i64>,
+    right: Option<i64>,
+) -> Result<Option<i64>, &'static str> {
+    match (operator, left, right) {
+        (E::Div(..) | E::Mod(..), _, Some(0)) => Err("division by zero"),
+        (E::ShiftLeft(..) | E::ShiftRight(..), _, Some(..0)) => Err("a shift by a negative number"),
+        (_, Some(left), Some(right)) => evaluate_operator(operator, left, right).map(Some).ok_or("integer overflow"),
+        _ => Ok(None),
+    }
+}
+
+/// Applies an arithmetic or bitwise operator to integers. Returns `None` on overflow.
+fn evaluate_operator(operator: &ExpressionKind, left: i64, right: i64) -> Option<i64> {
+    let bits = u32::try_from(right).unwrap_or(u32::MAX);
+    match operator {
+        E::Neg(_) => left.checked_neg(),
+        E::Add(..) => left.checked_add(right),
+        E::Sub(..) => left.checked_sub(right),
+        E::Mul(..) => left.checked_mul(right),
+        E::Div(..) => left.checked_div(right),
+        E::Mod(..) => left.checked_rem(right),
+        E::ShiftLeft(..) => Some(left.checked_shl(bits).unwrap_or(0)),
+        E::ShiftRight(..) => Some(left.checked_shr(bits).unwrap_or(0)),
+        E::BitwiseAnd(..) => Some(left & right),
+        E::BitwiseOr(..) => Some(left | right),
+        E::BitwiseXor(..) => Some(left ^ right),
+
+        // Only the bitwise `~` is left.
+        _ => Some(!left),
+    }
+}
+
+const fn is_usable_as_boolean(found: &YaraType) -> bool {
+    !matches!(found, YaraType::Regex | YaraType::Member(_))
 }

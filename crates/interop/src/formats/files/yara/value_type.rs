@@ -1,6 +1,8 @@
-//! The types of the values in a condition.
+//! The types of the values in a condition, and of what the modules of a plain scanner offer.
 
-use super::modules;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::LazyLock;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum YaraType {
@@ -31,7 +33,7 @@ impl YaraType {
     }
 
     pub(super) fn from_member_path(path: String) -> Self {
-        modules::member_type_name(&path).map_or(Self::Member(path), Self::from_name)
+        member_type_name(&path).map_or(Self::Member(path), Self::from_name)
     }
 
     pub(super) fn describe(&self) -> String {
@@ -66,4 +68,35 @@ impl YaraType {
                 | (Self::Unknown, _)
         )
     }
+}
+
+/// The modules that both YARA and YARA-X have in their usual builds.
+pub(super) const MODULES: [&str; 8] = ["console", "dotnet", "elf", "hash", "math", "pe", "string", "time"];
+
+/// The name of each member's type, by paths such as `pe.sections[].name` and `pe.imports(ss)`.
+static MEMBERS: LazyLock<BTreeMap<String, &'static str>> = LazyLock::new(|| {
+    let mut members = BTreeMap::new();
+    for line in include_str!("modules.txt").lines().filter(|line| !line.starts_with('#')) {
+        let mut words = line.split(' ');
+        let (Some(owner), Some(type_name)) = (words.next(), words.next()) else { continue };
+        members.extend(words.map(|name| (format!("{owner}.{name}"), type_name)));
+    }
+    members
+});
+
+/// The name of a member's type, unless it is a structure, an array, a dictionary or a function.
+fn member_type_name(path: &str) -> Option<&'static str> {
+    MEMBERS.get(path).copied()
+}
+
+/// The members whose path begins with a prefix: the rest of each path, and the name of its type.
+pub(super) fn members_with_prefix(prefix: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let members: &'static BTreeMap<String, &'static str> = &MEMBERS;
+    let from = members.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+    from.map_while(move |(path, type_name)| Some((path.strip_prefix(prefix)?, *type_name)))
+}
+
+/// Whether a path names a member, or anything that has members.
+pub(super) fn is_known_member_path(path: &str) -> bool {
+    members_with_prefix(path).any(|(rest, _)| rest.is_empty() || rest.starts_with(['.', '[', '{', '(']))
 }

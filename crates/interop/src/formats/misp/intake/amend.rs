@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::events::for_each_event;
-use super::identity::hash_ignoring_whitespace;
+use super::fields::hash_ignoring_whitespace;
 use super::scalars::{extract_integer_digits, parse_unix_timestamp, parse_uuid};
 use super::splice::EditCollector;
 use super::{Amendment, EventSummary, IntakeError, StatedLabel};

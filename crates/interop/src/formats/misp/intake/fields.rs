@@ -1,13 +1,16 @@
 //! Converts an event's fields to the JSON types that MISP writes, and fills in what a MISP server would.
 
-use cresset_protocol::ids::ObjectUuid;
+use std::collections::BTreeMap;
 
-use super::identity::UuidDeriver;
+use cresset_protocol::ids::ObjectUuid;
+use sha2::{Digest, Sha256};
+
 use super::scalars::{self, is_blank};
 use super::splice::EditCollector;
 use crate::formats::misp::labels::TAG_KEYS;
 use crate::formats::misp::types::default_category;
 use crate::values::json::{Kind, Value};
+use crate::values::uuids::uuid_from_digest;
 
 const TIMES: [&str; 4] = ["timestamp", "publish_timestamp", "sighting_timestamp", "date_sighting"];
 const FLAGS: [&str; 7] =
@@ -193,4 +196,69 @@ fn format_numeric_value(value: &Value<'_>) -> String {
 
 fn has_whole_number_type(element: &Value<'_>) -> bool {
     element.text_at("type").is_some_and(|name| WHOLE_NUMBER_TYPES.contains(&&*name))
+}
+
+/// Fields that distinguish an element from its siblings, and do not change when it gets a comment or label.
+const IDENTIFYING: [&str; 6] = ["type", "value", "object_relation", "name", "referenced_uuid", "relationship_type"];
+
+/// Derives UUIDs for events and elements that have none. They use version 4, which every MISP tool accepts.
+pub(super) struct UuidDeriver<'s> {
+    secret: &'s [u8; 32],
+    /// How often each UUID was derived, so that identical siblings get distinct UUIDs.
+    seen: BTreeMap<ObjectUuid, u32>,
+}
+
+impl<'s> UuidDeriver<'s> {
+    pub(super) fn new(secret: &'s [u8; 32]) -> Self {
+        Self { secret, seen: BTreeMap::new() }
+    }
+
+    /// Hashes the whole content, so that two events with the same title do not replace each other.
+    fn derive_for_event(&self, event: &Value<'_>) -> ObjectUuid {
+        finalise_to_uuid(self.new_hasher("event").chain_update(hash_ignoring_whitespace(event)))
+    }
+
+    /// An element keeps its UUID in later versions of its event.
+    fn derive_for_element(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) -> ObjectUuid {
+        let mut hasher = self.new_hasher(list).chain_update(parent.0);
+        hash_identifying_fields(element, &mut hasher);
+        for attribute in element.members_at("Attribute") {
+            hash_identifying_fields(&attribute, &mut hasher);
+        }
+        let count = self.seen.entry(finalise_to_uuid(hasher.clone())).or_default();
+        *count += 1;
+        finalise_to_uuid(hasher.chain_update(count.to_be_bytes()))
+    }
+
+    fn new_hasher(&self, purpose: &str) -> Sha256 {
+        Sha256::new().chain_update(self.secret).chain_update(purpose).chain_update([0])
+    }
+}
+
+fn hash_identifying_fields(element: &Value<'_>, hasher: &mut Sha256) {
+    for key in IDENTIFYING {
+        let text = element.get(key).and_then(Value::text_or_number).unwrap_or_default();
+        hasher.update((text.len() as u64).to_be_bytes());
+        hasher.update(text.as_bytes());
+    }
+}
+
+fn finalise_to_uuid(hasher: Sha256) -> ObjectUuid {
+    uuid_from_digest(&hasher.finalize())
+}
+
+/// A digest of a value that indentation and line ends do not change.
+pub(super) fn hash_ignoring_whitespace(value: &Value<'_>) -> [u8; 32] {
+    let mut in_string = false;
+    let mut is_escaped = false;
+    let is_layout = |byte: &u8| {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => in_string = !in_string,
+            _ => return !in_string && byte.is_ascii_whitespace(),
+        }
+        false
+    };
+    value.raw.as_bytes().split(is_layout).fold(Sha256::new(), Sha256::chain_update).finalize().into()
 }

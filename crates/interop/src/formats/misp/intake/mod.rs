@@ -5,10 +5,8 @@
 //! already keeps its bytes, and a large one is never in memory twice.
 
 mod amend;
-mod error;
 mod events;
 mod fields;
-mod identity;
 mod scalars;
 mod splice;
 #[cfg(test)]
@@ -19,7 +17,7 @@ pub use crate::formats::intake::{
 };
 pub use amend::{amend, summarise};
 
-use crate::formats::misp::wrapper::strip_event_wrapper;
+use super::wrapper::strip_event_wrapper;
 use crate::values::json;
 use events::for_each_event;
 use fields::{NormaliseScope, Normaliser};

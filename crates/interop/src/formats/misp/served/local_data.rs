@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use super::event::ServedEvent;
 use super::fields::{Fields, is_true, json_objects_mut};
-use super::served_event::ServedEvent;
 use crate::formats::misp::schema::is_server_local_field;
 
 /// Lists whose members have their own `local` flag.

@@ -8,25 +8,25 @@
 mod annotation_event;
 mod conform;
 mod element;
-mod event_name;
+mod event;
 mod fields;
+mod ids;
 mod local_data;
 mod markings;
-mod nested_distribution;
-mod number;
-mod portable;
 mod portions;
-mod restricted_parts;
-mod served_event;
 mod sharing_groups;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tree;
 
+pub use self::event::{Organisation, ServedEvent, ServerContext, organisation_to_fields};
+pub use self::ids::{
+    EventName, Numbering, PORTABLE_PREFIX_BYTES, candidate_number, derive_v4_uuid, derive_v8_uuid, is_misp_uuid,
+    make_uuids_portable, number_of, number_of_name, portable_uuid,
+};
 pub use annotation_event::{annotated_event_uuid, annotation_event_uuid, annotation_events, is_annotation_event};
 pub use conform::ORIGINAL;
 pub use element::{add_labels_and_complete_tags, append_local_tags};
-pub use event_name::EventName;
 pub use fields::{
     DELETABLE, DELETED, Fields, TITLE_MISSING, append_member, copy_selected_non_null_fields, is_true, members,
     members_mut, retain_members, scalar_to_string, set_defaults, set_fields, tag_names, text_field, timestamp_of,
@@ -34,8 +34,5 @@ pub use fields::{
 };
 pub use local_data::{is_local, is_unexported};
 pub use markings::{ElementLabels, EventLabels};
-pub use number::{Numbering, candidate_number, derive_v4_uuid, derive_v8_uuid, number_of, number_of_name};
-pub use portable::{PORTABLE_PREFIX_BYTES, is_misp_uuid, make_uuids_portable, portable_uuid};
 pub use portions::EventPortions;
-pub use served_event::{Organisation, ServedEvent, ServerContext, organisation_to_fields};
 pub use tree::{Element, ElementKind};

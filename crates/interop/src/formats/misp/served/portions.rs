@@ -7,10 +7,10 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
+use super::event::{Organisation, ServedEvent, ServerContext};
 use super::fields::is_true;
+use super::ids::Numbering;
 use super::markings::EventLabels;
-use super::number::Numbering;
-use super::served_event::{Organisation, ServedEvent, ServerContext};
 use crate::formats::format::RebuildError;
 use crate::formats::misp::portions::{CONTENT, PortionPlan};
 use crate::formats::misp::require_misp_media_type;
@@ -145,7 +145,7 @@ impl EventPortions {
     /// # Errors
     /// As [`Self::iter`].
     pub fn build_portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
-        let document = self.plan.build_document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
+        let document = self.plan.build_document(&self.view, number)?.finish_or_empty();
         let context = ServerContext { host: &self.host, creator: &self.creator, published: self.published };
         ServedEvent::from_document(self.view.share(), &document, self.markings.clone(), context, self.numbering.clone())
     }

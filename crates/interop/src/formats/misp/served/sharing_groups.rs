@@ -3,10 +3,10 @@
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use serde_json::Value;
 
+use super::event::{GroupDescriptions, ServedEvent};
 use super::fields::{Fields, uuid_of};
+use super::ids::portable_uuid;
 use super::markings::{ElementLabels, EventLabels};
-use super::portable::portable_uuid;
-use super::served_event::{GroupDescriptions, ServedEvent};
 use crate::formats::misp::Distribution;
 
 impl ServedEvent {

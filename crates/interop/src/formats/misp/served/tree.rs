@@ -3,11 +3,10 @@
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::event_name::EventName;
+use super::event::ServedEvent;
 use super::fields::{Fields, is_true, members, members_mut, scalar_to_string, tag_names, uuid_of};
+use super::ids::{EventName, derive_v8_uuid, number_of};
 use super::markings::ElementLabels;
-use super::number::{derive_v8_uuid, number_of};
-use super::served_event::ServedEvent;
 
 /// An element of an event, or the event itself.
 #[derive(Clone, Debug)]

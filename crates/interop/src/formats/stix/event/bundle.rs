@@ -9,12 +9,11 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::element::{build_object, field_as_text, format_stix_id};
-use super::references::read_marking_refs;
-use crate::formats::misp::served::{Fields, Organisation};
+use super::element::{field_as_text, format_stix_id, read_marking_refs};
+use crate::formats::misp::served::{Fields, Organisation, to_fields};
 use crate::formats::stix::definition::merge_marking_refs;
 
-/// The start of a bundle. Append the comma-separated objects, then call [`SharedStixObjects::finish`].
+/// The start of a bundle. Append the comma-separated objects, then call [`BundleWriter::finish`].
 pub const BUNDLE_BEGINNING: &str = "{\"type\":\"bundle\",\"objects\":[";
 
 pub(super) const SPEC_VERSION: &str = "2.1";
@@ -55,13 +54,6 @@ impl SharedStixObjects {
         self.by_id.is_empty()
     }
 
-    /// Writes the shared objects and closes the bundle. The server's identity is always included, as STIX forbids empty lists.
-    pub fn finish(self, server: &Organisation, bundle: &mut String) {
-        let digest = Sha256::new_with_prefix(bundle.as_bytes());
-        let end = self.render_bundle_end(server, bundle.len() > BUNDLE_BEGINNING.len(), digest);
-        bundle.push_str(&end);
-    }
-
     /// `digest` is that of the bundle so far.
     fn render_bundle_end(mut self, server: &Organisation, has_results: bool, digest: Sha256) -> String {
         // The server's identity needs no marking, because the caller already knows it.
@@ -88,7 +80,7 @@ impl<W: Write> BundleWriter<W> {
         Self { out, digest: Sha256::new(), len: 0 }
     }
 
-    /// Closes the bundle, like [`SharedStixObjects::finish`].
+    /// Writes the shared objects and closes the bundle. The server's identity is always included, as STIX forbids empty lists.
     pub fn finish(mut self, shared: SharedStixObjects, server: &Organisation) -> io::Result<()> {
         self.out.write_all(shared.render_bundle_end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
     }
@@ -113,7 +105,7 @@ const BUNDLES: Uuid = Uuid::from_u128(0xa149_5a2a_622f_5451_a16f_a4fb_04fc_c2b5)
 /// The STIX identity of an organisation. Its dates are fixed, so that every hub produces the same object.
 pub(super) fn build_identity(uuid: &ObjectUuid, name: &str) -> Fields {
     const CREATED: &str = "2026-01-01T00:00:00.000Z";
-    build_object([
+    to_fields([
         ("type", "identity".into()),
         ("spec_version", SPEC_VERSION.into()),
         ("id", format_stix_id("identity", uuid).into()),

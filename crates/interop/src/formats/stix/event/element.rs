@@ -1,17 +1,17 @@
-//! Converts the fields of MISP elements to STIX values.
+//! Converts the fields of MISP elements to STIX values and references.
+
+use std::collections::BTreeMap;
 
 use cresset_protocol::ids::ObjectUuid;
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimePrinter;
-use serde_json::Value;
+use serde_json::{Value, json};
 use uuid::{Uuid, Variant};
 
 use crate::formats::misp::served::{Fields, is_unexported};
+use crate::formats::stix::definition::merge_marking_refs;
+use crate::formats::stix::object_markings::SELECTORS_MAX;
 use crate::values::labelling::Label;
-
-pub(super) fn build_object<const N: usize>(members: [(&str, Value); N]) -> Fields {
-    members.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
-}
 
 /// A scalar field as text. Lists and objects give an empty string, because they may have their own markings.
 pub(super) fn field_as_text(fields: &Fields, key: &str) -> String {
@@ -60,8 +60,50 @@ pub(super) fn non_local_descriptive_tags(element: &Fields) -> impl Iterator<Item
     names.filter(|name| Label::from_tag(name) == Label::Other).map(str::to_owned)
 }
 
+pub(super) fn read_marking_refs(object: &Fields) -> impl Iterator<Item = &str> {
+    object.get("object_marking_refs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// The `object_refs` of a report or grouping.
+#[derive(Debug, Default)]
+pub(super) struct References {
+    ids: Vec<Value>,
+    /// For each marking definition that the container lacks, the indices in `ids` of the objects that have it.
+    stricter: BTreeMap<String, Vec<usize>>,
+}
+
+impl References {
+    /// Adds references to `objects`. `own` lists the container's marking definitions.
+    pub(super) fn add(&mut self, objects: &[Value], own: &[String]) {
+        for object in objects.iter().filter_map(Value::as_object) {
+            for definition in read_marking_refs(object).filter(|definition| !own.iter().any(|own| own == definition)) {
+                self.stricter.entry(definition.to_owned()).or_default().push(self.ids.len());
+            }
+            self.ids.push(field_as_text(object, "id").into());
+        }
+    }
+
+    /// Writes the references into `holder`. Without any, refers to the creator, because STIX forbids empty lists.
+    pub(super) fn write_references_or_creator(self, holder: &mut Fields, creator: &str) {
+        let Self { ids, stricter } = self;
+        holder.insert("object_refs".into(), if ids.is_empty() { json!([creator]) } else { ids.into() });
+        if stricter.values().map(Vec::len).sum::<usize>() > SELECTORS_MAX {
+            // Too many selectors for readers, so apply the strictest marking to the whole object.
+            let all = merge_marking_refs(read_marking_refs(holder).chain(stricter.keys().map(String::as_str)));
+            holder.insert("object_marking_refs".into(), all.into());
+        } else if !stricter.is_empty() {
+            let marking = |(definition, places): (String, Vec<usize>)| {
+                let selectors: Vec<String> = places.iter().map(|place| format!("object_refs.[{place}]")).collect();
+                json!({ "marking_ref": definition, "selectors": selectors })
+            };
+            holder.insert("granular_markings".into(), stricter.into_iter().map(marking).collect());
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use crate::formats::misp::served::to_fields;
     use serde_json::json;
 
     use super::*;
@@ -77,14 +119,14 @@ mod tests {
         for (value, expected) in
             [(json!("a"), "a"), (json!(443), "443"), (red, ""), (json!(["a"]), ""), (json!(null), "")]
         {
-            assert_eq!(field_as_text(&build_object([("comment", value)]), "comment"), expected);
+            assert_eq!(field_as_text(&to_fields([("comment", value)]), "comment"), expected);
         }
     }
 
     #[test]
     fn moments_are_read_and_written_with_milliseconds() {
         let check = |value: Value, expected: Option<&str>| {
-            let fields = build_object([("at", value)]);
+            let fields = to_fields([("at", value)]);
             assert_eq!(read_time_field(&fields, "at").map(format_stix_time), expected.map(Value::from), "{fields:?}");
         };
         check(json!("1795302750"), Some("2026-11-21T23:12:30.000Z"));

@@ -13,9 +13,7 @@
 
 mod bundle;
 mod element;
-mod losses;
 mod observed;
-mod references;
 #[cfg(test)]
 mod tests;
 
@@ -24,19 +22,17 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use cresset_protocol::object::marking::Marking;
 use serde_json::{Value, json};
 
+use self::element::{
+    References, derive_element_uuid, field_as_text, format_stix_id, format_stix_time, non_local_descriptive_tags,
+    read_time_field,
+};
 use super::definition::write_labels;
 use super::well_known::TlpVersion;
 use crate::formats::indicator::RULE_TYPES;
-use crate::formats::misp::served::{Fields, ServedEvent, is_true, members, uuid_of};
+use crate::formats::misp::served::{Fields, ServedEvent, is_true, members, to_fields, uuid_of};
 use crate::values::observable::plain_value;
 use bundle::{SPEC_VERSION, build_identity};
-use element::{
-    build_object, derive_element_uuid, field_as_text, format_stix_id, format_stix_time, non_local_descriptive_tags,
-    read_time_field,
-};
 use observed::CyberObservable;
-
-use references::References;
 
 pub use bundle::{BUNDLE_BEGINNING, BundleWriter, SharedStixObjects};
 
@@ -49,16 +45,8 @@ pub struct ConvertedResults {
     pub shared: Vec<Value>,
 }
 
-/// Converts a whole event into one result. A note lists whatever STIX cannot express.
-pub fn convert_event(event: &ServedEvent) -> ConvertedResults {
-    let mut converter = EventConverter::default();
-    let mut objects = converter.add(event);
-    let ConvertedResults { results, shared } = converter.finish(event);
-    objects.extend(results.into_iter().flatten());
-    ConvertedResults { results: vec![objects], shared }
-}
-
-/// Converts an event portion by portion, so that only the ids of its objects stay in memory.
+/// Converts an event portion by portion, so that only the ids of its objects stay in memory. A note lists whatever STIX
+/// cannot express.
 #[derive(Debug, Default)]
 pub struct EventConverter {
     references: References,
@@ -216,7 +204,7 @@ impl<'e> StixObjectWriter<'e> {
         let value = field_as_text(attribute, "value");
         let plain = || plain_value(&field_as_text(attribute, "type"), &value).unwrap_or_else(|| value.clone());
         let name = if language == "stix" { plain() } else { format!("{language} rule") };
-        indicator.extend(build_object([
+        indicator.extend(to_fields([
             ("name", name.into()),
             ("pattern", pattern.into()),
             ("pattern_type", language.into()),
@@ -231,7 +219,7 @@ impl<'e> StixObjectWriter<'e> {
         // Each attribute gets its own observable, because two can have the same value under different markings.
         let own = derive_element_uuid(&uuid_of(attribute).unwrap_or(*self.event.uuid()));
         let id = format!("{}--{own}", field_as_text(&observable, "type"));
-        observable.extend(build_object([
+        observable.extend(to_fields([
             ("spec_version", SPEC_VERSION.into()),
             ("id", id.as_str().into()),
             ("object_marking_refs", observation.get("object_marking_refs").cloned().unwrap_or_default()),
@@ -239,7 +227,7 @@ impl<'e> StixObjectWriter<'e> {
 
         let first = read_first_seen_or_timestamp(attribute);
         let last = read_time_field(attribute, "last_seen").unwrap_or(first).max(first);
-        observation.extend(build_object([
+        observation.extend(to_fields([
             ("first_observed", format_stix_time(first)),
             ("last_observed", format_stix_time(last)),
             ("number_observed", 1.into()),
@@ -274,7 +262,7 @@ impl<'e> StixObjectWriter<'e> {
         label_keys: &[&str],
     ) -> Fields {
         let modified = format_stix_time(read_time_field(element, "timestamp").unwrap_or_default());
-        let mut properties = build_object([
+        let mut properties = to_fields([
             ("type", type_name.into()),
             ("spec_version", SPEC_VERSION.into()),
             ("id", format_stix_id(type_name, &uuid_of(element).unwrap_or(*self.event.uuid())).into()),
@@ -332,4 +320,54 @@ fn collect_labels(element: &Fields, label_keys: &[&str]) -> Vec<String> {
     }
     labels.extend(non_local_descriptive_tags(element));
     labels
+}
+
+/// The MISP keys that have no STIX equivalent here, with their descriptions.
+const WITHOUT_PLACE: [(&str, &str); 9] = [
+    ("EventReport", "event reports"),
+    ("Galaxy", "galaxy clusters (only their tags are kept)"),
+    ("ObjectReference", "references between objects"),
+    ("ShadowAttribute", "proposals"),
+    ("Note", "notes"),
+    ("Opinion", "opinions"),
+    ("Relationship", "relationships"),
+    ("CryptographicKey", "signatures"),
+    ("data", "attachments"),
+];
+
+impl StixObjectWriter<'_> {
+    fn record_unconvertible_fields(&mut self, element: &Fields) {
+        let is_there = |key: &str| match element.get(key) {
+            Some(Value::Array(members)) => !members.is_empty(),
+            Some(Value::String(text)) => !text.is_empty(),
+            _ => false,
+        };
+        let lost = WITHOUT_PLACE.into_iter().filter(|(key, _)| is_there(key));
+        self.losses.extend(lost.map(|(_, words)| words.to_owned()));
+    }
+
+    /// Adds a note that lists the losses. It can mention any part of the event, so it gets the strictest marking.
+    fn write_loss_note(&mut self, report: &str) {
+        if self.losses.is_empty() {
+            return;
+        }
+
+        let marking = self.add_marking_definitions(&self.event.merge_element_markings());
+        let lost: Vec<&str> = self.losses.iter().map(String::as_str).collect();
+        let changed = self.objects.last().and_then(|report| report.get("modified")).cloned().unwrap_or_default();
+
+        let note = to_fields([
+            ("type", "note".into()),
+            ("spec_version", SPEC_VERSION.into()),
+            ("id", report.replacen("report", "note", 1).into()),
+            ("created_by_ref", self.creator.as_str().into()),
+            ("created", changed.clone()),
+            ("modified", changed),
+            ("object_marking_refs", marking.into()),
+            ("abstract", "Parts of the MISP event that this STIX bundle omits".into()),
+            ("content", format!("STIX cannot express: {}.", lost.join("; ")).into()),
+            ("object_refs", json!([report])),
+        ]);
+        self.objects.push(note.into());
+    }
 }

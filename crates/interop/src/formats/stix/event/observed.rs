@@ -6,8 +6,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use self::ObservableProperty::{Hash, Own, Path};
-use super::element::build_object;
-use crate::formats::misp::served::Fields;
+use crate::formats::misp::served::{Fields, to_fields};
 use crate::values::observable::{Digest, Observable, of_value};
 
 /// A cyber-observable, described by its identifying properties.
@@ -159,11 +158,11 @@ impl CyberObservable {
 
     /// The observable object, without an id; `None` if several objects would be needed.
     pub(super) fn into_object(self) -> Option<Fields> {
-        let mut fields = build_object([("type", self.type_name.into())]);
+        let mut fields = to_fields([("type", self.type_name.into())]);
         for (property, value) in self.properties {
             match property {
                 Own(name) => fields.insert(name.into(), value),
-                Hash(algorithm) => fields.insert("hashes".into(), build_object([(algorithm, value)]).into()),
+                Hash(algorithm) => fields.insert("hashes".into(), to_fields([(algorithm, value)]).into()),
                 Path(_) => return None,
             };
         }

@@ -174,3 +174,12 @@ fn what_two_results_share_is_in_a_bundle_once_and_under_both_markings() {
     let empty: Value = serde_json::from_str(&bundle(Vec::new())).unwrap();
     assert_eq!((&empty["type"], empty["objects"].as_array().unwrap().len()), (&json!("bundle"), 1));
 }
+
+/// Converts a whole event into one result.
+fn convert_event(event: &ServedEvent) -> ConvertedResults {
+    let mut converter = EventConverter::default();
+    let mut objects = converter.add(event);
+    let ConvertedResults { results, shared } = converter.finish(event);
+    objects.extend(results.into_iter().flatten());
+    ConvertedResults { results: vec![objects], shared }
+}

@@ -1,12 +1,11 @@
 //! The objects of a document as nodes of a graph that spans documents (`protocol-spec/04-object.md`, 4.11).
 //!
-//! A [`Graph`] is read from units, so a stored document and a new one look alike. It gives the [`Link`]s under which the document is
-//! indexed, and those under which its neighbours are found. The neighbours form a [`MarkingContext`], in which the document is parsed.
+//! A [`Graph`] is read from units, so a stored document and a new one look alike. It gives the [`Link`]s under which the
+//! document is indexed, and those under which its neighbours are found. The neighbours form a [`MarkingContext`], in which the
+//! document is parsed.
 
 mod class;
 mod context;
-mod floors;
-mod index;
 mod link;
 mod node;
 mod restate;
@@ -16,25 +15,24 @@ mod statement;
 use std::collections::{BTreeSet, HashMap};
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{PathStep, Unit};
+use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
+use self::node::hash_field;
+use super::document::{LABELLED, OBJECTS, parse_header, read_string_list};
+use super::lattice::with_normalised_destroy_by;
+use super::stated_pap::unit_marks_pap_amber;
+use crate::values::json::{is_derived, keys};
+
+pub use self::node::{Graph, Node};
 pub use class::IndexedMarkingClass;
 pub use context::{MarkingContext, StoredObjectTrust};
-pub use floors::keep_markings;
-pub use index::Graph;
 pub use link::{Link, LinkVariant, Relation};
-pub use node::Node;
 pub use restate::{
     BundleIdentity, as_tightening, documents, identities, is_reassessed, is_tightening, may_have_label, reassessed,
     renamed, renumbered, restated, restated_for, self_marked, uuid_and_version, without_inherited,
 };
-
-use super::document::{LABELLED, OBJECTS, parse_header, read_string_list};
-use super::lattice::with_normalised_destroy_by;
-use super::stated_pap::unit_marks_pap_amber;
-use crate::values::json::keys;
 
 /// How a document's markings changed when it was re-marked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -244,4 +242,47 @@ fn find_owning_object_path_step(unit: &Unit) -> Option<&PathStep> {
         [PathStep::Key(list), member, _, ..] if list == OBJECTS => Some(member),
         _ => None,
     }
+}
+
+/// Makes each part of a document at least as strict as it is in an earlier version with the same content. A part that is new, such as
+/// another title, gets the strictest earlier marking.
+///
+/// This splits a marking change, so that new restrictions apply at once while relaxations can wait.
+pub fn keep_markings(before: &Units, after: &mut CtiObject) {
+    let Some(strictest) = before.markings().cloned().reduce(|all, marking| all.merge(&marking)) else { return };
+
+    let floors = index_markings_by_field(before);
+
+    let graph = Graph::of(&after.units);
+    let mut container = None::<Marking>;
+    after.units.change(|unit| {
+        let own = field_digests(&graph, unit).into_iter().map(|field| floors.get(&field).unwrap_or(&strictest));
+        let marking = own.fold(unit.marking.clone(), |all, floor| all.merge(floor));
+        unit.marking = marking.merge(container.get_or_insert_with(|| marking.clone()));
+    });
+
+    if let Some(container) = container {
+        after.marking = after.marking.merge(&container);
+    }
+}
+
+/// The strictest marking of each field, by its object and field digests.
+fn index_markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
+    let graph = Graph::of(units);
+    let mut floors = HashMap::<(u64, u64), Marking>::new();
+    for unit in units.iter() {
+        for field in field_digests(&graph, &unit) {
+            let floor = floors.entry(field).or_insert_with(|| unit.marking.clone());
+            *floor = floor.merge(&unit.marking);
+        }
+    }
+    floors
+}
+
+/// The object and field digests of a unit. A derived unit uses only its first field, as siblings share the others.
+fn field_digests(graph: &Graph, unit: &Unit) -> Vec<(u64, u64)> {
+    let object = graph.find_node_for_unit(unit).map_or(0, |node| node.digest);
+    let count = if unit.attributes.first().is_some_and(is_derived) { 1 } else { usize::MAX };
+    let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none()).take(count);
+    fields.map(|field| (object, hash_field(field))).collect()
 }

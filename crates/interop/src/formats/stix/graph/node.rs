@@ -1,7 +1,7 @@
-//! One version of a STIX object, read from its units.
+//! One version of a STIX object, read from its units, and an index of such nodes by position, id and role.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::sync::{LazyLock, OnceLock};
 
@@ -355,4 +355,31 @@ fn find_property_field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
 
 fn read_property_text<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
     text(find_property_field(unit, key)?)
+}
+
+/// The roles in which a document refers to ids, whether or not it contains their objects.
+#[derive(Default)]
+pub(super) struct ReferenceRoles {
+    /// The members and authors of its reports, and what those contain.
+    pub(super) reported: HashSet<ObjectUuid>,
+    pub(super) creators: HashSet<ObjectUuid>,
+    /// The ids referred to by objects that may quote them, such as notes.
+    pub(super) discussed: HashSet<ObjectUuid>,
+    pub(super) translated: HashSet<ObjectUuid>,
+    /// See [`Graph::independent_ids`].
+    pub(super) independent: HashSet<ObjectUuid>,
+}
+
+/// The STIX objects of one document.
+#[derive(Default)]
+pub struct Graph {
+    pub(super) nodes: Vec<Node>,
+    /// The position in `nodes` of each member of `objects`.
+    pub(super) members: HashMap<PathStep, usize>,
+    /// The positions of the versions of each id.
+    pub(super) versions: HashMap<ObjectUuid, Vec<usize>>,
+    /// The positions of the nodes that refer to each id.
+    pub(super) referrers: HashMap<ObjectUuid, Vec<usize>>,
+    pub(super) has_bundle_marking: bool,
+    pub(super) roles: OnceLock<ReferenceRoles>,
 }

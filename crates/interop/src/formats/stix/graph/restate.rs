@@ -47,7 +47,7 @@ pub fn identities(native: &[u8]) -> Result<Vec<BundleIdentity>, ParseError> {
         let document = StixDocument::from_json(&value)?;
         let ids = document
             .objects()
-            .filter_map(|object| read_text(&object, "id"))
+            .filter_map(|object| object.text_at("id"))
             .filter(|id| is_neither_identity_nor_definition(id));
         let content = ids.filter_map(|id| Some(split_id(&id)?.1)).collect();
         all.push(BundleIdentity { uuid: document.read_header(NO_SECRET).uuid, content });
@@ -119,7 +119,7 @@ fn rebuild_document_with_version(
 pub fn without_inherited(document: &[u8], inherits: impl Fn(&ObjectUuid) -> bool) -> Result<Vec<u8>, ParseError> {
     let value = json::parse_large(document)?;
     let edit = |_, object: &json::Value<'_>| {
-        split_id(&read_text(object, "id")?).filter(|(_, id)| inherits(id))?;
+        split_id(&object.text_at("id")?).filter(|(_, id)| inherits(id))?;
         let mut marking_refs = read_string_list(object, "object_marking_refs");
         marking_refs.retain(|id| tlp_for_definition_id(id).is_none());
         let mut edited = ObjectEditor::from_object(object);
@@ -152,7 +152,7 @@ pub fn is_tightening(document: &[u8], version: ObjectVersion) -> bool {
 /// The UUID and version of a normalised document.
 pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> {
     let stated = parse_header(document).and_then(|header| {
-        let uuid = ObjectUuid::parse_hyphenated(&read_text(&header, "uuid")?).ok()?;
+        let uuid = ObjectUuid::parse_hyphenated(&header.text_at("uuid")?).ok()?;
         Some((uuid, ObjectVersion(header.get("version")?.raw.parse().ok()?)))
     });
     stated.or_else(|| {
@@ -206,7 +206,7 @@ fn find_other_objects_sharing_label(document: &StixDocument<'_, '_>, labelled: &
     for (position, object) in (0..).zip(document.objects()) {
         let last = read_string_list(&object, "object_marking_refs").pop();
         let Some(last) = last.filter(|id| tlp_for_definition_id(id).is_some()) else { continue };
-        if read_text(&object, "id").is_some_and(|id| labelled.contains(&*id)) {
+        if object.text_at("id").is_some_and(|id| labelled.contains(&*id)) {
             labels.insert(last);
         } else {
             others.push((position, last));

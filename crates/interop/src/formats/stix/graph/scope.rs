@@ -8,8 +8,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::class::is_marking_provisional;
-use super::index::ReferenceRoles;
-use super::node::ExplicitMarking;
+use super::node::{ExplicitMarking, ReferenceRoles};
 use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
 
 impl ReferenceRoles {

@@ -9,15 +9,14 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::units::Units;
 use serde_json::{Value, json};
 
+use super::conform;
 use super::element::{self, ElementContext, append_local_tags};
 use super::fields::{
     DELETABLE, DELETED, Fields, TITLE_MISSING, members, members_mut, retain_members, set_defaults, set_fields,
     text_field, to_fields, uuid_of,
 };
+use super::ids::{self, Numbering, number_of, portable_uuid};
 use super::markings::EventLabels;
-use super::number::{self, Numbering, number_of};
-use super::portable::portable_uuid;
-use super::{conform, nested_distribution};
 use crate::formats::format::RebuildError;
 use crate::formats::misp::portions::CONTENT;
 use crate::values::timestamps;
@@ -201,7 +200,7 @@ impl ServedEvent {
         }
 
         add_label_tags_to_reports(&mut self.fields, markings);
-        nested_distribution::set_nested_distributions(&mut self.fields, markings);
+        element::set_nested_distributions(&mut self.fields, markings);
     }
 
     pub(crate) fn container_marking(&self) -> &Marking {
@@ -318,7 +317,7 @@ pub fn organisation_to_fields(organisation: &Organisation) -> Fields {
 /// Gives an organisation named in the event a valid UUID and a numeric ID.
 fn assign_organisation_ids(mut organisation: Fields) -> Fields {
     let uuid = uuid_of(&organisation)
-        .unwrap_or_else(|| number::derive_v8_uuid(&[b"organisation", text_field(&organisation, "name").as_bytes()]));
+        .unwrap_or_else(|| ids::derive_v8_uuid(&[b"organisation", text_field(&organisation, "name").as_bytes()]));
     // Stored events may name a hub by its id.
     let uuid = portable_uuid(&uuid);
     organisation.insert("uuid".into(), uuid.hyphenated().into());
