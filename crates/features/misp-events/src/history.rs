@@ -191,12 +191,9 @@ impl EventHistory {
 
     /// Raises the timestamps of elements changed in version `from` or later (all if 0). Otherwise a server would keep its own copy
     /// of an element that was tagged or edited there in the meantime.
-    pub fn restamp(&mut self, from: ObjectVersion, timestamp: u64) {
-        self.restamp_repeating(from, timestamp, timestamp);
-    }
-
-    /// Like [`Self::restamp`], for a server that was already sent the deletions of version `from`, with the timestamp `repeated`.
-    /// They keep it, because MISP lowers an event's attribute count each time that it accepts a deletion.
+    ///
+    /// The deletions of version `from` keep the timestamp `repeated`, with which the server was already sent them, because MISP
+    /// lowers an event's attribute count each time that it accepts a deletion.
     pub fn restamp_repeating(&mut self, from: ObjectVersion, timestamp: u64, repeated: u64) {
         for element in self.elements.values_mut().filter(|element| element.changed_in >= from.0) {
             let is_repeated = element.was_deleted && element.changed_in == from.0;

@@ -20,24 +20,6 @@ const CITING_LABELS: [&str; 2] = [r#"misp:category="External analysis""#, r#"mis
 /// MISP's objects for a section of a program. Unrelated programs have equal sections.
 const SECTION_OBJECTS: [&str; 3] = ["elf-section", "macho-section", "pe-section"];
 
-/// A value or technique that objects can have in common.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum CorrelationFeature {
-    /// A value other than free text.
-    Value(Observable),
-    /// A technique of ATT&CK.
-    Technique(Topic),
-}
-
-/// Whether an occurrence of a feature relates its object to others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CorrelationEffect {
-    /// The occurrence links its object to others, or supports such a link.
-    Relates,
-    /// The occurrence only counts towards frequency.
-    Counts,
-}
-
 /// How strongly an occurrence of a feature relates its object to others. The strongest sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OccurrenceEffect {
@@ -102,23 +84,6 @@ impl CommonFiles {
             || find_enclosing_stix_object(unit).is_some_and(|object| self.tools.contains(object))
             || find_enclosing_member(unit, "Object").is_some_and(|object| self.sections.contains(object))
     }
-}
-
-/// The values and techniques of a unit, under which its object is indexed.
-pub fn features(schema: &dyn Schema, unit: &Unit) -> Vec<(CorrelationFeature, CorrelationEffect)> {
-    let narrowed = collect_unit_features(schema, unit).into_iter().filter_map(|(feature, effect)| {
-        let effect = match effect {
-            OccurrenceEffect::Relates | OccurrenceEffect::Supports => CorrelationEffect::Relates,
-            OccurrenceEffect::Counts => CorrelationEffect::Counts,
-        };
-        match feature {
-            ObjectFeature::Value(value) => Some((CorrelationFeature::Value(value), effect)),
-            ObjectFeature::Topic(topic) => {
-                (topic.kind == TopicKind::Technique).then_some((CorrelationFeature::Technique(topic), effect))
-            }
-        }
-    });
-    narrowed.collect()
 }
 
 /// The positions of the units whose value is a link to an article, and not an indicator.
@@ -239,25 +204,6 @@ pub fn event_in_batch(unit: &Unit) -> Option<&PathStep> {
 fn find_enclosing_member<'u>(unit: &'u Unit, list: &str) -> Option<&'u PathStep> {
     let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if key.as_str() == list);
     unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
-}
-
-impl CorrelationFeature {
-    /// A human-readable name for the kind of feature.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Value(value) => value.kind(),
-            Self::Technique(topic) => topic.kind.name(),
-        }
-    }
-}
-
-impl Display for CorrelationFeature {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Value(value) => value.fmt(out),
-            Self::Technique(topic) => out.write_str(&topic.name),
-        }
-    }
 }
 
 impl ObjectFeature {

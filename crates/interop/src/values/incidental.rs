@@ -1,6 +1,6 @@
 //! Values and programs that unrelated attacks have in common, and that therefore point to no actor.
 //!
-//! Values are recognised by their type, their form or their author's description. Names of programs are spelled as in a topic's
+//! Values are recognised by their type, their form or their author's comment. Names of programs are spelled as in a topic's
 //! key: in lower case, with only letters and digits.
 
 use cresset_protocol::object::cti::Unit;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::indicator::indicators;
 use cresset_interop::intake::{Amendment, IntakeContext, IntakeError};
-use cresset_interop::intelmq::{Batch, IntelMqFormat, export};
+use cresset_interop::intelmq::{Batch, IntelMqFormat, export_identified};
 use cresset_interop::misp::MispFormat;
 use cresset_interop::{Correction, Format, Formats, ParsedObject};
 use cresset_protocol::ids::{Country, ObjectUuid};
@@ -45,7 +45,8 @@ fn lines(text: &str) -> Value {
 
 fn exported(view: &VerifiedView) -> (Vec<Value>, usize) {
     let mut events = Vec::new();
-    let skipped = export(&Formats::default(), view, None, |line| events.push(serde_json::from_str(&line).unwrap()));
+    let skipped =
+        export_identified(&Formats::default(), view, None, |_, line| events.push(serde_json::from_str(&line).unwrap()));
     (events, skipped.unwrap())
 }
 

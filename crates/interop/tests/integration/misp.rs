@@ -1,6 +1,6 @@
 //! MISP events end to end: parse, commit, disclose, verify, rebuild.
 
-use cresset_interop::misp::{MispFormat, source_of};
+use cresset_interop::misp::MispFormat;
 use cresset_interop::{Format, ParseError, ParsedObject, Warning};
 use cresset_protocol::ids::GroupId;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
@@ -292,18 +292,6 @@ fn the_demo_event_has_55_units_under_mixed_markings() {
     ];
     assert_eq!((counts, counts.iter().sum::<usize>()), ([4, 12, 20, 17, 0, 0, 2], 55));
     assert_eq!(rebuilt(object, &|_| true), serde_json::from_slice::<Value>(&bytes).unwrap());
-}
-
-/// Defaults for unlabelled content are agreed by source, also when an object is published again from its stored copy.
-#[test]
-fn a_complete_copy_says_who_made_it() {
-    let made =
-        event(serde_json::json!({ "Orgc": { "name": "CSIRT", "uuid": "0B1C2D3E-0000-4000-8000-0000000000AA" } }));
-    for document in [made.clone(), made["Event"].clone()] {
-        let object = parse(document).object;
-        assert!(object.source.is_some());
-        assert_eq!(source_of(receive(&object, &|_| true).units()), object.source);
-    }
 }
 
 mod slow {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::domain::NATIVE;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueKind, ValueType};
@@ -13,7 +12,9 @@ use super::labels::applies_to_whole_advisory;
 use super::repair::{fill_defaults, repair_redacted_advisory};
 use super::units::{self, CSAF_MEDIA_TYPE};
 use super::{Advisory, CsafVersion, Violation, is_csaf, validate, write_labels};
-use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::formats::format::{
+    Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope, split_json_sequence,
+};
 use crate::formats::intake::{Amendment, FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::fields;
 use crate::values::json::{self, JsonError, Value, keys};
@@ -103,8 +104,7 @@ impl Format for CsafFormat {
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
-        let texts = parse_advisories(native)?.into_iter().map(|advisory| advisory.raw.as_bytes());
-        Ok(texts.map(|text| (NATIVE.digest(&[text]), text)).collect())
+        split_json_sequence(native)
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {

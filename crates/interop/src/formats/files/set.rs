@@ -416,7 +416,7 @@ fn append_uuid_suffix(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
 /// Estimated memory of one name or reference beside its text.
 const ENTRY_BYTES: usize = 96;
 
-/// A parsed and linted rule file, ready to add to a [`RuleSet`](super::RuleSet). Servers can cache it, as checking is costly.
+/// A parsed and linted rule file, ready to add to a [`RuleSet`]. Servers can cache it, as checking is costly.
 ///
 /// Every hub checks each file itself: its origin may run a release that checks less.
 pub struct CheckedFile {

@@ -33,25 +33,13 @@ use crate::values::json::{self, RebuiltMember, quote_json_string};
 use crate::values::labelling::{format_condition_tags, to_four_level_tlp};
 use crate::values::observable::Observable;
 
-/// Emits each event of a view as one line of JSON, in a stable order. `hub` is the origin, if it may be disclosed.
+/// Emits each event of a view as one line of JSON, in a stable order, with the UUID of its [`Indicator`], if any. `hub` is the
+/// origin, if it may be disclosed.
 ///
 /// Returns the number of skipped indicators: those not meant for detection, and those without an IntelMQ field.
 ///
 /// # Errors
 /// The fields of a batch cannot be rebuilt into events.
-pub fn export(
-    formats: &Formats,
-    view: &VerifiedView,
-    hub: Option<&str>,
-    mut emit: impl FnMut(String),
-) -> Result<usize, RebuildError> {
-    export_identified(formats, view, hub, |_, event| emit(event))
-}
-
-/// Emits each event of a view as one line of JSON, like [`export`], together with the UUID of its [`Indicator`], if
-/// any.
-///
-/// Returns the number of skipped indicators.
 pub fn export_identified(
     formats: &Formats,
     view: &VerifiedView,

@@ -12,7 +12,7 @@ mod units;
 pub(crate) use self::schema::{belongs_to_event, is_notification, read_endpoint_identifiers};
 pub use batch::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, Batch};
 pub use events::{EVENT_BYTES_MAX, Event, read_events};
-pub use export::{export, export_identified};
+pub use export::export_identified;
 pub use format::IntelMqFormat;
 pub(crate) use harmonization::is_dotted_field;
 pub use labels::{SAYABLE, read_labels, write_labels};

@@ -24,10 +24,9 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{MispSchema, Schema};
-use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::format::{
@@ -246,15 +245,4 @@ pub fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
         Ok(())
     })?;
     Ok(texts)
-}
-
-/// Reads an event's creator organisation ([`CtiObject::source`]) from the units of a complete copy.
-pub fn source_of(units: &Units) -> Option<String> {
-    let is_creator_uuid = |attribute: &&Attribute| {
-        let path = attribute.path.strip_prefix([PathStep::Key(WRAPPER.into())].as_slice());
-        matches!(path.unwrap_or(&attribute.path), [PathStep::Key(org), PathStep::Key(uuid)] if org == "Orgc" && uuid == "uuid")
-    };
-    units.iter().find_map(|unit| {
-        unit.attributes.iter().find(is_creator_uuid).map(|uuid| uuid.value.trim_matches('"').to_owned())
-    })
 }

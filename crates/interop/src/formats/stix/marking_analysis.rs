@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 
+use super::definition::{is_well_known, tlp_for_definition_id};
 use super::document::StixDocument;
 use super::inheritance::{InheritanceGraph, InheritanceNode, InheritanceResult};
 use super::lattice::{add_limits, common_restrictions, merge_strictest, restricting_tlp, unrestricted_marking};
@@ -18,7 +19,6 @@ use super::object_analysis::{
 use super::object_markings::{Step, keep_only_restrictions};
 use super::stated_pap::INHERITED_PAP_AMBER;
 use super::stored::OutsideObjects;
-use super::well_known::{is_well_known, tlp_for_definition_id};
 use crate::formats::format::{ParseError, Warning};
 use crate::values::labelling::{StatedHandling, escape_for_display};
 

@@ -7,10 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::object::marking::{HeldReason, Tlp};
 
-use super::definition::TLP_2_EXTENSION;
+use super::definition::{self, TLP_2_EXTENSION};
 use super::document::read_string_list;
 use super::values::iter_properties;
-use super::well_known;
 use crate::formats::format::Warning;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::iep;
@@ -87,7 +86,7 @@ impl MarkingDefinitions {
 
     /// The meaning of a definition that was not added.
     fn resolve_missing_definition(&self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
-        if let Some(stated) = well_known::handling_for_id(id) {
+        if let Some(stated) = definition::handling_for_id(id) {
             return stated;
         }
         if let Some(tlp) = self.answers.get(id) {
@@ -119,7 +118,7 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
     let place = format!("marking definition {}", escape_for_display(id));
     let mut labels = LabelCollector::new(&place, warnings);
 
-    let meaning = well_known::handling_for_id(id);
+    let meaning = definition::handling_for_id(id);
     // From a well-known id, take only the levels. For terms of use, the definition itself has the exact wording.
     if let Some(stated) = &meaning {
         labels.merge_handling(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });

@@ -26,13 +26,12 @@ mod stored;
 mod units;
 mod validate;
 mod values;
-mod well_known;
 
+pub use self::definition::{SAYABLE, StixLabels, TlpVersion, is_well_known, write_labels};
+pub(crate) use self::definition::{render_tlp_definition, tlp_for_definition_id};
 use super::format::ParseError;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement, escape_for_display};
-pub(crate) use definition::render_tlp_definition;
-pub use definition::{SAYABLE, StixLabels, write_labels};
 use document::not_stix_error;
 pub use event::{
     BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
@@ -48,8 +47,6 @@ pub use stated_pap::markings_may_state_pap_amber;
 pub use stored::{StoredDependencies, StoredObject, answers_in};
 pub(crate) use validate::is_observable;
 pub use validate::{InvalidStixObject, validate};
-pub(crate) use well_known::tlp_for_definition_id;
-pub use well_known::{TlpVersion, is_well_known};
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///

@@ -6,14 +6,13 @@ use cresset_protocol::object::cti::{PathStep, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
-use super::definition::{build_statement_marking, tlp_marking_ref};
+use super::definition::{build_statement_marking, tlp_for_definition_id, tlp_marking_ref};
 use super::document::{DocumentShape, OBJECTS, ObjectEditor, read_string_list};
 use super::lattice::add_limits;
 use super::marking_definitions::MarkingDefinitions;
 use super::object_markings::{self, Step};
 use super::units::{CREATOR, REFERENCE};
 use super::validate::{InvalidStixObject, is_essential_property, is_observable, validate};
-use super::well_known::tlp_for_definition_id;
 use crate::formats::format::{Loss, RebuildError};
 use crate::formats::signs::FIELD;
 use crate::values::json::{self, DocumentBuilder, Value, is_derived, keys, quote_json_string};

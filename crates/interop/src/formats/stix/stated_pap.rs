@@ -6,8 +6,8 @@ use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::units::Units;
 
+use super::definition;
 use super::document::DocumentShape;
-use super::well_known;
 use crate::values::fields::text;
 use crate::values::json::keys;
 use crate::values::labelling::{Label, StatedHandling};
@@ -51,7 +51,7 @@ pub fn markings_may_state_pap_amber(units: &Units) -> bool {
         }
     }
 
-    referenced.iter().any(|id| match well_known::handling_for_id(id) {
+    referenced.iter().any(|id| match definition::handling_for_id(id) {
         Some(meaning) => meaning.pap == Some(Pap::Amber),
         None => !defined.contains(id),
     })
@@ -67,7 +67,7 @@ pub(super) fn unit_marks_pap_amber(unit: &Unit) -> bool {
 
 fn field_marks_pap_amber(field: &Attribute) -> bool {
     let stated = if field.value.starts_with(DEFINITION_ID_START) {
-        well_known::handling_for_id(field.value.trim_matches('"'))
+        definition::handling_for_id(field.value.trim_matches('"'))
     } else if keys(field).next_back() == Some("labels") {
         text(field).map(|label| StatedHandling::from_tag(&label))
     } else {

@@ -15,7 +15,6 @@
 //!
 //! Invisible characters and defanging are removed first (see `refang`).
 
-mod digest;
 mod identifier;
 mod index;
 mod mailbox;
@@ -34,9 +33,8 @@ use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
 
+pub use self::identifier::{CveId, Digest};
 pub use self::index::{INDEX_KEY_BYTES, IndexKey, IndexKind, KeyRange, SearchValue};
-pub use digest::Digest;
-pub use identifier::CveId;
 pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
 pub use plain::{clean_and_refang, plain_value};
@@ -45,9 +43,7 @@ pub use refang::{join_defanged, strip_quotes};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
 pub(crate) use unit::parse_typed_value;
-pub use unit::{
-    of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, split_composite, values, values_in,
-};
+pub use unit::{of_typed_value, of_unit_in, of_value, readings, spellings, split_composite, values_in};
 pub use web::WebAddress;
 
 /// Longer input is always treated as plain text.
@@ -207,7 +203,7 @@ fn parse_bare_observable(text: &str) -> Option<Observable> {
     let text = refang::refang(text);
     parse_address_or_network(&text)
         .or_else(|| Digest::read(&text).map(Observable::Digest))
-        .or_else(|| digest::parse_fuzzy_hash(&text).map(Observable::FuzzyHash))
+        .or_else(|| identifier::parse_fuzzy_hash(&text).map(Observable::FuzzyHash))
         .or_else(|| CveId::read(&text).map(Observable::Vulnerability))
         .or_else(|| identifier::parse_prefixed_asn(&text).map(Observable::AutonomousSystem))
         .or_else(|| WebAddress::read(&text).map(Observable::Url))

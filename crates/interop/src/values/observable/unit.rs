@@ -46,16 +46,6 @@ pub fn of_typed_value(value_type: Option<ValueType>, value: &str) -> BTreeSet<Ob
     found
 }
 
-/// [`of_unit_in`] for a unit of a MISP event.
-pub fn of_unit(unit: &Unit) -> BTreeSet<Observable> {
-    of_unit_in(&MispSchema, unit)
-}
-
-/// [`values_in`] for a unit of a MISP event.
-pub fn values(unit: &Unit) -> impl Iterator<Item = String> {
-    values_in(&MispSchema, unit)
-}
-
 /// The observables of a value of a MISP attribute. Types with `|` hold two values.
 pub fn of_value(type_name: &str, value: &str) -> BTreeSet<Observable> {
     of_typed_value(Some(MispSchema::type_named(type_name)), value)

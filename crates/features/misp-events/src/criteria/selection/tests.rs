@@ -2,7 +2,7 @@ use cresset_interop::Format;
 use cresset_interop::fields::last_modified;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::misp::served::{number_of, number_of_name};
-use cresset_interop::observable::{of_unit, readings};
+use cresset_interop::observable::{of_unit_in, readings};
 use cresset_interop::passage::passages;
 use cresset_interop::words::NormalisedWords;
 use cresset_protocol::object::cti::{CtiObject, UnitKind};
@@ -46,8 +46,9 @@ fn criteria(filters: &Value, scope: RestSearchScope) -> SearchCriteria {
 fn is_selected(object: &CtiObject, selection: &IndexSelection) -> bool {
     let has = |feature: &IndexFeature| {
         object.units.iter().any(|unit| match feature {
-            IndexFeature::Value(text) => readings(text)
-                .any(|value| of_unit(&unit).iter().any(|held| held.key().eq_ignore_ascii_case(&value.key()))),
+            IndexFeature::Value(text) => readings(text).any(|value| {
+                of_unit_in(&MispSchema, &unit).iter().any(|held| held.key().eq_ignore_ascii_case(&value.key()))
+            }),
             IndexFeature::Tlp(tlp) => unit.marking.tlp == *tlp,
             IndexFeature::Type(name) => unit.type_name.eq_ignore_ascii_case(name),
             IndexFeature::Element(name) => unit.uuid.is_some_and(|uuid| name.is_of(&uuid)),

@@ -26,8 +26,7 @@ use self::element::{
     References, derive_element_uuid, field_as_text, format_stix_id, format_stix_time, non_local_descriptive_tags,
     read_time_field,
 };
-use super::definition::write_labels;
-use super::well_known::TlpVersion;
+use super::definition::{TlpVersion, write_labels};
 use crate::formats::indicator::RULE_TYPES;
 use crate::formats::misp::served::{Fields, ServedEvent, is_true, members, to_fields, uuid_of};
 use crate::values::observable::plain_value;

@@ -1,3 +1,5 @@
+use std::io::Write;
+
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
@@ -36,16 +38,17 @@ fn only<'c>(converted: &'c ConvertedResults, type_name: &str) -> &'c Value {
 }
 
 fn bundle(results: Vec<ConvertedResults>) -> String {
-    let mut text = BUNDLE_BEGINNING.to_owned();
     let mut shared = SharedStixObjects::default();
     let mut objects = Vec::new();
     for converted in results {
         objects.extend(converted.results.iter().flatten().map(Value::to_string));
         converted.shared.into_iter().for_each(|object| shared.add(object));
     }
-    text.push_str(&objects.join(","));
-    shared.finish(&Organisation { uuid: ObjectUuid([7; 16]), name: "AT hub.at.example".into() }, &mut text);
-    text
+    let mut text = Vec::new();
+    let mut bundle = BundleWriter::new(&mut text);
+    write!(bundle, "{BUNDLE_BEGINNING}{}", objects.join(",")).unwrap();
+    bundle.finish(shared, &Organisation { uuid: ObjectUuid([7; 16]), name: "AT hub.at.example".into() }).unwrap();
+    String::from_utf8(text).unwrap()
 }
 
 /// The TLP that a reader of the bundle derives for an object.

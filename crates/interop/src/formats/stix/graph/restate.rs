@@ -11,7 +11,7 @@ use crate::formats::stix::document::{
     DocumentHeader, LABELLED, ObjectEditor, StixDocument, parse_header, read_string_list,
 };
 use crate::formats::stix::intake::NO_SECRET;
-use crate::formats::stix::validate::{read_text, split_id};
+use crate::formats::stix::validate::split_id;
 use crate::formats::stix::{StixFormat, tlp_for_definition_id};
 use crate::values::json;
 use crate::values::json::quote_json_string;
@@ -134,7 +134,7 @@ pub fn without_inherited(document: &[u8], inherits: impl Fn(&ObjectUuid) -> bool
 
 /// The cause that [`restated`] wrote into a document.
 pub fn restated_for(document: &[u8]) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(&read_text(&parse_header(document)?, RESTATED)?).ok()
+    ObjectUuid::parse_hyphenated(&parse_header(document)?.text_at(RESTATED)?).ok()
 }
 
 /// Flags a [`restated`] document as tightening only, so that no marking of the stored version is relaxed.
