@@ -109,8 +109,7 @@ fn are_attributes_and_reports_deleted(portion: &ServedEvent) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
+    use super::*;
     use crate::tests::serve;
 
     #[test]
@@ -130,7 +129,7 @@ mod tests {
                 "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x",
                 "Attribute": attributes, "Object": objects, "EventReport": reports,
             }}));
-            assert_eq!(super::ServedEvent::is_over([&event]), expected, "{event:?}");
+            assert_eq!(ServedEvent::is_over([&event]), expected, "{event:?}");
             event.add_last_word();
             let text = event.into_document().to_string();
             assert!(text.contains("All that was shared here until 1970-01-01 was deleted."), "{text}");

@@ -39,7 +39,7 @@ pub struct Alert {
     /// What changed in this version, or the reason for the all-clear.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
-    /// Affected sectors, from [`SECTORS`](super::SECTORS).
+    /// Affected sectors, from [`SECTORS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sectors: Vec<String>,
     /// Affected countries, as two capital letters.

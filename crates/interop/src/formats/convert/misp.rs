@@ -47,7 +47,7 @@ pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEven
 }
 
 /// Like [`to_misp`], for storage on a MISP server: removes duplicate values, adds texts and conditions of use, and assigns UUIDs
-/// that [`is_converted_copy`](super::is_converted_copy) recognises.
+/// that [`is_converted_copy`] recognises.
 pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
     convert_to_event(formats, view, ConversionTarget::Server)
 }

@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn the_namespace_of_statements_is_what_its_comment_says() {
-        assert_eq!(STATEMENTS, Uuid::new_v5(&Uuid::NAMESPACE_URL, b"cresset/stix-statement"));
+        assert_eq!(STATEMENT_NAMESPACE, Uuid::new_v5(&Uuid::NAMESPACE_URL, b"cresset/stix-statement"));
     }
 
     #[test]

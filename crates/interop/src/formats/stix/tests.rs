@@ -3,6 +3,7 @@
 use cresset_protocol::object::marking::{HandlingRules, HeldReason, Marking, Pap, Tlp};
 use serde_json::json;
 
+use super::marking_definitions::ACS_EXTENSION;
 use super::*;
 use crate::formats::format::Warning;
 
@@ -179,7 +180,7 @@ fn definitions_in_the_streams_of_opencti_and_of_oasis_pap_are_read() {
 #[test]
 fn an_acs_marking_passes_only_if_it_limits_nobody() {
     let is_held =
-        |marking: serde_json::Value| under(json!({ "extensions": { acs::EXTENSION: marking } })).0.held.is_some();
+        |marking: serde_json::Value| under(json!({ "extensions": { ACS_EXTENSION: marking } })).0.held.is_some();
     let public = json!({ "classification": "U", "formal_determination": ["AIS", "PUBREL"] });
     assert!(!is_held(json!({ "control_set": public })));
     let open = "urn:isa:policy:acs:ns:v3.0?privdefault=permit&sharedefault=permit";

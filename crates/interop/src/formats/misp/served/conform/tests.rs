@@ -92,5 +92,5 @@ fn attributes_of_a_deleted_object_are_deleted() {
 
 #[test]
 fn reserved_names_are_sorted() {
-    assert!(schema::RESERVED.is_sorted());
+    assert!(RESERVED.is_sorted());
 }
