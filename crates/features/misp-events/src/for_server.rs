@@ -2,8 +2,8 @@
 
 use cresset_interop::misp::Distribution;
 use cresset_interop::misp::served::{
-    EventLabels, Fields, ServedEvent, derive_v8_uuid, is_true, make_uuids_portable, members_mut,
-    retain_members, scalar_to_string, set_defaults, text_field, uuid_of,
+    EventLabels, Fields, ServedEvent, derive_v8_uuid, is_true, make_uuids_portable, members_mut, retain_members,
+    scalar_to_string, set_defaults, text_field, uuid_of,
 };
 use serde_json::Value;
 
