@@ -10,10 +10,10 @@ use cresset_hub::catalog::RemovedVersion;
 use cresset_hub::catalog::manifests::ManifestStatus;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::jobs::{Job, Next};
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::objects::ObjectRecord;
-use cresset_tasks::block_in_place;
 
 use crate::backup;
 use crate::context::{AttachmentContext, StoredManifest};
@@ -58,12 +58,9 @@ impl AttachmentMaintenance {
     }
 
     pub(crate) async fn run_periodic_maintenance(self: Arc<Self>) {
-        for period in (0..PERIODS_PER_SWEEP).cycle() {
-            if let Err(error) = block_in_place(|| self.run_maintenance_round(period == 0)) {
-                tracing::warn!(%error, "attachment maintenance failed; will retry");
-            }
-            tokio::time::sleep(PERIOD).await;
-        }
+        let job = Job::new(&self.context.log.jobs, "attachment maintenance");
+        let mut periods = (0..PERIODS_PER_SWEEP).cycle();
+        job.repeat(Next::After(PERIOD), || self.run_maintenance_round(periods.next() == Some(0))).await;
     }
 
     /// Runs one round of maintenance. A failing step does not stop the others.

@@ -17,7 +17,6 @@ mod spool;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_hub::datasets::Dataset;
@@ -32,9 +31,6 @@ use utoipa_axum::routes;
 use crate::intake::EventIntake;
 use crate::release::SpoolPublisher;
 use crate::spool::Spool;
-
-/// Polling interval while no batch in the spool is due.
-const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// `POST` and `GET /intelmq/events`, and the task that publishes what was posted.
 pub struct IntelMqGateway {
@@ -90,13 +86,6 @@ impl HubFeature for IntelMqGateway {
     }
 
     fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            // Check for shutdown only between batches.
-            while !stop.is_cancelled() {
-                if !self.releaser.publish_next_batch().await {
-                    stop.run_until_cancelled(tokio::time::sleep(IDLE_PAUSE)).await;
-                }
-            }
-        })
+        Box::pin(async move { self.releaser.publish_until_stopped(stop).await })
     }
 }

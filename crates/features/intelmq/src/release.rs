@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::submissions::{NewSubmission, build_unattended_release_request};
 use cresset_hub::access::{AccessAction, AccountId};
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::jobs::Next;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::OwnershipClaim;
 use cresset_hub::subject::{SubjectItemVisitor, SubjectValueMatcher};
@@ -21,11 +23,14 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 use cresset_tasks::block_in_place;
+use tokio_util::sync::CancellationToken;
 
 use crate::page::OUTPUT;
 use crate::spool::{BatchGroupKey, SealedEventBatch, Spool, WaitingGroup};
 
 const RETRY_S: u64 = 10;
+/// Polling interval while no batch in the spool is due.
+const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 pub(crate) struct SpoolPublisher {
     context: GatewayContext,
@@ -36,8 +41,8 @@ pub(crate) struct SpoolPublisher {
 #[derive(Default)]
 struct SpoolPublisherState {
     schedule: BatchScheduler,
-    /// When each account's last batch failed. The account's later events are queued until that batch succeeds.
-    failed: BTreeMap<AccountId, u64>,
+    /// When and why each account's last batch failed. The account's later events are queued until that batch succeeds.
+    failed: BTreeMap<AccountId, (u64, ServiceError)>,
 }
 
 impl SpoolPublisher {
@@ -45,18 +50,26 @@ impl SpoolPublisher {
         Self { context, spool, state: tokio::sync::Mutex::default() }
     }
 
-    /// Processes one batch. Returns `false` if none is due.
-    pub(crate) async fn publish_next_batch(&self) -> bool {
+    /// Publishes batches as they become due. `stop` takes effect only between two batches.
+    pub(crate) async fn publish_until_stopped(&self, stop: CancellationToken) {
+        let mut job = self.context.hub.create_job("IntelMQ events");
+        while !stop.is_cancelled() {
+            let (next, failure) = match self.publish_next_batch().await {
+                Ok(was_due) => {
+                    let next = if was_due { Next::Now } else { Next::After(IDLE_PAUSE) };
+                    (next, self.state.lock().await.failed.values().next().map(|(_, error)| error.clone()))
+                }
+                Err(error) => (Next::After(Duration::from_secs(RETRY_S)), Some(error.into())),
+            };
+            job.record(failure.map_or(Ok(()), Err));
+            stop.run_until_cancelled(job.wait(next)).await;
+        }
+    }
+
+    /// Processes one batch. Returns `false` if none is due, and fails only if the spool cannot be used.
+    pub(crate) async fn publish_next_batch(&self) -> Result<bool, StoreError> {
         let mut state = self.state.lock().await;
-        let (number, seal) = match block_in_place(|| self.resume_or_seal_batch(&mut state)) {
-            Ok(Some(next)) => next,
-            Ok(None) => return false,
-            Err(error) => {
-                tracing::error!(%error, "the IntelMQ spool cannot be used");
-                tokio::time::sleep(std::time::Duration::from_secs(RETRY_S)).await;
-                return false;
-            }
-        };
+        let Some((number, seal)) = block_in_place(|| self.resume_or_seal_batch(&mut state))? else { return Ok(false) };
 
         let removed = self
             .publish_or_submit_batch(&seal)
@@ -65,9 +78,9 @@ impl SpoolPublisher {
         if let Err(error) = removed {
             let account = seal.group.account;
             tracing::warn!(%account, %error, "IntelMQ events cannot be published yet and stay in the spool");
-            state.failed.insert(account, self.context.hub.now().0);
+            state.failed.insert(account, (self.context.hub.now().0, error));
         }
-        true
+        Ok(true)
     }
 
     /// Runs [`Spool::search_or_erase_events`] while no batch is being published. Blocks.
@@ -86,7 +99,7 @@ impl SpoolPublisher {
     ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
         let now = self.context.hub.now();
         let SpoolPublisherState { schedule, failed } = state;
-        failed.retain(|_, at| now.0.abs_diff(*at) < RETRY_S);
+        failed.retain(|_, (at, _)| now.0.abs_diff(*at) < RETRY_S);
         let may_try = |group: &BatchGroupKey| !failed.contains_key(&group.account);
         match self.spool.list_sealed_batches()?.into_iter().find(|(_, seal)| may_try(&seal.group)) {
             Some(unfinished) => Ok(Some(unfinished)),

@@ -59,7 +59,7 @@ impl Hub {
     async fn release(&self) -> usize {
         self.test.hub.pass(60);
         let mut batches = 0;
-        while self.gateway.releaser.publish_next_batch().await {
+        while self.gateway.releaser.publish_next_batch().await.unwrap() {
             batches += 1;
         }
         batches

@@ -8,6 +8,7 @@ use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::oneshot;
 
+use crate::jobs::{Job, Next};
 use crate::parallel::set_idle_priority;
 
 /// Advice to the operator about unreadable data.
@@ -15,8 +16,8 @@ pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset h
                                  one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
 /// How often the files of `erase/` are listed.
 const PERIOD: Duration = Duration::from_secs(2);
-/// Unreadable objects are checked again after this many periods, since they may have been deleted.
-const RECHECK_PERIODS: u32 = 30;
+/// Unreadable objects are checked again after this time, since they may have been deleted.
+const RECHECK_PERIOD: Duration = Duration::from_secs(60);
 
 /// Describes the loss; `None` if there is none.
 pub fn describe_unreadable_counts(unreadable: UnreadableCounts) -> Option<String> {
@@ -32,15 +33,11 @@ pub fn describe_unreadable_counts(unreadable: UnreadableCounts) -> Option<String
 }
 
 /// Checks everything at the start and whenever a file of `erase/` disappears. `checked` is dropped after the first check.
-pub async fn watch_for_lost_data(store: Arc<Store>, keys: PathBuf, checked: oneshot::Sender<()>) {
+pub async fn watch_for_lost_data(store: Arc<Store>, keys: PathBuf, checked: oneshot::Sender<()>, mut job: Job<'_>) {
     let mut checked = Some(checked);
     loop {
         let files = list_key_files(&keys);
-        let checks = async {
-            log_unreadable_data_check(count_unreadable(&store).await);
-            drop(checked.take());
-            recheck_unreadable_objects_periodically(&store).await;
-        };
+        let checks = check_periodically(&store, &mut checked, &mut job);
         // On a busy hub the check of the payloads takes long, so a loss restarts it instead of waiting for it.
         tokio::select! {
             () = checks => {}
@@ -59,13 +56,23 @@ async fn wait_for_lost_file(keys: &Path, mut files: Vec<PathBuf>) {
     }
 }
 
-async fn recheck_unreadable_objects_periodically(store: &Store) {
-    tokio::time::sleep(PERIOD).await;
+/// Checks all stored data until that succeeds once, and from then on only what was unreadable.
+async fn check_periodically(store: &Arc<Store>, checked: &mut Option<oneshot::Sender<()>>, job: &mut Job<'_>) {
     loop {
-        if let Err(error) = cresset_tasks::block_in_place(|| store.recheck_unreadable()) {
-            log_unreadable_data_check(Err(error));
+        let outcome = count_unreadable(store).await.map(log_unreadable_data);
+        let is_complete = outcome.is_ok();
+        job.record(outcome);
+        drop(checked.take());
+        if is_complete {
+            break;
         }
-        tokio::time::sleep(PERIOD * RECHECK_PERIODS).await;
+        job.wait(Next::After(RECHECK_PERIOD)).await;
+    }
+
+    job.wait(Next::After(PERIOD)).await;
+    loop {
+        job.record(cresset_tasks::block_in_place(|| store.recheck_unreadable()).map(drop));
+        job.wait(Next::After(RECHECK_PERIOD)).await;
     }
 }
 
@@ -83,11 +90,9 @@ async fn count_unreadable(store: &Arc<Store>) -> Result<UnreadableCounts, StoreE
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
 }
 
-fn log_unreadable_data_check(checked: Result<UnreadableCounts, StoreError>) {
-    match checked.map(describe_unreadable_counts) {
-        Ok(None) => {}
-        Ok(Some(summary)) => tracing::error!("{summary}: {REMEDY}"),
-        Err(error) => tracing::error!(error = error.with_causes(), "cannot check the data keys"),
+fn log_unreadable_data(unreadable: UnreadableCounts) {
+    if let Some(summary) = describe_unreadable_counts(unreadable) {
+        tracing::error!("{summary}: {REMEDY}");
     }
 }
 

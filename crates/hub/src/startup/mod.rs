@@ -200,9 +200,10 @@ impl HubServices {
 
         // Watch for stored objects whose encryption key (data key) has been lost.
         let (keys_checked, key_check) = oneshot::channel();
+        let job = Job::new(&self.log.jobs, "data key check");
         tasks.spawn_essential(
             "data key check",
-            unreadable::watch_for_lost_data(self.store.clone(), config.data_keys_dir(), keys_checked),
+            unreadable::watch_for_lost_data(self.store.clone(), config.data_keys_dir(), keys_checked, job),
         );
         Ok(key_check)
     }

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,9 +10,10 @@ use cresset_hub::access::{
     CarriedMarkings, GrowthLimit, HeldBackObjects, OutputTarget, ReadLane, Reader, RemovedVersion,
 };
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::Next;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::decisions::GrowthDecisions;
@@ -132,18 +132,18 @@ impl BlockLists {
 
     /// Checks the growth of all sources after each change to the store, until `stop` is cancelled.
     async fn monitor_growth(self: Arc<Self>, stop: CancellationToken) {
-        let mut commits = self.context.access.subscribe_to_commits();
+        let mut job =
+            self.context.hub.create_job("block list growth").watching(self.context.access.subscribe_to_commits());
         loop {
             let began = Instant::now();
-            if self.clone().run_growth_check(&stop).await.is_break() {
-                return;
-            }
+            let Some(outcome) = self.clone().run_growth_check(&stop).await else { return };
+            job.record(outcome);
 
             // Pause in proportion to the time that the check took, so that it cannot occupy a core.
             let pause = (began.elapsed() * CHECK_PAUSE_FACTOR).clamp(CHECK_PAUSE_MIN, CHECK_PAUSE_MAX);
             let wait_for_change = async {
-                sleep(pause).await;
-                let _ = timeout(CHECK_PAUSE_MAX - pause, commits.changed()).await;
+                job.wait(Next::After(pause)).await;
+                job.wait(Next::NoticeOrAfter(CHECK_PAUSE_MAX - pause)).await;
             };
             if stop.run_until_cancelled(wait_for_change).await.is_none() {
                 return;
@@ -151,8 +151,8 @@ impl BlockLists {
         }
     }
 
-    /// Runs one check on a blocking thread. Breaks if `stop` is cancelled first.
-    async fn run_growth_check(self: Arc<Self>, stop: &CancellationToken) -> ControlFlow<()> {
+    /// Runs one check on a blocking thread. Returns `None` if `stop` is cancelled first.
+    async fn run_growth_check(self: Arc<Self>, stop: &CancellationToken) -> Option<Result<(), ServiceError>> {
         // The check goes on only while `request` is alive.
         let request = Arc::new(());
         let weak_request = Arc::downgrade(&request);
@@ -164,13 +164,9 @@ impl BlockLists {
             // Cancel the check and wait for it, because it keeps the database open.
             drop(request);
             let _ = task.await;
-            return ControlFlow::Break(());
+            return None;
         };
-
-        if let Ok(Err(error)) = outcome {
-            tracing::warn!(%error, "cannot check the growth of block lists");
-        }
-        ControlFlow::Continue(())
+        Some(outcome.map_err(ServiceError::internal).flatten())
     }
 
     /// Preloads new objects. Also records versions older than the growth window as accepted, so that they are not held back later

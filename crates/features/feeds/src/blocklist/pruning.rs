@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::Next;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::ObjectRef;
 
@@ -16,16 +17,12 @@ const PAUSE: Duration = Duration::from_secs(2);
 impl BlockLists {
     /// Prunes each feed after a start, and whenever it has a new edition. Runs until it is dropped.
     pub(crate) async fn prune_feeds(self: Arc<Self>) {
-        let mut commits = self.context.access.subscribe_to_commits();
+        let commits = self.context.access.subscribe_to_commits();
+        let mut job = self.context.hub.create_job("feed pruning").watching(commits).gathering(PAUSE);
+        job.wait(Next::After(PAUSE)).await;
+
         let mut done = HashSet::new();
-        loop {
-            tokio::time::sleep(PAUSE).await;
-            match cresset_tasks::block_in_place(|| self.prune_changed_feeds(&done)) {
-                Ok(current) => done = current,
-                Err(error) => tracing::warn!(%error, "cannot list the feeds"),
-            }
-            let _ = commits.changed().await;
-        }
+        job.repeat(Next::Notice, || self.prune_changed_feeds(&done).map(|current| done = current)).await;
     }
 
     /// Prunes the feeds whose current edition is not in `done`, and returns all current editions.

@@ -67,7 +67,10 @@ impl ActivityTracker {
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
     pub(crate) async fn keep_tallies_updated(&self) {
-        tokio::join!(self.daily.keep_tallies_updated(), self.detailed.keep_tallies_updated());
+        tokio::join!(
+            self.daily.keep_tallies_updated("daily statistics"),
+            self.detailed.keep_tallies_updated("detailed statistics")
+        );
     }
 
     /// Keeps daily counts ready for every personal account, so that the first console page has data. Runs until dropped.

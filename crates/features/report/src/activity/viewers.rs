@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, ReadCheckpoint, ReadLane, Reader};
 use cresset_hub::error::ServiceError;
+use cresset_hub::jobs::Next;
 use cresset_policy::{Client, ClientKind, ExportSurface};
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use parking_lot::Mutex;
@@ -118,17 +119,20 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
-    pub(super) async fn keep_tallies_updated(&self) {
+    pub(super) async fn keep_tallies_updated(&self, name: &str) {
+        let mut job = self.context.hub.create_job(name);
         loop {
             let began = Instant::now();
             self.viewers.lock().retain(|(_, used)| used.elapsed() < IDLE_MAX);
             let viewers = self.viewers.lock().clone();
+
+            let mut outcome = Ok(());
             for (viewer, _) in viewers {
-                if let Err(error) = self.update_tally_and_snapshot(viewer).await {
-                    tracing::warn!(%error, "cannot update the sharing statistics; retrying");
-                }
+                let updated = self.update_tally_and_snapshot(viewer).await;
+                outcome = outcome.and(updated);
             }
-            tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            job.record(outcome);
+            job.wait(Next::After((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX))).await;
         }
     }
 
