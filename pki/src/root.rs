@@ -246,10 +246,6 @@ pub(crate) fn describe_root_change(handover: &RootHandover, issued: UnixSeconds)
     let mut lines = vec!["~ root key: replaced, with the old root's signature".to_owned()];
     lines.extend(describe_ca_keys(&handover.terms.new));
     lines.push(format!("    hubs accept the old root for connections until {overlap_end}"));
-    lines.push(
-        "! hubs that run 0.3.0 or earlier are CUT OFF until they upgrade: ask every operator for `cresset --version`"
-            .to_owned(),
-    );
     lines
 }
 

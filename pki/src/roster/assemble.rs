@@ -77,12 +77,6 @@ pub(super) fn assemble_signed_roster(arguments: &AssembleArguments) -> Result<Co
         "Next: `cresset-pki issue` for new hubs; `cresset roster import` at any hub distributes the roster to all others."
             .to_owned(),
     ];
-    if signed.signatures.iter().any(|signature| signature.role == ROOT_SIGNER) {
-        lines.push(
-            "warning: the root is hybrid, so hubs, partners and verifiers of release 0.4.0 or earlier refuse this rescue until they upgrade."
-                .to_owned(),
-        );
-    }
     if chain.has_unconfirmed_authority() {
         lines.push(
             "Then sign one more version (`cresset-pki roster next --renew`): until then, the former keys can undo this one."

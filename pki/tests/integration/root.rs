@@ -48,7 +48,7 @@ fn the_new_root_takes_over_and_the_old_one_loses_its_powers() {
     as_root("root", "root hand-over offer --yes -o handover", 0);
     consortium.on_chain("roster next --new-root offer -o x", 2);
     consortium.on_chain("roster next --new-root handover -o next.body", 0);
-    assert!(consortium.sign(3, 0).contains("0.3.0 or earlier are CUT OFF"));
+    assert!(consortium.sign(3, 0).contains("root key: replaced"));
     consortium.next("--new-root handover");
     assert!(consortium.on_chain("roster next --new-root handover -o x", 9).contains("already used"));
     consortium.next("--renew");
@@ -118,7 +118,7 @@ fn packets_replace_the_root_twice_and_hubs_join_afterwards() {
 
         assert!(machines.pass(old, &format!("continue {id}")).contains("Signed the handover"));
         for officer in ["officer-1", "officer-2"] {
-            assert!(machines.pass(officer, "continue").contains("CUT OFF"));
+            assert!(machines.pass(officer, "continue").contains("root key: replaced"));
         }
         assert_eq!(machines.last_packet().of_kind(PartKind::ROOT_HANDOVER).count(), 0);
 

@@ -239,11 +239,8 @@ fn add_export_progress_rows(table: &mut Table, export: &ExportStatus) {
     if let Some(from) = export.resending_from {
         table.add_row(["resending", &format!("from file {from}")]);
     }
-
-    // Warn if this hub was restored from a backup.
     if let Some(at) = export.restored {
-        let caveat = "a receiver of release 0.3.0 may miss withdrawals of objects sent after the backup";
-        table.add_row(["restored", &format!("{}; {caveat}", format_utc_time(at))]);
+        table.add_row(["restored", &format_utc_time(at)]);
     }
 }
 

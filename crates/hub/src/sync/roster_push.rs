@@ -220,13 +220,7 @@ impl RosterPusher {
         let rosters = self.fetch_rosters_from(search.attached).await?;
         search.is_proven = self.accept_peer_rosters(&rosters);
         self.search = search.is_proven.then_some(search);
-        if !search.is_proven {
-            return Ok(());
-        }
-
-        // A hub of release 0.4.0 does not search by itself, but logs the conflict if it is shown.
-        let own_rosters = self.sync.membership.read_rosters_after(RosterVersion(search.attached - 1));
-        self.push_rosters(own_rosters.take(1)).await.map(drop)
+        Ok(())
     }
 
     /// One message of the peer's rosters, from `version` on.

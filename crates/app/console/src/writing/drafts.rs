@@ -41,7 +41,7 @@ pub(super) async fn open_form(
     let has_address = store.is_usable_id(id);
     let id = if has_address { id.to_owned() } else { store.create_id()? };
 
-    // Only a browser has a history that needs the address. A script gets the form itself, as from release 0.4.0.
+    // Only a browser has a history that needs the address. A script gets the form itself.
     if !has_address && headers.get("sec-fetch-mode").is_some_and(|mode| mode == "navigate") {
         let query = Serializer::new(String::new()).extend_pairs(linked).append_pair("draft", &id).finish();
         return Ok(ControlFlow::Break(Redirect::to(&format!("{path}?{query}")).into_response()));

@@ -316,7 +316,7 @@ impl RunningHub<'_> {
     ) -> Result<bool, ServiceError> {
         let partner_files = collect_roster_files(self.lifecycle, self.catalog)?;
 
-        // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
+        // The manual promises that a full directory bundle has neither partners' rosters nor a signature.
         if !request.archive && export.is_unfiltered() {
             if !partner_files.is_empty() {
                 warnings.push(LEFT_OUT.to_owned());

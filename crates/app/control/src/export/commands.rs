@@ -26,8 +26,7 @@ const WAIT_S: u64 = 120;
 
 #[derive(Debug, Args)]
 pub struct ExportArguments {
-    /// Where to write the bundle: a signed archive if PATH ends in `.tar`, otherwise a directory, which 0.1.0 can also audit. PATH
-    /// must be new, and the running hub must be allowed to write there.
+    /// Where to write the bundle: a signed archive if PATH ends in `.tar`, otherwise a directory. PATH must be new, and the running hub must be allowed to write there.
     #[arg(value_name = "PATH")]
     pub(crate) directory: PathBuf,
     /// Export the private records of this earlier generation of the hub's log instead of the current one.
