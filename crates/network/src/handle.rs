@@ -75,6 +75,11 @@ impl NetworkHandle {
         self.peers.all()
     }
 
+    /// Connected hubs with a full session, sorted by id.
+    pub fn full_peers(&self) -> Vec<Peer> {
+        self.peers().into_iter().filter(|peer| !peer.limited).collect()
+    }
+
     /// The wire version negotiated with `hub`, if it has connected since start-up.
     pub fn wire_version(&self, hub: &HubId) -> Option<u16> {
         self.peers.details(hub).wire_version

@@ -11,7 +11,7 @@ use cresset_protocol::membership::chain::RosterAcceptance;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use cresset_protocol::membership::rescue::{Consent, RescueProof};
-use cresset_protocol::membership::root_key::{EndorsementFile, ROOT_SIGNER};
+use cresset_protocol::membership::root_key::EndorsementFile;
 use cresset_protocol::membership::roster::SignedRoster;
 use serde_json::json;
 

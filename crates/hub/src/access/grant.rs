@@ -92,19 +92,17 @@ impl ReadGrant {
 
     /// The strictest TLP of what is shown.
     pub fn strictest_tlp(&self) -> Tlp {
-        let shown = self.profile.summary.classes.iter().zip(&self.verdict).filter(|(_, shown)| shown.is_some());
-        shown.map(|(class, _)| class.tlp).max().unwrap_or(Tlp::Red)
+        self.shown_classes().map(|class| class.tlp).max().unwrap_or(Tlp::Red)
     }
 
     /// Whether anything that is shown belongs to an exercise.
     pub fn shows_exercise(&self) -> bool {
-        self.profile.summary.classes.iter().zip(&self.verdict).any(|(class, shown)| class.exercise && shown.is_some())
+        self.shown_classes().any(|class| class.exercise)
     }
 
     /// When the last embargo on anything that is shown has ended.
     pub fn last_embargo_end(&self, now: UnixSeconds) -> Option<UnixSeconds> {
-        let shown = self.profile.summary.classes.iter().zip(&self.verdict).filter(|(_, shown)| shown.is_some());
-        shown.filter_map(|(class, _)| class.not_before).filter(|end| *end <= now).max()
+        self.shown_classes().filter_map(|class| class.not_before).filter(|end| *end <= now).max()
     }
 
     /// An opaque number that changes when policy or assets show more or less of the version.
@@ -159,9 +157,18 @@ impl ReadGrant {
             && classes.all(|(class, shown)| shown.as_ref().is_none_or(|all| preserves_observation_times(class, all)))
     }
 
+    fn shown_classes(&self) -> impl Iterator<Item = &MarkingClass> {
+        self.profile
+            .summary
+            .classes
+            .iter()
+            .zip(&self.verdict)
+            .filter_map(|(class, shown)| shown.is_some().then_some(class))
+    }
+
     fn shows_tlp_red_class(&self, class: usize) -> bool {
         self.profile.summary.classes.get(class).is_some_and(|class| class.tlp == Tlp::Red)
-            && self.verdict.get(class).is_some_and(Option::is_some)
+            && shows_class(&self.verdict, class)
     }
 
     /// Whether what lists show of the object includes TLP:RED. Its title, creator and tags can be stricter than its top-level unit.
@@ -190,7 +197,7 @@ impl ReadGrant {
 
     /// Whether units of a class are shown with the fields that name their creator.
     pub(super) fn shows_attribution(&self, class: usize) -> bool {
-        let is_shown = self.verdict.get(class).is_some_and(Option::is_some) && !self.is_anonymous();
+        let is_shown = shows_class(&self.verdict, class) && !self.is_anonymous();
         self.shows_class_unredacted(class)
             || (is_shown && self.profile.summary.classes.get(class).is_some_and(|it| !may_identify_non_attacker(it)))
     }
@@ -206,9 +213,7 @@ impl ReadGrant {
 
     /// Whether the visible parts may identify victims, and so need asset filtering. Always true for a victim notification.
     pub(super) fn may_show_victims(&self) -> bool {
-        let mut classes = self.profile.summary.classes.iter().zip(&self.verdict);
-        self.profile.kind == ObjectKind::VictimNotification
-            || classes.any(|(class, shown)| shown.is_some() && may_identify_non_attacker(class))
+        self.profile.kind == ObjectKind::VictimNotification || self.shown_classes().any(may_identify_non_attacker)
     }
 
     /// Indexes the victims in an unredacted view that this grant shows.

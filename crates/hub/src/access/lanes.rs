@@ -1,10 +1,8 @@
 //! Keeps bulk reads from delaying look-ups: each kind has its own permits, and bulk reads run at a lower priority.
 
-use std::sync::Arc;
 use std::thread::{Builder, scope};
 
 use tokio::runtime::Handle;
-use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 use crate::parallel::lower_priority;
 
@@ -43,25 +41,6 @@ impl ReadLane {
 
         // If no thread could be created, the caller does the work.
         result.or_else(|| pending.map(|work| work())).expect("the work has either run or is still pending")
-    }
-}
-
-pub(super) struct ReadPermits {
-    lookup: Arc<Semaphore>,
-    bulk: Arc<Semaphore>,
-}
-
-impl ReadPermits {
-    pub(super) fn new() -> Self {
-        Self { lookup: Arc::new(Semaphore::new(READERS_MAX)), bulk: Arc::new(Semaphore::new(READERS_MAX)) }
-    }
-
-    pub(super) async fn acquire(&self, lane: ReadLane) -> Result<OwnedSemaphorePermit, AcquireError> {
-        let permits = match lane {
-            ReadLane::Lookup => &self.lookup,
-            ReadLane::Bulk => &self.bulk,
-        };
-        permits.clone().acquire_owned().await
     }
 }
 

@@ -94,22 +94,9 @@ impl<'a> Reader<'a> {
         Ok(ObjectDescription { title, tags: tags.map(|tag| tag.name.as_str()).collect(), creator })
     }
 
-    /// For each value, which is a group of alternative terms, up to `limit` objects whose visible part has it, in UUID order.
-    pub fn find_objects_by_values(
-        &self,
-        values: &[Vec<SearchTerm>],
-        limit: usize,
-    ) -> Result<Vec<ValueMatches<VisibleObject>>, StoreError> {
-        self.find_with_matcher(values, limit, |authorised, matcher| {
-            let listed = |number| {
-                (number, VisibleObject { handle: authorised.handle().clone(), grant: authorised.grant().clone() })
-            };
-            Ok(self.find_matching_value_indexes(&authorised, matcher, values.len()).into_iter().map(listed).collect())
-        })
-    }
-
-    /// [`Self::find_objects_by_values`] for gateways that match on their own rendering: `match_view` returns a result for each value that an object has. A match
-    /// says something about the content, so it is logged as a read if the object shows TLP:RED. The view may be [partial](Self::open_matching).
+    /// For each value, which is a group of alternative terms, up to `limit` results in UUID order. `match_view` returns one for each
+    /// value that the visible part of an object has. A match says something about the content, so it is logged as a read if the
+    /// object shows TLP:RED. The view may be [partial](Self::open_matching).
     pub fn find_with_matcher<T>(
         &self,
         values: &[Vec<SearchTerm>],

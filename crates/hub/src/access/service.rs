@@ -10,13 +10,13 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
-use tokio::sync::{AcquireError, OwnedSemaphorePermit};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 use super::cache::{ObjectProfile, ProfileCache};
 use super::default_pap::DefaultPap;
 use super::growth_limit::GrowthLimit;
 use super::handle::ObjectHandle;
-use super::lanes::{ReadLane, ReadPermits};
+use super::lanes::{READERS_MAX, ReadLane};
 use crate::activity::AccessRecord;
 use crate::catalog::{Catalog, CatalogSummary, Cursor, Follower};
 use crate::jobs::{Job, Next};
@@ -35,7 +35,8 @@ pub struct AccessService {
     sources: NationalSources,
     default_pap: DefaultPap,
     pub(super) cache: ProfileCache,
-    permits: ReadPermits,
+    lookup_permits: Arc<Semaphore>,
+    bulk_permits: Arc<Semaphore>,
     pub(super) growth_limit: OnceLock<Weak<dyn GrowthLimit>>,
 }
 
@@ -56,9 +57,17 @@ impl AccessService {
         sources: NationalSources,
         default_pap: DefaultPap,
     ) -> Self {
-        let permits = ReadPermits::new();
-        let cache = ProfileCache::default();
-        Self { log, policy, catalog, sources, default_pap, cache, permits, growth_limit: OnceLock::new() }
+        Self {
+            log,
+            policy,
+            catalog,
+            sources,
+            default_pap,
+            cache: ProfileCache::default(),
+            lookup_permits: Arc::new(Semaphore::new(READERS_MAX)),
+            bulk_permits: Arc::new(Semaphore::new(READERS_MAX)),
+            growth_limit: OnceLock::new(),
+        }
     }
 
     /// Sets the limit. Only the first call counts.
@@ -73,7 +82,11 @@ impl AccessService {
 
     /// Waits for one of a lane's permits; hold it while reading.
     pub async fn acquire_permit(&self, lane: ReadLane) -> Result<OwnedSemaphorePermit, AcquireError> {
-        self.permits.acquire(lane).await
+        let permits = match lane {
+            ReadLane::Lookup => &self.lookup_permits,
+            ReadLane::Bulk => &self.bulk_permits,
+        };
+        permits.clone().acquire_owned().await
     }
 
     /// The formats that this hub knows.

@@ -245,15 +245,7 @@ impl Catalog {
         &self,
         terms: &[SearchTerm],
     ) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
-        let hasher = self.hasher()?;
-        let is_indexed = self.has_index_for(terms);
-        let first_group = |term: &SearchTerm| -> Vec<Hashed> {
-            if !is_indexed && term.needs_word_index() {
-                return Vec::new();
-            }
-            hasher.hash_alternatives(std::slice::from_ref(term)).into_iter().next().unwrap_or_default()
-        };
-        let groups = Vec::from_iter(terms.iter().map(first_group));
+        let groups = self.hash_each_term(terms)?;
 
         // An empty group means that the index cannot answer for this term.
         let found = self.store.catalog.candidates(&groups)?;

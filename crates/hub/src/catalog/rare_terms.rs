@@ -26,7 +26,7 @@ impl Catalog {
     }
 
     /// The index keys of each term. A term for which the index cannot answer gets none.
-    fn hash_each_term(&self, terms: &[SearchTerm]) -> Result<Vec<Vec<Hashed>>, StoreError> {
+    pub(super) fn hash_each_term(&self, terms: &[SearchTerm]) -> Result<Vec<Vec<Hashed>>, StoreError> {
         let hasher = self.hasher()?;
         let mut groups = Vec::new();
         for term in terms {

@@ -22,30 +22,6 @@ pub(super) const SMALL_BYTES_MAX: u64 = 16 << 10;
 /// Verifying a shorter view costs less than fetching its summary.
 const RECORDED_BYTES_MIN: u64 = 4 << 10;
 
-/// Opens a stored object, and verifies it unless these very bytes were verified before. `None` if there is none.
-pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
-    let Some(mut stored) = catalog.store.objects.read_payload(object)? else { return Ok(None) };
-    catalog.objects_opened.fetch_add(1, Ordering::Relaxed);
-    if let Some(chunked) = stored.chunked() {
-        return Ok(Some(chunked.open()?));
-    }
-
-    // The summary records an earlier verification. For a very short view, verifying again is cheaper than fetching
-    // that.
-    let length = stored.len();
-    let verified = if length >= RECORDED_BYTES_MIN { load_verification_record(catalog, object) } else { None };
-
-    // A short payload is decrypted as a whole, and need not be fetched again for each pass.
-    let start = stored.fill_buf().map_err(StoreError::of_stream)?;
-    if start.len() as u64 == length {
-        return read_buffered_view(catalog, start, verified).map(Some);
-    }
-
-    // A long one is streamed from the store once for each pass.
-    let (share, _) = split_share_and_payload(stored)?;
-    read_streamed_view(catalog, object, &share, verified).map(Some)
-}
-
 /// Reads a view that is in memory as a whole.
 fn read_buffered_view(
     catalog: &Catalog,
@@ -80,7 +56,7 @@ fn to_recorded_digest(verified: Option<VerificationRecord>) -> Option<ViewDigest
     }
 }
 
-/// [`open`] for bytes in memory.
+/// [`Catalog::open`] for bytes in memory.
 pub fn open_from_bytes(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
     read_with_recorded_digest(catalog, stored, || None)
 }
@@ -153,9 +129,28 @@ impl From<StoredViewError> for ServiceError {
 }
 
 impl Catalog {
-    /// Decrypts and verifies a version. `None` if there is none.
+    /// Opens a stored object, and verifies it unless these very bytes were verified before. `None` if there is none.
     pub fn open(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoredViewError> {
-        open(self, object)
+        let Some(mut stored) = self.store.objects.read_payload(object)? else { return Ok(None) };
+        self.objects_opened.fetch_add(1, Ordering::Relaxed);
+        if let Some(chunked) = stored.chunked() {
+            return Ok(Some(chunked.open()?));
+        }
+
+        // The summary records an earlier verification. For a very short view, verifying again is cheaper than fetching
+        // that.
+        let length = stored.len();
+        let verified = if length >= RECORDED_BYTES_MIN { load_verification_record(self, object) } else { None };
+
+        // A short payload is decrypted as a whole, and need not be fetched again for each pass.
+        let start = stored.fill_buf().map_err(StoreError::of_stream)?;
+        if start.len() as u64 == length {
+            return read_buffered_view(self, start, verified).map(Some);
+        }
+
+        // A long one is streamed from the store once for each pass.
+        let (share, _) = split_share_and_payload(stored)?;
+        read_streamed_view(self, object, &share, verified).map(Some)
     }
 
     /// Like [`Catalog::open`], but `None` also if the version is erased, lost or damaged: one such object must not stop a list.

@@ -150,19 +150,14 @@ impl Catalog {
     }
 
     /// The leaves of the `count` views that follow a RELEASE entry. A key grant may precede each, and is skipped.
-    fn load_view_leaves(&self, release: &ObjectRef, count: u64) -> Result<Vec<(LeafIndex, Leaf)>, StoreError> {
+    pub(crate) fn load_view_leaves(
+        &self,
+        release: &ObjectRef,
+        count: u64,
+    ) -> Result<Vec<(LeafIndex, Leaf)>, StoreError> {
         let first = release.index.0 + 1;
         let entries = self.store.logs.entries(&release.log, first..first + 2 * count)?;
-
-        let mut leaves = Vec::new();
-        for (index, entry) in (first..).zip(entries) {
-            if leaves.len() as u64 == count {
-                break;
-            }
-            if entry.leaf.kind != LeafKind::KeyGrant {
-                leaves.push((LeafIndex(index), entry.leaf));
-            }
-        }
-        Ok(leaves)
+        let leaves = (first..).map(LeafIndex).zip(entries.into_iter().map(|entry| entry.leaf));
+        Ok(leaves.filter(|(_, leaf)| leaf.kind != LeafKind::KeyGrant).take(count as usize).collect())
     }
 }

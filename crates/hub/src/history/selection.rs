@@ -177,13 +177,8 @@ impl Selector<'_> {
         release: &ObjectRef,
         table: &ReleaseAudit,
     ) -> Result<Option<(LeafIndex, Leaf)>, StoreError> {
-        let views = table.groups_of_recipients().len();
-        let first = release.index.0 + 1;
-        // A key grant may precede each view.
-        let entries = self.catalog.store.logs.entries(&release.log, first..first + 2 * views as u64)?;
-        let leaves = (first..).map(LeafIndex).zip(entries.into_iter().map(|entry| entry.leaf));
-        let mut leaves = leaves.filter(|(_, leaf)| leaf.kind != LeafKind::KeyGrant).take(views);
-        Ok(leaves.find(|(_, leaf)| leaf.kind == LeafKind::Publish))
+        let leaves = self.catalog.load_view_leaves(release, table.groups_of_recipients().len() as u64)?;
+        Ok(leaves.into_iter().find(|(_, leaf)| leaf.kind == LeafKind::Publish))
     }
 }
 

@@ -258,7 +258,7 @@ async fn ensure_envelope_stored(
         return Ok(true);
     }
 
-    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+    for peer in lifecycle.network.full_peers() {
         match fetch_envelope(&lifecycle.sync, peer.hub, header).await {
             Ok(Some(body)) => return store_fetched_envelope(&lifecycle.store, &digest, body),
             Ok(None) => tracing::warn!(hub = %peer.hub, "a hub sent the wrong envelope"),

@@ -296,7 +296,7 @@ impl PeerHeads {
 async fn fetch_peer_heads(lifecycle: &Arc<LifecycleService>) -> PeerHeads {
     let mut answers = 0;
     let mut heads = Vec::new();
-    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+    for peer in lifecycle.network.full_peers() {
         match gate::fetch_own_head_from(&lifecycle.sync, peer.hub).await {
             Ok(head) => {
                 answers += 1;

@@ -234,7 +234,7 @@ async fn recover_openings(
 
     // Each hub is asked only for what the hubs before it could not supply.
     let mut remaining = list_backup_candidates(lifecycle)?;
-    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+    for peer in lifecycle.network.full_peers() {
         remaining =
             restore_backups_from_hub(lifecycle, peer.hub, &remaining, recovery_keys, &mut report.backups).await?;
     }

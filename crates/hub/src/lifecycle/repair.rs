@@ -91,7 +91,7 @@ pub(crate) struct GapFiller<'a> {
 impl GapFiller<'_> {
     /// Asks one connected hub after the other until one has the right leaves. Returns whether one had them.
     pub(crate) async fn fill(&self, log: LogId, range: Range<u64>, peer_timeout: Duration) -> bool {
-        for peer in self.network.peers().into_iter().filter(|peer| !peer.limited) {
+        for peer in self.network.full_peers() {
             let filled = tokio::time::timeout(peer_timeout, self.fill_from_peer(peer.hub, log, range.clone())).await;
             match filled.unwrap_or(Err(RepairError::Slow)) {
                 Ok(()) => {

@@ -150,7 +150,7 @@ async fn find_last_common_tree(lifecycle: &Arc<LifecycleService>) -> Result<(Tre
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     let mut size = lifecycle.store.logs.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);
 
-    for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
+    for peer in lifecycle.network.full_peers() {
         if let Ok(Some(head)) = gate::fetch_own_head_from(&lifecycle.sync, peer.hub).await {
             match common_prefix::find_common_log_prefix_size(lifecycle, peer.hub, &head, size).await {
                 Ok(common) => size = common,

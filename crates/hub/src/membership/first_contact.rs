@@ -30,7 +30,7 @@ impl FirstContactCheck {
             return Ok(());
         }
         // A peer gets an unrestricted session only if it has the same newest roster, so such a session is a confirmation.
-        let agreeing = self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
+        let agreeing = self.network.full_peers().into_iter().map(|peer| peer.hub);
         let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
         self.membership.check_majority_confirms_roster(&named_by, now).map_err(|error| {
             ServiceError::retryable_error(format!("the roster is not confirmed yet: {error}")).with_hint(

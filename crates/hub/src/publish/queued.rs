@@ -132,7 +132,7 @@ impl Publisher {
 
     /// A limited session carries only rosters, so it does not count.
     fn connected_hubs(&self) -> BTreeSet<HubId> {
-        self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub).collect()
+        self.network.full_peers().into_iter().map(|peer| peer.hub).collect()
     }
 }
 

@@ -76,7 +76,7 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
 
 /// Updates `connected`. A hub that has just connected gets its deliveries without further back-off.
 fn refresh_peers_and_reset_backoff(sync: &Replicator, connected: &mut BTreeSet<HubId>) {
-    let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited);
+    let peers = sync.network.full_peers().into_iter();
     let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
     for hub in hubs.difference(connected) {
         if let Err(error) = cresset_tasks::block_in_place(|| reset_backoff(sync, hub)) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
-use cresset_network::{Peer, RequestError, RequestRejection};
+use cresset_network::{RequestError, RequestRejection};
 use cresset_protocol::ids::{HubId, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::key_period::LogKeyPeriod;
@@ -39,7 +39,7 @@ pub async fn poll_peers_about_own_log(sync: Arc<Replicator>, job: Job<'_>) {
         let period = if sync.log.writer.status().gate_open { WATCH_PERIOD } else { ROUND_PERIOD };
         job.wait(Next::NoticeOrAfter(period)).await;
         let is_open = sync.log.writer.status().gate_open;
-        heard |= unrestricted_peers(&sync).iter().any(|peer| sync.network.listens(peer));
+        heard |= sync.network.full_peers().iter().any(|peer| sync.network.listens(peer));
         // The start-up check may have passed before the first peer connected.
         if !(is_open && heard) && is_other_node_connected(&sync).await {
             pause_for_other_node(&sync);
@@ -58,7 +58,7 @@ pub async fn poll_peers_about_own_log(sync: Arc<Replicator>, job: Job<'_>) {
 async fn is_other_node_connected(sync: &Replicator) -> bool {
     let end = Instant::now() + SUBSCRIPTION_TIMEOUT;
     loop {
-        let peers = unrestricted_peers(sync);
+        let peers = sync.network.full_peers();
         if peers.is_empty() {
             // Without peers, keep the previous conclusion.
             return sync.log.state.status() == LogStatus::Elsewhere;
@@ -93,7 +93,7 @@ fn resume_after_other_node(sync: &Replicator) {
 
 /// Asks every peer at once, then tells the writer that the round is complete, unless more peers connected meanwhile.
 async fn check_head_with_all_peers(sync: &Arc<Replicator>) {
-    let connected = || -> BTreeSet<HubId> { unrestricted_peers(sync).into_iter().map(|peer| peer.hub).collect() };
+    let connected = || -> BTreeSet<HubId> { sync.network.full_peers().into_iter().map(|peer| peer.hub).collect() };
     let queried = connected();
     let mut questions = JoinSet::new();
     for hub in queried.iter().copied() {
@@ -109,7 +109,7 @@ async fn check_head_with_all_peers(sync: &Arc<Replicator>) {
 
 /// Asks the next peer in turn. Later appends are signed only if that peer knows no newer head.
 pub(crate) async fn check_head_with_next_peer(sync: &Arc<Replicator>) {
-    let peers = unrestricted_peers(sync);
+    let peers = sync.network.full_peers();
     let turn = sync.log.state.advance_peer_index();
     if let Some(peer) = peers.get(turn % peers.len().max(1)) {
         fetch_and_report_peer_head(sync, peer.hub).await;
@@ -181,8 +181,4 @@ fn extends_log_with_retired_keys(sync: &Replicator, head: &SignedCheckpoint) -> 
 
     head.checkpoint.size > signed.head.size
         && !LogKeyPeriod::may_extend(own_log.key_periods(), signed.timestamp, head.timestamp)
-}
-
-fn unrestricted_peers(sync: &Replicator) -> Vec<Peer> {
-    sync.network.peers().into_iter().filter(|peer| !peer.limited).collect()
 }

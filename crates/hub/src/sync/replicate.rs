@@ -395,7 +395,7 @@ impl ReplicationTask {
         };
 
         // The new engine knows no peers.
-        for peer in self.sync.network.peers().into_iter().filter(|peer| !peer.limited) {
+        for peer in self.sync.network.full_peers() {
             let input = SyncEngineInput::PeerUp(peer.hub);
             for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store.logs) {
                 if let SyncEngineOutput::AskHeads(hub) = output {

@@ -225,7 +225,7 @@ async fn fetch_range(
 /// The hubs to ask for an envelope: the origin, and then the others. Hubs in quarantine come last.
 fn list_sources(sync: &Replicator, log: &LogId) -> Vec<HubId> {
     let snapshot = sync.membership.snapshot();
-    let mut hubs = Vec::from_iter(sync.network.peers().iter().filter(|peer| !peer.limited).map(|peer| peer.hub));
+    let mut hubs = Vec::from_iter(sync.network.full_peers().iter().map(|peer| peer.hub));
     hubs.sort_by_key(|hub| (snapshot.quarantine_of(hub).is_some(), !is_log_owner(&sync.log, *hub, log)));
     hubs
 }

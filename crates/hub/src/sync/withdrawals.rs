@@ -66,7 +66,7 @@ async fn poll_peers_for_receipts(
     recalls: &[WithdrawalRecord],
     is_asked: fn(&WithdrawalRecord, &HubId) -> bool,
 ) {
-    let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
+    let hubs = sync.network.full_peers().into_iter().map(|peer| peer.hub);
     let polls = hubs.map(|hub| async move {
         let recalls: Vec<&WithdrawalRecord> = recalls.iter().filter(|recall| is_asked(recall, &hub)).collect();
         poll_hub_for_receipts(sync, hub, &recalls).await;

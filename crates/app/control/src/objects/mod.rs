@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::Router;
 use cresset_api::{Operation, Routes};
 use cresset_hub::activity::ActivityLog;
-use cresset_hub::catalog::{Catalog, Query, TransferOrigin, extract_short_title, stored_view};
+use cresset_hub::catalog::{Catalog, Query, TransferOrigin, extract_short_title};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::Publisher;
@@ -34,6 +34,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::log::{Anchoring, LogQueryService};
+
+
 
 const WAIT_S_MAX: u64 = 300;
 
@@ -114,8 +116,7 @@ impl ObjectQueryService {
         self.log.activity.record_operator_read(record)?;
 
         // An object is stored as separately labelled units. Rebuild the document in its own format from them.
-        let view =
-            stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+        let view = self.catalog.open(&record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         let document = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
         let native = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
         let units = view.units().iter().enumerate().map(|(position, unit)| label_unit(position, &unit)).collect();
@@ -300,7 +301,7 @@ fn convert_stored_object(
     let record = catalog.current_version(&uuid)?.live().ok_or_else(|| ServiceError::not_found("the object"))?;
     activity.record_operator_read(&record)?;
 
-    let view = stored_view::open(catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+    let view = catalog.open(&record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
     convert_view(&catalog.formats, view, record.stored, format)
 }
 

@@ -3,7 +3,6 @@
 use cresset_api::caller::Caller;
 use cresset_api::orders::validate_operator_reason;
 use cresset_hub::access::{ObjectHandle, record_admission};
-use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{find_conflict_with_stored, find_format_fault, find_refusal_reason};
 use cresset_hub::review::{self, LocalReviewCase, ReceivedCase, ReviewQueueCase, summarise_by_source};
@@ -222,7 +221,7 @@ impl ReviewService {
     }
 
     fn open_stored_view(&self, case: &ReceivedCase) -> Result<VerifiedView, ServiceError> {
-        stored_view::open(&self.catalog, &case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
+        self.catalog.open(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
     }
 
     fn load_received_case_details(&self, id: u64, case: &ReceivedCase) -> Result<ReviewCaseDetails, ServiceError> {

@@ -34,7 +34,6 @@ mod tests {
     use cresset_provenance::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S};
     use serde_json::json;
 
-    use crate::catalog::stored_view;
     use crate::publish::request::PublishQuery;
     use crate::startup::fixture::TestHub;
 
@@ -77,7 +76,7 @@ mod tests {
         let alone = alone.restart().await;
         let stored =
             alone.services.log.store.objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
-        assert!(stored_view::open(&alone.services.catalog, &stored[0].object).unwrap().is_some());
+        assert!(alone.services.catalog.open(&stored[0].object).unwrap().is_some());
         publish(&alone, "2").await;
         assert_eq!(keys(&alone), [(2, false)]);
     }

@@ -10,8 +10,8 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::queues::QueueNumber;
 
+use crate::catalog::ownership;
 use crate::catalog::stored_view::StoredViewError;
-use crate::catalog::{ownership, stored_view};
 use crate::log::halt::ReleaseHaltReason;
 use crate::publish::hold::queue;
 use crate::publish::hold::queue::{HeldPublish, HoldError};
@@ -161,7 +161,7 @@ impl Publisher {
         id: &ObjectUuid,
     ) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
         let Some(KnownVersion(record)) = self.find_live_local_version(id)? else { return Ok(None) };
-        let view = match stored_view::open(&self.catalog, &record.object) {
+        let view = match self.catalog.open(&record.object) {
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
             view => view.ok().flatten(),
         };

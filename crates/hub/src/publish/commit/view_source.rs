@@ -15,7 +15,7 @@ use cresset_protocol::suite::Suite;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::catalog::ownership::{UNKNOWN_ROOT, load_accepted_versions};
-use crate::catalog::stored_view::{self, StoredViewError};
+use crate::catalog::stored_view::StoredViewError;
 use crate::publish::{ForeignView, PlannedPublish, PublishError, Publisher};
 
 /// The source from which an object's views are built.
@@ -126,7 +126,7 @@ fn load_or_derive_seed(service: &Publisher, object: &CtiObject) -> Result<Attrib
     let is_same_version =
         |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
     for record in published.iter().filter(is_same_version).filter(|record| !record.is_content_lost()) {
-        match stored_view::open(&service.catalog, &record.object) {
+        match service.catalog.open(&record.object) {
             Ok(view) => {
                 if let Some(seed) = view.and_then(|view| view.seed().cloned()) {
                     return Ok(seed);

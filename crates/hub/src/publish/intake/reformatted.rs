@@ -6,7 +6,6 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::normalise;
 use crate::catalog::ownership::load_own_versions;
-use crate::catalog::stored_view;
 use crate::publish::{PublishError, Publisher, parse_and_mark_single_object};
 
 /// Maximum units for rebuilding a stored copy for comparison, which takes many times its size in memory.
@@ -22,7 +21,7 @@ pub(in crate::publish) fn adopt_stored_digest(
         .into_iter()
         .rfind(|record| record.object.version == object.version);
     // A copy that cannot be read is reported when its seed is needed.
-    let Some(Ok(Some(view))) = stored.map(|record| stored_view::open(&service.catalog, &record.object)) else {
+    let Some(Ok(Some(view))) = stored.map(|record| service.catalog.open(&record.object)) else {
         return Ok(false);
     };
     let Some(digest) = view.native_digest().filter(|digest| **digest != object.native_digest) else { return Ok(false) };

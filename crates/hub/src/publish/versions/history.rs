@@ -13,9 +13,9 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
+use crate::catalog::history;
 use crate::catalog::ownership::{Recipients, load_recipients};
 use crate::catalog::views::reorder_container_first;
-use crate::catalog::{history, stored_view};
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::publish::{PublishError, Publisher};
@@ -69,8 +69,8 @@ impl PublishedVersion {
             return Err(lost.with_hint("publish the file again"));
         }
 
-        let view = stored_view::open(&service.catalog, &newest.object)?
-            .ok_or_else(|| ServiceError::not_found("the object's content"))?;
+        let view =
+            service.catalog.open(&newest.object)?.ok_or_else(|| ServiceError::not_found("the object's content"))?;
 
         let incomplete = || ServiceError::integrity_error("the stored object is incomplete");
         let is_imported = view.share().origin_proof.is_some();

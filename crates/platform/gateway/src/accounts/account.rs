@@ -319,6 +319,11 @@ impl Account {
         self.kind == ClientKind::Constituent
     }
 
+    /// Disables the account. One that is already disabled keeps its earlier date.
+    pub(super) fn disable(&mut self, now: UnixSeconds) {
+        self.disabled.get_or_insert(now);
+    }
+
     pub fn is_enabled(&self) -> bool {
         self.disabled.is_none()
     }

@@ -138,35 +138,26 @@ impl AccountAdmin {
                 ("stripped of the alert role", self.set_alert_role(&account, false)?, None)
             }
             AccountRequest::Email { account, email } => {
-                ("given another e-mail address", self.set_email(&account, email.as_deref())?, None)
+                let email = email.as_deref().map(parse_email_address).transpose()?;
+                ("given another e-mail address", self.update(&account, |account| account.email = email)?, None)
             }
             AccountRequest::Locale { account, language, time_zone, clear } => {
                 let locale = LocaleChoice::resolve(&accounts.catalogues(), language.as_deref(), time_zone.as_deref())?;
-                let id = parse_account_id(&account)?;
-                let changed = accounts.update_account(&id, |account| locale.apply_to(account, clear))?;
+                let changed = self.update(&account, |account| locale.apply_to(account, clear))?;
                 ("given another language or time zone", changed, None)
             }
-            AccountRequest::Disable { account } => ("disabled", self.disable_account(&account, now)?, None),
-            AccountRequest::Enable { account } => ("enabled", self.enable_account(&account)?, None),
+            AccountRequest::Disable { account } => {
+                ("disabled", self.update(&account, |account| account.disable(now))?, None)
+            }
+            AccountRequest::Enable { account } => {
+                ("enabled", self.update(&account, |account| account.disabled = None)?, None)
+            }
             AccountRequest::Remove { account } => ("removed", accounts.remove(&parse_account_id(&account)?)?, None),
         })
     }
 
-    /// Sets or removes an account's e-mail address.
-    fn set_email(&self, id: &str, email: Option<&str>) -> Result<Account> {
-        let email = email.map(parse_email_address).transpose()?;
-        self.accounts.update_account(&parse_account_id(id)?, |account| account.email = email)
-    }
-
-    /// Disables an account. One that is already disabled keeps its earlier date.
-    fn disable_account(&self, id: &str, now: UnixSeconds) -> Result<Account> {
-        self.accounts
-            .update_account(&parse_account_id(id)?, |account| account.disabled = account.disabled.or(Some(now)))
-    }
-
-    /// Lets a disabled account be used again.
-    fn enable_account(&self, id: &str) -> Result<Account> {
-        self.accounts.update_account(&parse_account_id(id)?, |account| account.disabled = None)
+    fn update(&self, id: &str, change: impl FnOnce(&mut Account)) -> Result<Account> {
+        self.accounts.update_account(&parse_account_id(id)?, change)
     }
 
     /// Gives an account a new key that lasts `days`. With `at_once`, its old keys end without an overlap.

@@ -129,8 +129,7 @@ impl AccountAdmin {
     pub(crate) fn disable_colleague(&self, administrator: &Account, id: &str) -> Result<AccountList> {
         let colleague = find_colleague(&self.accounts, administrator, id)?;
         let now = self.hub.now();
-        let disable = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
-        let changed = self.accounts.update_account(&colleague.id, disable)?;
+        let changed = self.accounts.update_account(&colleague.id, |account| account.disable(now))?;
         Ok(self.log_and_report_change(administrator, &changed, "disabled", None))
     }
 

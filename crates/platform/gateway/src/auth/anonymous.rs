@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use cresset_protocol::ids::ObjectUuid;
@@ -51,7 +50,7 @@ pub(crate) async fn limit_anonymous_requests(
 ) -> Result<Response, HttpError> {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     if !peer.is_none_or(|ConnectInfo(address)| limits.requests.try_acquire(&client_prefix(address.ip()))) {
-        return Err(HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute."));
+        return Err(rate_limit_error());
     }
     let permit = limits.permits.acquire().await;
     let response = next.run(request).await;

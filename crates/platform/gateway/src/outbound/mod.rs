@@ -13,7 +13,6 @@ mod stream;
 mod tls;
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +31,7 @@ pub use error::OutboundError;
 pub use ipnet::IpNet;
 pub use secret::{SecretError, read_secret};
 pub use stream::{TlsEndpoint, TlsStream};
+pub use tls::EgressSettings;
 pub(crate) use tls::pinned_tls_config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,32 +41,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a whole response, so that a server cannot trickle it for ever.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 const USER_AGENT: &str = "Cresset";
-
-/// TLS, proxy and allow-list settings for connecting to a server.
-#[derive(Clone, Debug, Default)]
-pub struct EgressSettings {
-    /// The server's certificate or CA in PEM; the system's CAs if absent.
-    pub ca: Option<PathBuf>,
-    /// Whether the system's authorities are trusted besides `ca`.
-    pub adds_system_authorities: bool,
-    /// Client certificate in PEM, followed by any intermediates.
-    pub certificate: Option<PathBuf>,
-    /// The client certificate's key in PEM.
-    pub key: Option<PathBuf>,
-    /// Non-public networks that the server may be in.
-    pub allow_list: AllowList,
-    /// HTTP proxy to use.
-    pub proxy: Option<String>,
-}
-
-impl EgressSettings {
-    /// Creates settings without a client certificate. Connectors use [`outbound_section!`](crate::outbound_section) instead.
-    pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
-        let ca = ca.map(Path::to_owned);
-        let proxy = proxy.map(str::to_owned);
-        Self { ca, proxy, allow_list: AllowList(networks.to_vec()), ..Self::default() }
-    }
-}
 
 /// A client for one server.
 #[derive(Clone, Debug)]

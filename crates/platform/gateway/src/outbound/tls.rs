@@ -1,9 +1,10 @@
 //! Server authentication and client certificates for outbound requests.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cresset_pinning::{PinningVerifier, key_exchange, system_ca_bundle_path};
+use ipnet::IpNet;
 use rustls::client::WantsClientCert;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
@@ -12,10 +13,34 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error};
 
 use super::fallback::WithFallback;
-use super::{EgressSettings, OutboundError};
+use super::{AllowList, OutboundError};
 use crate::listener::ANNOUNCED_CERTIFICATE;
 
+/// TLS, proxy and allow-list settings for connecting to a server.
+#[derive(Clone, Debug, Default)]
+pub struct EgressSettings {
+    /// The server's certificate or CA in PEM; the system's CAs if absent.
+    pub ca: Option<PathBuf>,
+    /// Whether the system's authorities are trusted besides `ca`.
+    pub adds_system_authorities: bool,
+    /// Client certificate in PEM, followed by any intermediates.
+    pub certificate: Option<PathBuf>,
+    /// The client certificate's key in PEM.
+    pub key: Option<PathBuf>,
+    /// Non-public networks that the server may be in.
+    pub allow_list: AllowList,
+    /// HTTP proxy to use.
+    pub proxy: Option<String>,
+}
+
 impl EgressSettings {
+    /// Creates settings without a client certificate. Connectors use [`outbound_section!`](crate::outbound_section) instead.
+    pub fn new(ca: Option<&Path>, networks: &[IpNet], proxy: Option<&str>) -> Self {
+        let ca = ca.map(Path::to_owned);
+        let proxy = proxy.map(str::to_owned);
+        Self { ca, proxy, allow_list: AllowList(networks.to_vec()), ..Self::default() }
+    }
+
     /// The TLS settings, also for a client library that makes its own connections to addresses from
     /// [`AllowList::resolve_allowed_addresses`](super::AllowList::resolve_allowed_addresses).
     pub fn load_tls_config(&self) -> Result<ClientConfig, OutboundError> {

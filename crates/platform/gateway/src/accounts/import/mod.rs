@@ -9,8 +9,7 @@ mod table;
 use cresset_interop::spreadsheet::quote;
 use serde::{Deserialize, Serialize};
 
-/// Maximum size of an import file.
-pub const IMPORT_BYTES_MAX: usize = 64 << 20;
+pub use table::IMPORT_BYTES_MAX;
 
 /// Import options: the query parameters of `POST /v1/accounts/import`.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -271,7 +271,7 @@ impl<'a> AccountImporter<'a> {
             CsvColumn::Email => account.email = non_empty.map(parse_email_address).transpose()?,
 
             // An account that is already disabled keeps its earlier date.
-            CsvColumn::Disabled if parse_yes_no(text)? => account.disabled = account.disabled.or(Some(self.now)),
+            CsvColumn::Disabled if parse_yes_no(text)? => account.disable(self.now),
             CsvColumn::Disabled => account.disabled = None,
         }
         Ok(())

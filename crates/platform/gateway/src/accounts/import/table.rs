@@ -3,10 +3,11 @@
 use cresset_interop::spreadsheet::heading_key;
 use cresset_interop::{Row, read_rows};
 
-use super::IMPORT_BYTES_MAX;
 use crate::accounts::AccountError;
 use crate::accounts::columns::{COLUMNS, CsvColumn};
 
+/// Maximum size of an import file.
+pub const IMPORT_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of row errors in one error message.
 const FAULTS_LISTED_MAX: usize = 20;
 

@@ -48,7 +48,11 @@ fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
     let derived = reader.derive_cached(&handle, |shown| Some(values(shown.view()))).unwrap();
     assert_eq!(derived.map(|values| values.0.clone()).unwrap_or_default(), opened);
     let is_shown = |address: &&str| {
-        let found = reader.find_objects_by_values(&[vec![SearchTerm::Value(SearchValue::read(address))]], 10).unwrap();
+        let sought = [vec![SearchTerm::Value(SearchValue::read(address))]];
+        let found = reader.find_with_matcher(&sought, 10, |shown, matcher| {
+            Ok(reader.find_matching_value_indexes(&shown, matcher, 1).into_iter().map(|number| (number, ())).collect())
+        });
+        let found = found.unwrap();
         assert_eq!(found[0].results.len(), usize::from(opened.contains(*address)), "{address}");
         opened.contains(*address)
     };
