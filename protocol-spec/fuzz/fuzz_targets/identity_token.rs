@@ -11,7 +11,7 @@ extern crate self as reqwest;
 mod oidc;
 // `oidc` keeps its copy of this module private.
 #[allow(dead_code, clippy::duplicate_mod, reason = "only the parser is called here")]
-#[path = "../../../crates/platform/gateway/src/oidc/key_set.rs"]
+#[path = "../../../crates/platform/gateway/src/oidc/keys.rs"]
 mod key_set;
 mod parts;
 mod seeds;

@@ -12,11 +12,10 @@ use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_provenance::objects::ObjectRef;
 
-use super::boundary::TransferBoundary;
 use super::cache::{ClassVerdicts, ObjectProfile};
 use super::grant::{ReadGrant, preserves_observation_times};
 use super::handle::ObjectHandle;
-use super::output::OutputTarget;
+use super::output::{OutputTarget, TransferBoundary};
 use crate::log::LocalLog;
 use crate::log::anchoring::LogConfirmations;
 

@@ -1,11 +1,11 @@
-//! Earlier versions of an object, for gateways that have to retract what a client was given.
+//! Earlier versions of an object and why they are no longer served, for gateways that have to retract what a client was given.
 
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
 use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
@@ -13,6 +13,7 @@ use super::open::AuthorisedView;
 use super::reader::Reader;
 use crate::catalog::ownership::load_accepted_versions;
 use crate::catalog::superseded;
+use crate::withdrawal::WithdrawalCase;
 
 /// Why a principal no longer sees an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,4 +130,43 @@ impl Reader<'_> {
         }
         Ok(history)
     }
+
+    /// The status of a version, visible or not.
+    pub fn load_version_status(&self, handle: &ObjectHandle) -> Result<VersionStatus, StoreError> {
+        let record = match &handle.record {
+            Some(record) if handle.is_withdrawn => record,
+            _ => return Ok(VersionStatus::Kept),
+        };
+        let store = &self.access.log.store;
+        let ObjectRef { uuid, version, log, index } = handle.object;
+
+        // This comes first, because a pruned or superseded version can still be withdrawn.
+        if WithdrawalCase::get(store, &log, index)?.is_some() {
+            return Ok(VersionStatus::Withdrawn);
+        }
+        if superseded::is_hidden(store, record)? {
+            return Ok(VersionStatus::Superseded);
+        }
+        if Some(version) <= self.last_pruned_version(&uuid)? {
+            return Ok(VersionStatus::Pruned);
+        }
+        Ok(VersionStatus::ErasedHere)
+    }
+}
+
+/// What has become of a version at this hub.
+///
+/// The record says `Withdrawn` whatever the reason; the reason is stored when it arises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VersionStatus {
+    /// Nothing has removed it. It need not be the current version.
+    Kept,
+    /// It is hidden because there is a later version.
+    Superseded,
+    /// It was destroyed as an outdated edition of a feed.
+    Pruned,
+    /// This hub removed its own copy, for example for a data subject or at its destroy-by time.
+    ErasedHere,
+    /// Its owner withdrew it.
+    Withdrawn,
 }

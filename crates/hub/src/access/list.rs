@@ -10,8 +10,7 @@ use cresset_provenance::objects::ObjectRecord;
 use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
-use super::reader::Reader;
-use super::recording::ReadExtent;
+use super::reader::{ReadExtent, Reader};
 use crate::catalog::{CandidateOrder, Query, SearchTerm, TermMatcher, ValueMatches};
 
 /// An object that a principal sees.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_interop::background::is_catalogue;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -10,8 +11,7 @@ use super::cache::Memo;
 use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::open::AuthorisedView;
-use super::reader::Reader;
-use super::recording::ReadExtent;
+use super::reader::{ReadExtent, Reader};
 
 /// The attributes of an object whose sightings a principal may see, sorted.
 pub(crate) struct TimedAttributes(Box<[ObjectUuid]>);
@@ -113,5 +113,31 @@ impl Reader<'_> {
         let mut timed = grant.list_attributes_with_visible_times(&whole, self.access.schema_of(&whole));
         timed.sort_unstable();
         Ok(Some(self.memoise(&grant, || TimedAttributes(timed.into()))))
+    }
+
+    /// Whether an opened object is a catalogue, which never counts as a report. A partial view does not tell.
+    pub fn detect_and_remember_catalogue(&self, authorised: &AuthorisedView) -> bool {
+        if !authorised.is_partial()
+            && !self.is_known_catalogue(authorised.grant())
+            && is_catalogue(authorised.view().units())
+        {
+            self.memoise(authorised.grant(), || CatalogueMark);
+            return true;
+        }
+        self.is_known_catalogue(authorised.grant())
+    }
+
+    /// Whether [`Self::detect_and_remember_catalogue`] has recognised this version before, so that it need not be opened again.
+    pub fn is_known_catalogue(&self, grant: &ReadGrant) -> bool {
+        self.is_memoised::<CatalogueMark>(grant)
+    }
+}
+
+/// Cached for catalogues only, which are few, large and candidates for most topics.
+struct CatalogueMark;
+
+impl Memo for CatalogueMark {
+    fn heap_bytes(&self) -> usize {
+        0
     }
 }

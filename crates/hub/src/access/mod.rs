@@ -9,20 +9,14 @@
 //! Start with [`Reader::open`] in `open.rs`, which lists the steps of a read and what it refuses.
 
 mod admissions;
-mod answers;
 mod attachment;
-mod batch;
-mod boundary;
 mod cache;
 mod changes;
 mod contacts;
 mod correlation;
 mod decision;
-mod default_pap;
-mod drafts;
 mod extracts;
 mod grant;
-mod growth_limit;
 mod handle;
 mod history;
 mod inventory;
@@ -30,59 +24,48 @@ mod lanes;
 mod lineage;
 mod list;
 mod memos;
-mod narrowing;
 mod open;
 mod output;
-mod principal;
 mod quarantine;
 mod reach;
 mod reader;
-mod recording;
-mod reference;
 mod service;
 mod sources;
-mod status;
 mod timeline;
 mod times;
 mod transfer;
 mod visibility;
 
+pub use self::history::{Unavailability, UnitHistory, VersionStatus};
+pub use self::output::{CarriedMarkings, OutputTarget, TransferBoundary};
+pub use self::reader::{ALL_OBJECTS, Principal, Reader, ScanStep};
+pub use self::service::{AccessService, AnchoringSummary, DefaultPap, GrowthLimit, HeldBackObject, HeldBackObjects};
+pub use crate::activity::{AccessAction, AccessRecord, AccountId};
+pub use crate::catalog::{
+    DraftProfile, Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition,
+    TimelineQuery, ValueMatches,
+};
 pub use admissions::record_admission;
 pub use attachment::AuthorisedManifest;
-pub use boundary::TransferBoundary;
 pub use cache::Memo;
 pub use changes::ReadCheckpoint;
 pub use correlation::{
     COMMON_ABOVE, Correlation, CorrelationHit, EntityTerms, FEATURES_MAX, NameMatch, ObjectNames, RELATED_MAX,
     SharedFeature,
 };
-pub use default_pap::DefaultPap;
 #[cfg(test)]
 pub(crate) use extracts::load_decryptable_layer_rows;
 pub use extracts::{Extract, ExtractKind, Extracted, Extractor, RowWriter, ScannedObject};
 pub use grant::{ReadGrant, Visibility};
-pub use growth_limit::{GrowthLimit, HeldBackObject, HeldBackObjects};
 pub use handle::ObjectHandle;
-pub use history::{Unavailability, UnitHistory};
 pub use inventory::{ChangePage, LiveVersion};
 pub use lanes::{READERS_MAX, ReadLane};
 pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
 pub use open::AuthorisedView;
-pub use output::{CarriedMarkings, OutputTarget};
-pub use principal::Principal;
-pub use reader::{ALL_OBJECTS, Reader, ScanStep};
-pub use service::{AccessService, AnchoringSummary};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};
-pub use status::VersionStatus;
 pub use times::ObjectTimes;
 pub use transfer::{
     DeliveredVersions, OpenOfferOutcome, OriginPublication, TransferAssessment, TransferDisclosure, TransferOffer,
     TransferReader, VerifiableView,
-};
-
-pub use crate::activity::{AccessAction, AccessRecord, AccountId};
-pub use crate::catalog::{
-    DraftProfile, Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition,
-    TimelineQuery, ValueMatches,
 };

@@ -14,7 +14,7 @@
 //!    decrypted content already. The result is a grant.
 //! 3. Decrypt and verify the stored content.
 //! 4. Apply the grant: drop the hidden units, redact the rest as policy demands, and remove any attachment key.
-//!    A read of TLP:AMBER or stricter goes to the activity record (`recording.rs`).
+//!    A read of TLP:AMBER or stricter goes to the activity record (`reader.rs`).
 //! 5. Write to the access log if the result has a TLP:RED unit.
 //!
 //! # Invariants
@@ -52,18 +52,22 @@
 //! Each of these yields `None`, as an absent or withdrawn object does in [`Reader::get`], so the result does not tell whether the
 //! object exists. If the access log cannot be written, the read fails and returns no content.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use cresset_interop::attachment::without_key;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
 
+use super::cache::ObjectProfile;
 use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
-use super::reader::Reader;
-use super::recording::ReadExtent;
-use crate::catalog::{SearchTerm, is_leading_or_metadata_unit};
+use super::reader::{ReadExtent, Reader};
+use crate::catalog::{CatalogSummary, DraftProfile, SearchTerm, is_leading_or_metadata_unit};
 
 /// What a principal may see of an object, with all redaction obligations applied. Only a [`Reader`] makes one.
 pub struct AuthorisedView {
@@ -233,8 +237,147 @@ impl Reader<'_> {
     }
 
     /// Writes a read to the access log if any unit of the view is TLP:RED.
-    pub(super) fn record_read_if_red(&self, authorised: &AuthorisedView) -> Result<(), StoreError> {
+    fn record_read_if_red(&self, authorised: &AuthorisedView) -> Result<(), StoreError> {
         let is_red = authorised.view.units().markings().any(|marking| marking.tlp == Tlp::Red);
         self.log_read_if_red(is_red, &authorised.handle)
     }
+
+    /// [`Self::open`] for a [draft](super::AccessService::draft_handle), whose whole view the caller supplies.
+    pub fn open_draft(&self, handle: &ObjectHandle, whole: VerifiedView) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(grant) = self.decide_draft_access(handle, &whole) else { return Ok(None) };
+        let Some(authorised) = self.redact_view_for_grant(handle, grant, whole) else { return Ok(None) };
+        self.record_read_if_red(&authorised)?;
+        Ok(Some(authorised))
+    }
+
+    /// Whether and how the principal sees a [draft](super::AccessService::draft_handle), whose whole view the caller supplies.
+    pub fn decide_draft_access(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
+        let profile = self.access.build_and_cache_draft_profile(handle, whole)?;
+        self.decide_visibility(handle, profile, Some(whole)).ok()?.grant()
+    }
+
+    /// [`Self::open_draft`] for a part of a draft that has the profile `whole`. Memoise nothing under its grant.
+    pub fn open_draft_part(
+        &self,
+        handle: &ObjectHandle,
+        whole: &DraftProfile,
+        part: VerifiedView,
+    ) -> Result<Option<AuthorisedView>, StoreError> {
+        let Some(grant) = self.decide_draft_part_access(handle, whole, &part) else { return Ok(None) };
+        let Some(authorised) = self.redact_view_for_grant(handle, grant, part) else { return Ok(None) };
+        self.record_read_if_red(&authorised)?;
+        Ok(Some(authorised))
+    }
+
+    /// [`Self::decide_draft_access`] for a part of a draft that has the profile `whole`.
+    pub fn decide_draft_part_access(
+        &self,
+        handle: &ObjectHandle,
+        whole: &DraftProfile,
+        part: &VerifiedView,
+    ) -> Option<ReadGrant> {
+        // The markings of the other parts count too: one of them can make the whole draft anonymous.
+        let mut summary = CatalogSummary::from_units(part.units(), self.access.schema_of(part))?;
+        let present = BTreeSet::from_iter(summary.classes.iter().cloned());
+        summary.classes.extend(whole.classes.difference(&present).cloned());
+
+        let profile = self.access.new_profile(handle, summary).ok()?;
+        self.decide_visibility(handle, profile, Some(part)).ok()?.grant()
+    }
+}
+
+impl<'a> Reader<'a> {
+    /// The grant for each of a few hundred current versions; `None` if it is hidden or unreadable.
+    ///
+    /// Unlike [`Self::resolve_visibility`], this suits a pass over all objects, because it does not fill the cache.
+    pub fn decide_grants<'r>(
+        &'r self,
+        handles: &'r [ObjectHandle],
+    ) -> Result<impl Iterator<Item = Result<Option<ReadGrant>, StoreError>> + use<'r, 'a>, StoreError> {
+        let (positions, records) = list_stored_records(handles);
+        let mut profiles: Vec<Option<Arc<ObjectProfile>>> = vec![None; handles.len()];
+
+        // Returning `None` leaves the objects themselves unopened.
+        self.access.catalog.open_small_versions(&records, |record_index, summary, _| {
+            let position = *positions.get(record_index)?;
+            // After an error the summary is read again, which reports it.
+            *profiles.get_mut(position)? = self.access.new_profile(handles.get(position)?, summary).ok();
+            None::<()>
+        })?;
+
+        // Policy is asked only when the caller takes an item.
+        Ok(handles.iter().zip(profiles).map(move |(handle, profile)| self.decide_grant_prefetched(handle, profile)))
+    }
+
+    /// Caches a profile only if the object had to be opened: for lack of a stored summary, or to index its victims.
+    fn decide_grant_prefetched(
+        &self,
+        handle: &ObjectHandle,
+        prefetched: Option<Arc<ObjectProfile>>,
+    ) -> Result<Option<ReadGrant>, StoreError> {
+        let profile = match prefetched {
+            Some(profile) if self.access.cache.get(handle).is_none() => profile,
+            _ => return Ok(self.resolve_visibility(handle)?.grant()),
+        };
+
+        let grant = self.decide_visibility(handle, profile.clone(), None)?.grant();
+        if profile.has_memos() {
+            self.access.cache.insert(&profile);
+        }
+        Ok(grant)
+    }
+
+    /// Opens the objects that are small and show no TLP:RED, so that reading ahead needs little memory and no access log entry.
+    /// `None` means that the object was skipped: use [`Self::open`] for it.
+    ///
+    /// Opened objects are not cached, because one large result would fill the cache.
+    pub fn open_small_objects(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<AuthorisedView>>, StoreError> {
+        let (positions, records) = list_stored_records(handles);
+
+        // The catalog first passes each summary, and opens only the objects that get a grant.
+        let opened = self.access.catalog.open_small_versions(&records, |record_index, summary, is_small| {
+            let position = *positions.get(record_index)?;
+            let handle = handles.get(position)?;
+            let grant = self.decide_grant_or_cache_profile(handle, summary, is_small)?;
+            Some((position, handle, grant))
+        })?;
+
+        let mut views: Vec<_> = handles.iter().map(|_| None).collect();
+        for ((position, handle, grant), unredacted) in opened {
+            if let Some(view) = views.get_mut(position) {
+                *view = self.redact_view_for_grant(handle, grant, unredacted);
+            }
+        }
+        Ok(views)
+    }
+
+    /// The grant for an object that may be opened in a batch. Any other has its profile cached for [`Self::open`].
+    fn decide_grant_or_cache_profile(
+        &self,
+        handle: &ObjectHandle,
+        summary: CatalogSummary,
+        is_small: bool,
+    ) -> Option<ReadGrant> {
+        // Errors can be ignored here, because the later call to `open` reports them.
+        let profile = self.access.new_profile(handle, summary).ok()?;
+        if is_small && let Some(grant) = self.decide_non_red_grant(handle, &profile) {
+            return Some(grant);
+        }
+
+        if self.access.cache.get(handle).is_none() {
+            self.access.cache.insert(&profile);
+        }
+        None
+    }
+
+    /// The grant for an object. `None` if it is hidden, shows TLP:RED, or the store fails.
+    fn decide_non_red_grant(&self, handle: &ObjectHandle, profile: &Arc<ObjectProfile>) -> Option<ReadGrant> {
+        let visibility = self.decide_visibility(handle, profile.clone(), None).ok()?;
+        visibility.grant().filter(|grant| grant.strictest_tlp() != Tlp::Red)
+    }
+}
+
+/// The positions of the handles that have a record, and those records. Drafts have none.
+fn list_stored_records(handles: &[ObjectHandle]) -> (Vec<usize>, Vec<&ObjectRecord>) {
+    handles.iter().enumerate().filter_map(|(position, handle)| Some((position, handle.record.as_deref()?))).unzip()
 }

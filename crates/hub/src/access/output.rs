@@ -1,10 +1,12 @@
-//! The destination of a read's results, and the restrictions that it adds to policy.
+//! The destination of a read's results, and the fixed limits that it adds to policy.
 
 use std::collections::BTreeSet;
 
-use cresset_policy::{Client, ExportSurface, MarkingClass};
+use cresset_policy::{Client, DecisionContext, ExportSurface, MarkingClass, Obligation};
 use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{IdentifierRole, Pap, Tlp};
+use minicbor::{Decode, Encode};
 
 use super::lanes::ReadLane;
 
@@ -114,5 +116,147 @@ impl OutputTarget {
     /// Whether the output may include raw telemetry or a notification that is not known to concern the client's assets.
     pub(super) const fn admits_all_telemetry(self, client: &Client) -> bool {
         client.kind.is_own() && !self.is_assistant()
+    }
+}
+
+/// The destination of a transfer, with its TLP ceiling.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum TransferBoundary {
+    /// An isolated network, which receives what its account may export, up to this TLP level.
+    #[n(0)]
+    AirGap(#[n(0)] Tlp),
+    /// Another consortium, under an agreement that allows up to this TLP level.
+    #[n(1)]
+    Bridge(#[n(0)] Tlp),
+    /// The account is revoked, so nothing is transferred.
+    #[n(2)]
+    Closed,
+}
+
+impl TransferBoundary {
+    /// The strictest TLP level that may be transferred; `None` if the boundary is closed.
+    pub fn tlp_ceiling(self) -> Option<Tlp> {
+        match self {
+            Self::AirGap(ceiling) => Some(ceiling.min(Tlp::AmberStrict)),
+            Self::Bridge(ceiling) => Some(ceiling.min(Tlp::Amber)),
+            Self::Closed => None,
+        }
+    }
+
+    /// Limits a bridge's own objects to TLP:GREEN. Other owners consent to transferring TLP:AMBER by naming the bridge as a
+    /// recipient, but the bridge cannot name itself.
+    pub(super) fn cap_bridge_at_tlp_green(self) -> Self {
+        match self {
+            Self::Bridge(ceiling) => Self::Bridge(ceiling.min(Tlp::Green)),
+            other => other,
+        }
+    }
+
+    /// Whether the destination is an isolated network.
+    pub fn is_air_gap(self) -> bool {
+        matches!(self, Self::AirGap(_))
+    }
+
+    /// Whether the receiver belongs to this hub's own organisation.
+    pub(super) fn stays_within_organisation(self, client: &Client) -> bool {
+        self.is_air_gap() && client.kind.is_own()
+    }
+
+    /// Whether object parts that policy permits under these redaction obligations may be transferred. Their marking is sent too, so
+    /// the receiver enforces PAP, retention, licences and the separation of exercise data.
+    pub(super) fn allows_transfer(
+        self,
+        class: &MarkingClass,
+        obligations: &BTreeSet<Obligation>,
+        client: &Client,
+        context: &DecisionContext,
+    ) -> bool {
+        // The proof names the publishing hub. Anonymous data may go only to our own organisation, and only if marked anonymous.
+        let names_origin = obligations.contains(&Obligation::StripAttribution)
+            && !(class.strip_attribution && self.stays_within_organisation(client));
+        let is_within_ceiling = self.tlp_ceiling().is_some_and(|ceiling| class.tlp <= ceiling);
+        is_within_ceiling && !names_origin && (self.is_air_gap() || may_cross_bridge(class, context))
+    }
+}
+
+fn may_cross_bridge(class: &MarkingClass, context: &DecisionContext) -> bool {
+    // Our hub and group ids are meaningless in another consortium.
+    let names_members =
+        class.groups.is_some() || class.releasable_to_hubs.is_some() || !class.not_releasable_to_hubs.is_empty();
+    // The agreement does not say in which country the files arrive.
+    let names_countries = class.releasable_to.is_some() || !class.not_releasable_to.is_empty();
+    let is_withheld = class.held.is_some() || class.classified || class.not_before.is_some_and(|end| end > context.now);
+
+    context.object.kind == ObjectKind::Intelligence
+        && class.identifier_role == IdentifierRole::Attacker
+        && !(names_members || names_countries || is_withheld)
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_policy::ClientKind;
+    use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
+    use cresset_protocol::object::marking::{HeldReason, Marking, Pap};
+
+    use super::*;
+
+    const AIR_GAP: TransferBoundary = TransferBoundary::AirGap(Tlp::AmberStrict);
+    const BRIDGE: TransferBoundary = TransferBoundary::Bridge(Tlp::Green);
+
+    fn austria() -> Country {
+        Country::parse("AT").unwrap()
+    }
+
+    fn passes(boundary: TransferBoundary, change: impl FnOnce(&mut MarkingClass)) -> bool {
+        let mut class = MarkingClass::from(&Marking::new(Tlp::Green));
+        change(&mut class);
+        boundary.allows_transfer(
+            &class,
+            &BTreeSet::new(),
+            &Client::ORGANISATION,
+            &DecisionContext::new(UnixSeconds(100), austria()),
+        )
+    }
+
+    #[test]
+    fn no_ceiling_is_above_that_of_its_kind() {
+        let strictest = |boundary| Tlp::ALL.into_iter().rfind(|tlp| passes(boundary, |class| class.tlp = *tlp));
+        assert_eq!(strictest(BRIDGE), Some(Tlp::Green));
+        assert_eq!(strictest(TransferBoundary::Bridge(Tlp::Red)), Some(Tlp::Amber));
+        assert_eq!(strictest(TransferBoundary::AirGap(Tlp::Red)), Some(Tlp::AmberStrict));
+        assert_eq!(strictest(TransferBoundary::Closed), None);
+    }
+
+    #[test]
+    fn limits_that_a_partner_cannot_apply_stop_at_a_bridge_only() {
+        let limits: [fn(&mut MarkingClass); 10] = [
+            |class| class.identifier_role = IdentifierRole::Victim,
+            |class| class.identifier_role = IdentifierRole::Bystander,
+            |class| class.identifier_role = IdentifierRole::Unknown,
+            |class| class.groups = Some([GroupId([1; 16])].into()),
+            |class| class.releasable_to_hubs = Some([HubId([1; 16])].into()),
+            |class| class.not_releasable_to_hubs = [HubId([1; 16])].into(),
+            |class| class.releasable_to = Some([austria()].into()),
+            |class| class.not_releasable_to = [austria()].into(),
+            |class| class.not_before = Some(UnixSeconds(101)),
+            |class| class.held = Some(HeldReason::UnknownRole),
+        ];
+        for (number, limit) in limits.into_iter().enumerate() {
+            assert_eq!((passes(BRIDGE, limit), passes(AIR_GAP, limit)), (false, true), "{number}");
+        }
+        assert!(passes(BRIDGE, |class| (class.pap, class.exercise) = (Pap::Red, true)));
+        assert!(passes(BRIDGE, |class| class.not_before = Some(UnixSeconds(100))));
+    }
+
+    #[test]
+    fn an_origin_that_must_not_be_named_stays_within_the_organisation() {
+        let strip = BTreeSet::from([Obligation::StripAttribution]);
+        let now = DecisionContext::new(UnixSeconds(1), austria());
+        let plain = MarkingClass::from(&Marking::new(Tlp::Green));
+        let marked = MarkingClass { strip_attribution: true, ..plain.clone() };
+        assert!(AIR_GAP.allows_transfer(&marked, &strip, &Client::ORGANISATION, &now));
+        assert!(!AIR_GAP.allows_transfer(&plain, &strip, &Client::ORGANISATION, &now));
+        assert!(!AIR_GAP.allows_transfer(&marked, &strip, &Client::new(ClientKind::Constituent), &now));
+        assert!(!BRIDGE.allows_transfer(&marked, &strip, &Client::ORGANISATION, &now));
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, Message, MessageKind};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{FormatCategory, category};
 use cresset_protocol::object::marking::Tlp;
@@ -295,5 +296,19 @@ impl Reader<'_> {
         let beginning = units.filter(|(position, unit)| is_leading_or_metadata_unit(schema, *position, unit));
         let matched = BTreeSet::from_iter(beginning.flat_map(|(_, unit)| search.matcher.match_unit(schema, &unit)));
         matched.len() == search.group_count
+    }
+
+    /// Whether an object is an answer that counts in this reader's look-ups of values.
+    ///
+    /// Answers are the only references that say something about their values: a request only asks, and a false-positive report
+    /// disputes.
+    pub fn is_searchable_answer(&self, authorised: &AuthorisedView) -> bool {
+        self.may_be_searchable_answer(authorised.handle())
+            && Message::from_view(authorised.view()).is_some_and(|message| message.kind == MessageKind::Answer)
+    }
+
+    /// Messages between hubs are for the hub's own organisation.
+    fn may_be_searchable_answer(&self, handle: &ObjectHandle) -> bool {
+        handle.media_type() == Some(MESSAGE_MEDIA_TYPE) && self.principal().client.kind.is_own()
     }
 }

@@ -7,9 +7,8 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
 use super::cache::ObjectProfile;
-use super::grant::{ReadGrant, Visibility};
+use super::grant::{ReadGrant, VictimIndex, Visibility};
 use super::handle::ObjectHandle;
-use super::narrowing::VictimIndex;
 use super::reader::Reader;
 
 impl Reader<'_> {

@@ -1,4 +1,4 @@
-//! Searches for many values at once, opening each object only once.
+//! Finds the objects that have given values: many values at once, opening each object only once, or from the index alone.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
@@ -14,7 +14,9 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::StoreError;
+use cresset_provenance::catalog::{Term as Hashed, Term};
 use cresset_provenance::objects::ObjectRecord;
+use minicbor::{Decode, Encode};
 
 use super::{Catalog, Query, SearchTerm};
 
@@ -328,8 +330,81 @@ impl Catalog {
         });
         Ok(Box::new(records))
     }
+
+    /// For each term, the objects that may contain it in any version. `None` if there are more than about `limit` or the index is
+    /// incomplete; use [`Catalog::scan`] in that case.
+    pub(crate) fn find_rare_term_candidates(
+        &self,
+        terms: &[SearchTerm],
+        limit: usize,
+    ) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
+        let groups = self.hash_each_term(terms)?;
+
+        // Look up all hashes at once, and then give each term its share of the results.
+        let mut results = self.store.catalog.few_candidates(&groups.concat(), limit)?.into_iter();
+        let mut candidates = Vec::new();
+        for hashes in &groups {
+            candidates.push(concat_candidate_lists_if_complete(results.by_ref().take(hashes.len()).collect()));
+        }
+        Ok(candidates)
+    }
+
+    /// The index keys of each term. A term for which the index cannot answer gets none.
+    pub(super) fn hash_each_term(&self, terms: &[SearchTerm]) -> Result<Vec<Vec<Hashed>>, StoreError> {
+        let hasher = self.hasher()?;
+        let mut groups = Vec::new();
+        for term in terms {
+            let term = std::slice::from_ref(term);
+            match hasher.hash_alternatives(term).into_iter().next() {
+                Some(hashes) if self.has_index_for(term) => groups.push(hashes),
+                _ => groups.push(Vec::new()),
+            }
+        }
+        Ok(groups)
+    }
+
+    pub(crate) fn build_locator(&self, value: &str) -> Result<ValueLocator, StoreError> {
+        let groups = self.hasher()?.hash_alternatives(&[SearchTerm::Exact(value.to_owned())]);
+        Ok(ValueLocator(groups.into_iter().next().unwrap_or_default()))
+    }
+
+    /// For each value, the objects that may have it.
+    pub(crate) fn locate_values<'l>(
+        &self,
+        locators: impl Iterator<Item = &'l ValueLocator>,
+    ) -> Result<Vec<BTreeSet<ObjectUuid>>, StoreError> {
+        let groups: Vec<Vec<Term>> = locators.map(|locator| locator.0.clone()).collect();
+        if groups.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let mut located = Vec::with_capacity(groups.len());
+        for (found, group) in self.store.catalog.candidates(&groups)?.into_iter().zip(groups) {
+            located.push(match found {
+                Some(objects) => objects,
+                None => {
+                    let scan = self.store.catalog.scan(Query::default().with_terms(vec![group]))?;
+                    scan.map(|record| record.map(|record| record.object.uuid)).collect::<Result<_, _>>()?
+                }
+            });
+        }
+        Ok(located)
+    }
 }
 
 fn newest_first_sort_key(record: &ObjectRecord) -> SortKey {
     (Reverse(record.stored.0), record.object.uuid)
 }
+
+/// Joins the candidates for the hashes of one term. `None` if it has no hash, or any hash has too many objects.
+fn concat_candidate_lists_if_complete(per_hash: Vec<Option<Vec<ObjectUuid>>>) -> Option<Vec<ObjectUuid>> {
+    if per_hash.is_empty() {
+        return None;
+    }
+    Some(per_hash.into_iter().collect::<Option<Vec<_>>>()?.concat())
+}
+
+/// The keyed hashes under which the index has a value.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub(crate) struct ValueLocator(#[n(0)] Vec<Term>);

@@ -4,10 +4,7 @@
 
 mod additions;
 pub(crate) mod audiences;
-mod collector;
-mod draft_profile;
 mod editions;
-mod feed;
 mod find;
 mod follower;
 pub(crate) mod history;
@@ -19,9 +16,6 @@ mod origins;
 pub mod ownership;
 mod partial;
 pub(crate) mod partner_rosters;
-mod payload;
-mod rare_terms;
-mod reported;
 pub mod stored_view;
 mod summary;
 pub(crate) mod superseded;
@@ -30,16 +24,14 @@ mod terms;
 mod tests;
 mod timeline;
 pub mod unreadable;
-mod value_locator;
 pub(crate) mod views;
 mod word_backfill;
-mod words;
 
 use std::collections::BTreeSet;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::jobs::JobFailures;
 use cresset_interop::Formats;
 use cresset_interop::stix::graph::Graph;
 use cresset_protocol::codec;
@@ -48,34 +40,33 @@ use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::proven::VerifiedViewCache;
 use cresset_provenance::catalog::Term as Hashed;
-pub use cresset_provenance::catalog::{
-    CatalogScan, Change, ChangeKind, CurrentVersion, Cursor, Page, ScanDirection, TimePosition,
-};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-pub(crate) use collector::ObjectIdentity;
-pub use draft_profile::DraftProfile;
-pub use feed::Feed;
+use crate::jobs::JobFailures;
+use terms::IndexHasher;
+
+pub(crate) use self::find::ValueLocator;
+pub(crate) use self::indexing::{ObjectIdentity, ObjectIndexData};
+pub(crate) use self::stored_view::BaseVersion;
+pub use self::summary::{
+    Authorship, CatalogSummary, DraftProfile, SummaryTag, UnitClassification, creator_organisation_name,
+    extract_short_title,
+};
+pub use self::terms::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN, SearchTerm};
+pub use cresset_provenance::catalog::{
+    CatalogScan, Change, ChangeKind, CurrentVersion, Cursor, Page, ScanDirection, TimePosition,
+};
 pub use find::{CandidateOrder, TermMatcher, ValueMatches};
 pub use follower::{Follower, RemovedVersion};
-pub(crate) use indexing::ObjectIndexData;
 pub(crate) use origins::OriginVerificationError;
 pub use origins::TransferOrigin;
 pub use partial::PartialView;
 pub(crate) use partial::{BEGINNING_UNITS, is_leading_or_metadata_unit};
 pub(crate) use partner_rosters::VERSION_STEP;
-pub(crate) use payload::BaseVersion;
-pub use summary::{
-    Authorship, CatalogSummary, SummaryTag, UnitClassification, creator_organisation_name, extract_short_title,
-};
-use terms::IndexHasher;
-pub use terms::SearchTerm;
 pub use timeline::TimelineQuery;
-pub(crate) use value_locator::ValueLocator;
-pub use words::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN};
 
 const ONLY_REMOVALS_CACHED_MAX: u64 = 100_000;
 
@@ -299,5 +290,68 @@ impl Catalog {
 
     fn hasher(&self) -> Result<IndexHasher<'_>, StoreError> {
         self.store.catalog.term_hasher().map(IndexHasher)
+    }
+}
+
+/// Reads the change feed in pages of type `P`, oldest change first.
+///
+/// As an iterator it yields at least one page, which may be empty, and ends after the last page or the first error.
+#[must_use]
+pub struct Feed<'a, P = Page<Change>> {
+    store: &'a Store,
+    position: Cursor,
+    page_size: usize,
+    mode: FeedReadMode,
+    is_finished: bool,
+    page_type: PhantomData<P>,
+}
+
+enum FeedReadMode {
+    Forwards,
+    WithNotices,
+    Backwards,
+    Removals,
+}
+
+impl<'a, P: From<Page<Change>>> Feed<'a, P> {
+    pub(crate) fn new(store: &'a Store, position: Cursor, page_size: usize) -> Self {
+        Self { store, position, page_size, mode: FeedReadMode::Forwards, is_finished: false, page_type: PhantomData }
+    }
+
+    /// Reads all changes before the position instead, newest first.
+    pub fn newest_first(self) -> Self {
+        Self { mode: FeedReadMode::Backwards, ..self }
+    }
+
+    /// Also reads what a quarantine has set aside, as withdrawn, and what its start or end has brought back, as stored.
+    pub fn with_notices(self) -> Self {
+        Self { mode: FeedReadMode::WithNotices, ..self }
+    }
+
+    /// Reads only the withdrawals and erasures after the position. Other changes count towards the page size, but cost little.
+    pub fn only_removals(self) -> Self {
+        Self { mode: FeedReadMode::Removals, ..self }
+    }
+
+    /// Reads one page, which is empty at the end of the feed.
+    pub fn next_page(&mut self) -> Result<P, StoreError> {
+        let page = match self.mode {
+            FeedReadMode::Forwards => self.store.catalog.changes(self.position, self.page_size),
+            FeedReadMode::WithNotices => self.store.catalog.changes_and_notices(self.position, self.page_size),
+            FeedReadMode::Backwards => self.store.catalog.changes_before(self.position, self.page_size),
+            FeedReadMode::Removals => self.store.catalog.removals(self.position, self.page_size),
+        };
+        self.is_finished = !page.as_ref().is_ok_and(|page| page.more);
+        let page = page?;
+        self.position = page.next;
+        Ok(P::from(page))
+    }
+}
+
+impl<P: From<Page<Change>>> Iterator for Feed<'_, P> {
+    type Item = Result<P, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (!self.is_finished).then(|| self.next_page())
     }
 }

@@ -10,7 +10,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::chunks::element_path;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::collector::is_object_metadata_inside_element;
+use super::indexing::is_object_metadata_inside_element;
 use super::{Catalog, SearchTerm};
 
 /// The beginning of a view is this many units, and the object's own fields, title, creator and tags.

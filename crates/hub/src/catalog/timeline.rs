@@ -1,13 +1,17 @@
-//! Scans ordered by storage time.
+//! Scans ordered by storage time, which the index of months can limit to the objects reported in a period.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
+use cresset_interop::dates::{EARLIEST_DATE, StatedDates};
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_provenance::catalog::{ScanDirection, TimePosition, TimeScan};
+use cresset_provenance::catalog::{CatalogQuery, ScanDirection, Term as Hashed, TimePosition, TimeScan};
 use cresset_provenance::objects::ObjectRecord;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 
+use super::terms::{IndexHasher, REPORTED};
 use super::{Catalog, Query};
 
 /// A query ordered by storage time. The default selects all objects, newest first.
@@ -75,5 +79,90 @@ impl Catalog {
 
         let scans = parts.into_iter().map(|part| self.store.catalog.scan_by_time(part, *direction, *after));
         scans.collect::<Result<_, _>>().map(TimelineScan)
+    }
+
+    /// All dates that a version states, without any policy applied.
+    pub fn load_stated_dates(&self, record: &ObjectRecord) -> Result<StatedDates, StoreError> {
+        if let Some(authorship) = self.load_summary(record)?.and_then(|summary| summary.authorship) {
+            return Ok(authorship
+                .dates
+                .iter()
+                .map(|(_, dates)| *dates)
+                .fold(StatedDates::default(), StatedDates::merge));
+        }
+
+        let view = self.open_if_readable(&record.object)?;
+        Ok(view.map(|view| StatedDates::of(self.formats.schema(&record.format), view.units())).unwrap_or_default())
+    }
+
+    /// Narrows a query to the candidates for a period of reported time, as queries for consecutive periods of arrival.
+    ///
+    /// Nothing is reported after it arrives. An object that arrived within the period may lack a date, so the index applies only
+    /// to those that arrived later.
+    fn split_by_reported_period(
+        &self,
+        query: CatalogQuery,
+        period: &RangeInclusive<u64>,
+    ) -> Result<Vec<CatalogQuery>, StoreError> {
+        let arrived = |from: u64, until: u64| CatalogQuery {
+            stored: from.max(*query.stored.start())..=until.min(*query.stored.end()),
+            ..query.clone()
+        };
+
+        let mut parts = vec![arrived(*period.start(), *period.end())];
+        if let Some(next) = period.end().checked_add(1) {
+            let mut later = arrived(next, u64::MAX);
+            if !self.is_indexing_words() {
+                later.terms.push(self.hasher()?.hash_period(period));
+            }
+            parts.push(later);
+        }
+
+        parts.retain(|part| !part.stored.is_empty() && !period.is_empty());
+        Ok(parts)
+    }
+}
+
+/// The start of 2100. Later dates share its month, which bounds the terms of a period.
+const LATEST_DATE: u64 = 4_102_444_800;
+/// Bytes of the hashes of the year and the month in a term. Part of the storage format.
+const YEAR_BYTES: usize = 3;
+const MONTH_BYTES: usize = 4;
+
+/// A month in UTC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Month {
+    year: i16,
+    number: i8,
+}
+
+impl Month {
+    pub(super) fn from_unix_seconds(seconds: u64) -> Self {
+        let time = Timestamp::from_second(seconds.clamp(EARLIEST_DATE, LATEST_DATE) as i64).unwrap_or_default();
+        let date = TimeZone::UTC.to_datetime(time);
+        Self { year: date.year(), number: date.month() }
+    }
+}
+
+impl IndexHasher<'_> {
+    pub(super) fn hash_month(self, Month { year, number }: Month) -> Hashed {
+        let year = year.to_be_bytes();
+        let month = [year.as_slice(), number.to_be_bytes().as_slice()].concat();
+        self.0.nested(REPORTED, &[(year.as_slice(), YEAR_BYTES), (month.as_slice(), MONTH_BYTES)])
+    }
+
+    /// One term for each whole year of a period, and one for each other month.
+    fn hash_period(self, period: &RangeInclusive<u64>) -> Vec<Hashed> {
+        let wanted = Month::from_unix_seconds(*period.start())..=Month::from_unix_seconds(*period.end());
+        let mut terms = Vec::new();
+        for year in wanted.start().year..=wanted.end().year {
+            let months = (1..=12).map(|number| Month { year, number });
+            if months.clone().all(|month| wanted.contains(&month)) {
+                terms.push(self.0.nested(REPORTED, &[(year.to_be_bytes().as_slice(), YEAR_BYTES)]));
+            } else {
+                terms.extend(months.filter(|month| wanted.contains(month)).map(|month| self.hash_month(month)));
+            }
+        }
+        terms
     }
 }

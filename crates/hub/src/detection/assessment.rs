@@ -1,14 +1,15 @@
-//! Combines all reports of one value into a score.
+//! Combines what each object says about a value into a score, which falls with age by MISP's polynomial decay.
 
 use std::fmt::{self, Display, Formatter};
 
 use cresset_interop::indicator::Indicator;
+use cresset_interop::observable::Observable;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::{Pap, Tlp};
+use minicbor::{Decode, Encode};
 
-use super::model::{DecayModel, RECOMMENDED_MIN_SCORE};
-use super::report::{IndicatorReport, NEVER, SightingVerdict, prevailing_verdict};
 use crate::access::{Reporter, SourceGroups};
-use crate::sightings::to_u32_seconds;
+use crate::sightings::{LatestSightingTimes, to_u32_seconds};
 use crate::text;
 
 /// Values become stale only at multiples of this, so that a large block list is not built again every second.
@@ -340,4 +341,173 @@ impl Display for ExclusionReason {
 /// A time in RFC 3339 form.
 fn format_timestamp(seconds: u64) -> String {
     text::format_utc_time(to_u32_seconds(seconds).into())
+}
+
+/// The end time of a report without an expiry.
+pub(super) const NEVER: u32 = u32::MAX;
+
+/// The times of one indicator, in POSIX seconds. It does not depend on the present, so it can be cached with its object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct IndicatorReport {
+    pub(super) from: u32,
+    pub(super) until: u32,
+    /// The time from which its age is measured.
+    pub(super) seen: u32,
+    stored: u32,
+    /// The time of `verdict`.
+    verdict_time: u32,
+    pub(super) verdict: SightingVerdict,
+    is_sighted: bool,
+    states_last_seen: bool,
+    ages: bool,
+}
+
+/// The verdict of the sightings that apply to the reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum SightingVerdict {
+    /// `IndicatorReport::verdict_time` is 0.
+    Undisputed,
+    FalsePositive,
+    Expired,
+}
+
+/// The times that an indicator states. They do not depend on its object's version or arrival, so versions can share them.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub struct StatedTimes {
+    #[n(0)]
+    ages: bool,
+    /// `None` if the time of the version applies, or if `last_seen` makes it irrelevant.
+    #[n(1)]
+    modified: Option<u32>,
+    #[n(2)]
+    last_seen: Option<u32>,
+    #[n(3)]
+    first_seen: Option<u32>,
+    #[n(4)]
+    valid_until: Option<u32>,
+}
+
+impl StatedTimes {
+    /// The `modified` of an indicator that states none. The version's time cannot serve: a stated time often equals it,
+    /// and would then be stored differently for the next version.
+    pub const UNSTATED: u64 = u64::MAX;
+
+    pub fn from_indicator(indicator: &Indicator) -> Self {
+        let needs_modified = indicator.last_seen.is_none() && indicator.modified != Self::UNSTATED;
+        Self {
+            ages: indicator.observables.iter().any(is_reassignable_identifier),
+            modified: needs_modified.then_some(to_u32_seconds(indicator.modified)),
+            last_seen: indicator.last_seen.map(to_u32_seconds),
+            first_seen: indicator.first_seen.map(to_u32_seconds),
+            valid_until: indicator.valid_until.map(to_u32_seconds),
+        }
+    }
+
+    /// The indicator's report, without sightings.
+    pub fn to_report(self, version_time: u64, stored: UnixSeconds) -> IndicatorReport {
+        let stored = to_u32_seconds(stored.0);
+        // `first_seen` also holds STIX's `valid_from`, so a date in the future means "not valid yet".
+        let from = self.first_seen.unwrap_or(0);
+        IndicatorReport {
+            from,
+            until: self.valid_until.unwrap_or(NEVER),
+            // A date in the future must not stop a value from ageing.
+            seen: self.last_seen.or(self.modified).unwrap_or(to_u32_seconds(version_time)).min(stored).max(from),
+            stored,
+            verdict_time: 0,
+            verdict: SightingVerdict::Undisputed,
+            is_sighted: false,
+            states_last_seen: self.last_seen.is_some(),
+            ages: self.ages,
+        }
+    }
+}
+
+impl IndicatorReport {
+    /// The report of an indicator in a version that was stored at a time, without sightings.
+    pub fn from_indicator(indicator: &Indicator, stored: UnixSeconds) -> Self {
+        StatedTimes::from_indicator(indicator).to_report(indicator.modified, stored)
+    }
+
+    /// Applies the indicator's sightings to the report.
+    pub fn with_sightings(self, sighted: LatestSightingTimes) -> Self {
+        let (verdict, judged) = prevailing_verdict(sighted.false_positive, sighted.expired);
+        Self { seen: self.seen.max(sighted.seen), is_sighted: sighted.seen > 0, verdict, verdict_time: judged, ..self }
+    }
+
+    /// Whether a time is within its stated validity.
+    pub fn is_valid_at(&self, now: u64) -> bool {
+        (self.from..self.until).contains(&to_u32_seconds(now))
+    }
+
+    /// The time at which the indicator was stored, or its stated last-seen time if that is earlier.
+    fn last_reported_time(&self) -> u32 {
+        if self.states_last_seen { self.stored.min(self.seen) } else { self.stored }
+    }
+}
+
+/// The verdict, given the time of the newest sighting of each kind (0 if none). A later sighting never overrides a false positive,
+/// because sensors keep seeing benign values.
+fn prevailing_verdict(false_positive: u32, expired: u32) -> (SightingVerdict, u32) {
+    match (false_positive, expired) {
+        (0, 0) => (SightingVerdict::Undisputed, 0),
+        (0, _) => (SightingVerdict::Expired, expired),
+        _ => (SightingVerdict::FalsePositive, false_positive),
+    }
+}
+
+/// Whether the value ages: addresses and names are cleaned up or reassigned, but a hash or a rule keeps its meaning.
+fn is_reassignable_identifier(observable: &Observable) -> bool {
+    use Observable::{Address, Domain, Mailbox, Network, Service, Url};
+    matches!(observable, Address(_) | Network(_) | Service(..) | Domain(_) | Url(_) | Mailbox(_))
+}
+
+/// The highest score.
+pub const SCORE_MAX: u8 = 100;
+/// A value is stale below this score: for one source, 47 days after it was last reported or seen.
+pub const RECOMMENDED_MIN_SCORE: u8 = 30;
+
+const DAY_S: f64 = cresset_protocol::ids::SECONDS_PER_DAY as f64;
+/// What each further source that reports a value adds to its base score.
+const FURTHER_SOURCE_BONUS: f64 = 10.0;
+
+/// The parameters of `score = base × (1 − (age / lifetime)^(1 / decay_speed))`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct DecayModel {
+    /// The score of a new value that one source reports.
+    pub base_score: f64,
+    /// The age at which the score is 0. Positive.
+    pub lifetime_days: f64,
+    /// Above 1, the score falls fastest at the start. Positive.
+    pub decay_speed: f64,
+}
+
+impl DecayModel {
+    /// The parameters of MISP's model for network intrusion detection.
+    pub const DEFAULT: Self = Self { base_score: 80.0, lifetime_days: 120.0, decay_speed: 2.0 };
+
+    /// The base score of a value that this many independent sources report.
+    pub fn base_score_for_sources(&self, sources: u8) -> f64 {
+        (self.base_score + FURTHER_SOURCE_BONUS * f64::from(sources.saturating_sub(1))).min(SCORE_MAX.into())
+    }
+
+    pub(super) fn lifetime_s(&self) -> f64 {
+        self.lifetime_days * DAY_S
+    }
+
+    /// The share of the base score that is left at an age.
+    fn remaining_score_fraction(&self, age_s: u64) -> f64 {
+        (1.0 - (age_s as f64 / self.lifetime_s()).powf(self.decay_speed.recip())).max(0.0)
+    }
+
+    /// The inverse of [`Self::remaining_score_fraction`].
+    fn age_at_score_fraction(&self, remaining: f64) -> u64 {
+        (self.lifetime_s() * (1.0 - remaining).max(0.0).powf(self.decay_speed)) as u64
+    }
+}
+
+/// Reads the value of a `min_score` parameter.
+pub fn parse_min_score(text: &str) -> Result<u8, String> {
+    let score = text.trim().parse::<u8>().ok().filter(|score| *score <= SCORE_MAX);
+    score.ok_or_else(|| format!("`min_score` takes a whole number from 0 to {SCORE_MAX}."))
 }

@@ -12,12 +12,9 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Pap;
 use cresset_provenance::StoreError;
 
-use super::assessment::ExclusionReason;
-use super::decision::DetectionDecision;
-use super::growth::GrowthCheck;
-use super::report::IndicatorReport;
-use super::stated_pap::StatedAmber;
-use super::verdict::{CheckedReport, Use, Verdict, verdict};
+use super::assessment::{ExclusionReason, IndicatorReport};
+use super::obstacles::{GrowthCheck, StatedAmber};
+use super::verdict::{CheckedReport, DetectionDecision, Use, Verdict, verdict};
 use crate::access::{AuthorisedView, Memo, ObjectHandle, ObjectSource, Query, Reader, SearchTerm, SourceGrouper};
 use crate::sightings::{FalsePositives, LatestSightingTimes, SightingService, canonical_values};
 

@@ -4,22 +4,17 @@
 //! [`IndicatorAssessor`] collects the reports for outputs that serve objects one by one.
 
 mod assessment;
-mod decision;
 mod detector;
-mod growth;
-mod model;
-mod report;
-mod stated_pap;
+mod obstacles;
 #[cfg(test)]
 mod tests;
 mod verdict;
 
-pub use assessment::{ExclusionReason, ValueAssessment, assess_reports};
-pub use decision::DetectionDecision;
-pub use detector::IndicatorAssessor;
-pub use growth::GrowthCheck;
-pub use model::{DecayModel, RECOMMENDED_MIN_SCORE, SCORE_MAX, parse_min_score};
-pub use report::{IndicatorReport, StatedTimes};
-pub use verdict::{CheckedReport, Use, Verdict, verdict};
-
+pub use self::assessment::{
+    DecayModel, ExclusionReason, IndicatorReport, RECOMMENDED_MIN_SCORE, SCORE_MAX, StatedTimes, ValueAssessment,
+    assess_reports, parse_min_score,
+};
+pub use self::obstacles::GrowthCheck;
+pub use self::verdict::{CheckedReport, DetectionDecision, Use, Verdict, verdict};
 pub use crate::sightings::LatestSightingTimes;
+pub use detector::IndicatorAssessor;

@@ -12,17 +12,16 @@ use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::decrypted::DecryptionOutcome;
 use super::keys::{self, AudienceKeys};
-use super::open;
+use super::payload::DecryptionOutcome;
 use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody,
-    ReceivedEnvelope, admit, blocked, defer_until_upgrade, inbox, receive_envelopes,
+    ReceivedEnvelope, admit, blocked, defer_until_upgrade, inbox, open, receive_envelopes,
 };
 use crate::catalog::{audiences, history, partner_rosters};
-use crate::review::CASES_PER_LOG_MAX;
 use crate::review::not_accepted::NotAcceptedReason;
-use crate::{review, sightings};
+use crate::review::{self, CASES_PER_LOG_MAX};
+use crate::sightings;
 
 impl<'a> IngestBatch<'a> {
     /// Acquires the ingest lock.

@@ -1,4 +1,9 @@
 //! The inbox: a durable list of other hubs' log entries whose encrypted payload (envelope) is not yet fetched or decrypted.
+//!
+//! Objects that this release cannot read wait for an upgrade: every start tries them again.
+
+#[cfg(test)]
+mod tests;
 
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, RelayScope};
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
@@ -15,8 +20,7 @@ use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use super::blocked::is_blocked;
 use super::keys::is_outside_audience;
 use super::{
-    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer_until_upgrade,
-    receive_envelopes,
+    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, receive_envelopes,
 };
 use crate::log::relay::may_fetch_envelope;
 
@@ -334,4 +338,23 @@ fn build_entry_with_backoff(ingest: &IngestService, attempts: u32, awaits: Inbox
     let pause = 1u64.checked_shl(attempts).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
     // By a clock that is ahead, the retry would stay in the future after the clock is corrected.
     InboxEntry { awaits, attempts, next_try: UnixSeconds(ingest.log.confirmed_now().0.saturating_add(pause)) }
+}
+
+const PAGE: usize = 1_024;
+
+pub(crate) fn defer_until_upgrade(
+    ingest: &IngestService,
+    log: &LogId,
+    index: LeafIndex,
+    retry: DeferredRetry,
+    reason: &str,
+) -> Result<(), StoreError> {
+    tracing::warn!(%log, %index, reason, "an object cannot be read by this version and waits for an upgrade");
+    ingest.store.queues.defer(log, index, retry)
+}
+
+/// Queues everything that was set aside. Called at start, before anything is received.
+pub(crate) fn requeue_deferred_envelopes(ingest: &IngestService) -> Result<(), StoreError> {
+    while ingest.store.queues.resume_deferred(PAGE)? == PAGE {}
+    Ok(())
 }

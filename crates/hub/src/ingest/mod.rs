@@ -5,11 +5,7 @@
 mod admit;
 mod batch;
 mod blocked;
-mod checks;
-mod decrypted;
-mod error;
 mod inbox;
-mod ingress_policy;
 mod keys;
 mod open;
 mod origin;
@@ -17,23 +13,23 @@ mod patch;
 mod payload;
 mod receive;
 mod restrictions;
-mod succession;
 #[cfg(test)]
 mod tests;
-mod upgrade;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use cresset_crypto::envelope::OpenError;
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
-use cresset_protocol::log::leaf::Leaf;
+use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_provenance::chunks::BaseUnits;
 use cresset_provenance::large::{CiphertextReader, SpooledBytes};
-use cresset_provenance::{ProcessedLeaf, Store};
+use cresset_provenance::{ProcessedLeaf, Store, StoreError};
 use parking_lot::Mutex;
+use thiserror::Error;
 use tokio::sync::Notify;
 use zeroize::Zeroizing;
 
@@ -48,13 +44,15 @@ use crate::sightings::ReportedSighting;
 use crate::suppression::SuppressionService;
 use crate::withdrawal::Withdrawals;
 
+pub(crate) use self::inbox::{
+    ENVELOPE_BYTES_MAX, build_fetch_request, defer_until_upgrade, mark_missing_envelopes_due,
+    requeue_deferred_envelopes, retry_due_inbox_rows,
+};
+pub use self::payload::find_format_fault;
 pub use admit::{find_conflict_with_stored, find_refusal_reason};
 pub use batch::receive_envelope;
 pub(crate) use batch::receive_envelope_alone;
-pub use checks::find_format_fault;
-pub use error::ReceiveError;
 pub use inbox::load_entries;
-pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, mark_missing_envelopes_due, retry_due_inbox_rows};
 pub(crate) use keys::is_outside_audience;
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
@@ -62,7 +60,6 @@ pub(crate) use receive::receive_envelopes;
 pub(crate) use restrictions::{
     WaitCause, apply_restrictions, apply_restrictions_of_large, find_waiting_envelope, is_key_missing,
 };
-pub(crate) use upgrade::{defer_until_upgrade, requeue_deferred_envelopes};
 pub use waiting::{PatchFailure, WaitingPatch};
 
 /// Envelope bytes per write; a larger envelope is written alone.
@@ -225,4 +222,47 @@ pub struct IngestBatch<'a> {
     history: BTreeMap<HubId, Vec<UnixSeconds>>,
     /// Objects of each log in the review queue; counted when the first one of this batch is held.
     in_review: Option<BTreeMap<LogId, usize>>,
+}
+
+/// Why an envelope cannot be handled.
+#[derive(Debug, Error)]
+pub enum ReceiveError {
+    #[error("no known roster lists log `{0}`")]
+    UnknownLog(LogId),
+    #[error("the envelope does not match its header")]
+    Body,
+    #[error("the leaf has no envelope header")]
+    NoHeader,
+    /// The envelope's recipient stanzas refer to an unknown roster.
+    #[error("the envelope names a roster that this hub does not know")]
+    UnknownRoster,
+    /// A stored audience key is damaged.
+    #[error("a stored audience key does not match its identifier")]
+    AudienceKey,
+    #[error("a {0} leaf cannot carry an envelope that is encrypted with a shared audience key")]
+    LeafKind(LeafKind),
+    /// The roster lists a key for this hub that is not in its files.
+    #[error("the encryption key of period {0} is not in this hub's files")]
+    KeyNotHeld(KeyPeriod),
+    /// Too many objects of that hub are held for review. The envelope is retried later.
+    #[error("too many objects from the sending hub are waiting for review")]
+    ReviewFull,
+    /// Decryption failed.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// A database error.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl ReceiveError {
+    /// Whether a retry can never succeed. A missing roster, key file or disk may still come back.
+    pub(crate) const fn is_permanent(&self) -> bool {
+        matches!(self, Self::NoHeader | Self::LeafKind(_) | Self::Open(_)) && !self.is_damaged_copy()
+    }
+
+    /// Whether this copy is damaged. Another hub may still have an intact one.
+    pub(crate) const fn is_damaged_copy(&self) -> bool {
+        matches!(self, Self::Store(_) | Self::Open(OpenError::Read(_) | OpenError::Layout(_)))
+    }
 }

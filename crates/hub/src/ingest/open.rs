@@ -14,9 +14,8 @@ use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
-use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
 use super::keys::{AudienceKeys, active_hub_ids, find_own_encryption_key, find_stanza_roster, is_outside_audience};
-use super::payload::{parse_contact_card, verify_payload_or_defer_patch};
+use super::payload::{DecryptionOutcome, ErasedValues, OpenedView, parse_contact_card, verify_payload_or_defer_patch};
 use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, blocked};
 use crate::catalog::ownership::is_complete_copy;
 use crate::publish::erasure::redaction::{RedactedView, search_view};

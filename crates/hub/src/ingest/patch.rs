@@ -5,11 +5,11 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use zeroize::Zeroizing;
 
-use super::decrypted::DecryptionOutcome;
 use super::keys::AudienceKeys;
-use super::open;
+use super::payload::DecryptionOutcome;
 use super::{
-    IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WholeView, inbox, receive_envelope,
+    IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WholeView, inbox, open,
+    receive_envelope,
 };
 use crate::catalog::ownership::is_locally_redacted_copy;
 

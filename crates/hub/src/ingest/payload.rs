@@ -1,16 +1,21 @@
 //! Verifies the decrypted content of an envelope: a view, a patch or a contact card.
+//!
+//! A view also gets the checks that policy cannot make: a consistent marking, and a usable format.
 
 use std::fmt::Display;
 use std::io::{self, BufRead, Read, Write};
 use std::thread;
 
 use cresset_crypto::envelope::{ObjectKey, OpenError, OpenedEnvelope};
+use cresset_interop::{Formats, RebuildError};
+use cresset_policy::detectors::{DetectorError, refuse_classified};
 use cresset_protocol::codec;
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{AudienceId, HubId, UnixSeconds};
 use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason};
 use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, is_patch};
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
@@ -18,10 +23,11 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError, compressed};
 use cresset_provenance::StoreError;
 use cresset_provenance::large::NewPayload;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::reception::NewAudienceKey;
+use zeroize::Zeroizing;
 
-use super::decrypted::{DecryptionOutcome, ErasedValues, OpenedView};
-use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, WholeView, checks};
+use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, WholeView};
 use crate::catalog::{ObjectIdentity, stored_view};
 use crate::parallel;
 
@@ -176,8 +182,8 @@ fn check_and_store_if_verified(
     let is_moderate = (parallel::THREAD_VALUES_MIN..=parallel::MODERATE_VALUES_MAX).contains(&view.units().values());
     let (format_fault, classified, payload, index) = thread::scope(|scope| {
         let finish_index = parallel::start(scope, is_moderate, build_index);
-        let format_fault = checks::find_format_fault(&ingest.catalog.formats, &view);
-        let classified = checks::find_classification_mark(&view);
+        let format_fault = find_format_fault(&ingest.catalog.formats, &view);
+        let classified = find_classification_mark(&view);
         store(view.units()).map(|payload| (format_fault, classified, payload, finish_index()))
     })?;
     let object = index.map(|(origin, index)| {
@@ -286,4 +292,122 @@ pub(super) fn parse_contact_card(opened: OpenedEnvelope<impl Read>) -> Result<De
         Err(ContactError::Codec(error)) if error.is_unknown_content() => unreadable_outcome("contact card", opening),
         Err(error) => DecryptionOutcome::Invalid(error.to_string(), opening),
     })
+}
+
+pub(super) enum DecryptionOutcome {
+    /// The parts of an object sent to this hub, verified against the logged commitment.
+    View(Box<OpenedView>),
+    /// A patch, which a background task turns into the whole view.
+    Patch(Box<WaitingPatch>, Box<Patch>),
+    /// The envelope decrypts, but its content does not match the logged commitment.
+    Invalid(String, Opening),
+    /// It uses a feature that this software version does not know. The opening is there if it could be decrypted.
+    Unreadable(String, Option<Opening>),
+    /// The validated contact card of the hub that sent it, with its time of issue.
+    Contacts(UnixSeconds, Zeroizing<Vec<u8>>, Opening),
+    /// An audience key for this hub.
+    Grant(NewAudienceKey, Opening),
+    /// A new audience key that is not shared with this hub.
+    Outside(AudienceId),
+    /// Addressed to other hubs.
+    NotForUs,
+    /// Encrypted with a shared audience key that has not arrived yet.
+    AwaitsKey,
+    /// Large: it is stored first, so that hubs which fetch it from here do not wait for the decryption.
+    /// An envelope of a blocked hub is stored likewise.
+    KeptFirst,
+    /// Its embedded documents must be parsed. It is stored, and the inbox opens it apart from other envelopes.
+    HasDocuments,
+    Known,
+    /// It was withdrawn or erased.
+    Erased,
+}
+
+/// A decrypted and verified view, ready for admission.
+pub(super) struct OpenedView {
+    pub(super) view: VerifiedView,
+    /// Indexed and ready for the store. Admission sets its status and time.
+    pub(super) object: Result<NewObject, ReceiveError>,
+    pub(super) opening: Opening,
+    /// Why the object cannot be rebuilt. Checked here because opening runs in parallel.
+    pub(super) format_fault: Option<String>,
+    /// A description of the classification mark, if the view has one.
+    pub(super) classified: Option<String>,
+    pub(super) erased: ErasedValues,
+}
+
+/// Whether a view has values that were erased here for a data subject.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ErasedValues {
+    Absent,
+    /// None was found, but an embedded file could not be searched.
+    Unknown,
+    /// The erased values were removed from the copy to be stored.
+    Removed,
+    /// The erased values cannot be removed, so the object must not be stored.
+    Inseparable,
+}
+
+impl ErasedValues {
+    /// Whether the envelope has an erased value, and so must not be kept.
+    pub(super) const fn is_found(self) -> bool {
+        matches!(self, Self::Removed | Self::Inseparable)
+    }
+}
+
+/// How far clocks of two hubs may differ, in seconds.
+const CLOCK_SECONDS_MAX: u64 = 300;
+
+/// Why the owner should not have released an object with this marking.
+pub(super) fn find_marking_fault(marking: &HandlingRules, now: UnixSeconds) -> Option<&'static str> {
+    let is_held = marking.held.is_some_and(|held| held != HeldReason::Classified);
+    match (marking.not_before, marking.destroy_by) {
+        _ if is_held => Some("its label requires a review at the owner's hub"),
+        (Some(from), Some(until)) if from >= until => Some("it is to be destroyed before its embargo ends"),
+        (Some(from), _) if from.0 > now.0.saturating_add(CLOCK_SECONDS_MAX) => Some("its embargo has not ended"),
+        _ => None,
+    }
+}
+
+/// Describes a classification mark, if there is one. Names only its authority, because the sender's text must not be quoted.
+fn find_classification_mark(view: &VerifiedView) -> Option<String> {
+    if let Err(DetectorError::Classified { authority, .. }) = refuse_classified(view.units()) {
+        return Some(format!("{authority} classification mark"));
+    }
+    let marking = &view.share().marking;
+    let has_mark = marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty();
+    has_mark.then(|| "classification mark".to_owned())
+}
+
+/// Why the object cannot be rebuilt in any of these formats, if it cannot.
+pub fn find_format_fault(formats: &Formats, view: &VerifiedView) -> Option<String> {
+    match formats.check(view) {
+        Ok(()) => None,
+        Err(RebuildError::MediaType(media_type)) => Some(format!("this version does not know `{media_type}`")),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::object::marking::Tlp;
+
+    use super::*;
+
+    #[test]
+    fn a_marking_that_no_honest_hub_releases_is_noticed() {
+        let now = UnixSeconds(1_000_000);
+        let green = || HandlingRules::new(Tlp::Green);
+        let check = |marking: HandlingRules, faulty: bool| {
+            assert_eq!(find_marking_fault(&marking, now).is_some(), faulty, "{marking:?}")
+        };
+        check(green(), false);
+        check(HandlingRules::unlabelled(), false);
+        check(HandlingRules::held(HeldReason::UnknownLabel), true);
+        check(HandlingRules::held(HeldReason::UnknownRole), true);
+        check(HandlingRules { not_before: Some(UnixSeconds(now.0 - 9)), ..green() }, false);
+        check(HandlingRules { not_before: Some(UnixSeconds(now.0 + CLOCK_SECONDS_MAX)), ..green() }, false);
+        check(HandlingRules { not_before: Some(UnixSeconds(now.0 + 3_600)), ..green() }, true);
+        check(HandlingRules { not_before: Some(UnixSeconds(9)), destroy_by: Some(UnixSeconds(9)), ..green() }, true);
+    }
 }

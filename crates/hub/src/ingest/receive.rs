@@ -49,10 +49,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_provenance::StoreError;
 
-use super::decrypted::DecryptionOutcome;
 use super::keys::AudienceKeys;
-use super::open;
-use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope};
+use super::payload::DecryptionOutcome;
+use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, open};
 use crate::parallel;
 use crate::suppression::SubjectValueMatcher;
 

@@ -89,7 +89,7 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
     }
 
     // Rebuild the object from what is stored.
-    let object = publish::versions::stored::rebuild_stored_object(&lifecycle.publisher, &view, &original);
+    let object = publish::versions::history::rebuild_stored_object(&lifecycle.publisher, &view, &original);
     let mut object = object.ok_or_else(|| RepublishError::Permanent("the object is not complete".to_owned()))?;
     let was_kept_at_home = original.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.

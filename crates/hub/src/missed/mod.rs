@@ -4,10 +4,253 @@
 //! returns with those records after a restore, and also covers what earlier software releases published.
 
 mod queue;
-mod report;
-mod service;
 #[cfg(test)]
 mod tests;
 
-pub use report::{MissedUpdates, MissedUpdatesState};
-pub use service::MissedUpdateService;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::log::leaf::LeafKind;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use self::queue::OwedUpdate;
+use crate::catalog::{Cursor, Follower};
+use crate::error::ServiceError;
+use crate::jobs::{Job, Next};
+use crate::lifecycle::{LifecycleService, rebuild};
+use crate::membership::MembershipSnapshot;
+use crate::publish::revise::resend;
+use crate::publish::{PublishError, Publisher};
+
+/// Objects per step. Their leaves take a small part of the log writer's queue, so that live publishes still fit.
+const STEP_OBJECTS: usize = 128;
+/// Changes beyond the follower's position that a report examines itself.
+const UNSEEN_CHANGES_MAX: usize = 256;
+/// Lets a burst of changes gather into one page.
+const GATHER_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Sends hubs the updates that they missed, and reports what is left. Its methods block.
+pub struct MissedUpdateService {
+    publisher: Arc<Publisher>,
+    lifecycle: Arc<LifecycleService>,
+    follower: Follower,
+    /// Held during a step.
+    turn: Mutex<()>,
+}
+
+impl MissedUpdateService {
+    pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
+        let follower = Follower::new(publisher.catalog().clone(), "missed-updates");
+        Self { publisher, lifecycle, follower, turn: Mutex::default() }
+    }
+
+    /// Reports, for each member hub, the objects of which it has missed an update, for example while it was blocked
+    /// or suspended. Hubs that have missed nothing are left out. Both the count and the list of objects are capped.
+    pub fn report(&self) -> Result<Vec<MissedUpdates>, ServiceError> {
+        let publisher = &self.publisher;
+
+        // A background task queues the missed updates, and may lag. Read ahead in the changes that it has not seen
+        // yet, to correct its queue below.
+        let position = self.follower.load_position()?.unwrap_or(Cursor::START);
+        let page = publisher.catalog().changes_after(position, UNSEEN_CHANGES_MAX).next_page()?;
+        let unseen = queue::find_owed_updates(publisher, &page.items)?;
+
+        let snapshot = publisher.membership().snapshot();
+        let mut report = Vec::new();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
+            let mut objects = self.list_owed_objects(&hub.id, &unseen)?;
+            let mut state = self.determine_sending_state(&hub.id);
+            if objects.is_empty() {
+                objects = queue::load_page(publisher.store(), queue::UNSENT, &hub.id, COUNTED_MAX)?;
+                state = MissedUpdatesState::Unsent;
+            }
+            if objects.is_empty() {
+                continue;
+            }
+
+            report.push(MissedUpdates {
+                country: hub.country.to_string(),
+                domain: hub.domain.clone(),
+                count: objects.len().min(COUNTED_MAX),
+                objects: objects.iter().take(NAMED_MAX).map(ObjectUuid::hyphenated).collect(),
+                state,
+            });
+        }
+        Ok(report)
+    }
+
+    /// The objects in a hub's queue, corrected by the updates that the queue has not seen.
+    fn list_owed_objects(&self, hub: &HubId, unseen: &[OwedUpdate]) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+        let mut objects = queue::load_page(self.publisher.store(), queue::QUEUED, hub, COUNTED_MAX)?;
+        for update in unseen {
+            if update.hubs.contains(hub) {
+                objects.insert(update.uuid);
+            } else {
+                objects.remove(&update.uuid);
+            }
+        }
+        Ok(objects)
+    }
+
+    /// Updates the states in a report that was made before a block or the emergency stop was lifted.
+    pub fn refresh_report_sending_states(&self, report: &mut [MissedUpdates]) {
+        let snapshot = self.publisher.membership().snapshot();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
+            if let Some(missed) = report.iter_mut().find(|missed| missed.domain == hub.domain)
+                && missed.state != MissedUpdatesState::Unsent
+            {
+                missed.state = self.determine_sending_state(&hub.id);
+            }
+        }
+    }
+
+    fn determine_sending_state(&self, hub: &HubId) -> MissedUpdatesState {
+        if !self.publisher.membership().snapshot().may_receive(hub) || self.publisher.check_ready().is_err() {
+            return MissedUpdatesState::Waiting;
+        }
+        MissedUpdatesState::Sending
+    }
+
+    /// Sends missed updates for as long as the node runs.
+    pub(crate) async fn run_resend_loop(self: Arc<Self>, job: Job<'_>) {
+        // Nothing is due until a hub returns or an object changes.
+        let job = job.watching(self.publisher.membership().subscribe()).watching(self.publisher.catalog().subscribe());
+        let mut job = job.gathering(GATHER_PAUSE);
+        loop {
+            self.publisher.log().urgency.wait_for_urgent_work().await;
+            let outcome = cresset_tasks::block_in_place(|| self.queue_and_send_next_page());
+            let outcome = outcome.map(|has_more| if has_more { Next::Now } else { Next::Notice });
+            job.finish_step(outcome, Next::After(RETRY_PAUSE)).await;
+        }
+    }
+
+    /// Does one step of the background work, and returns whether more is due. After an error the step must be repeated.
+    pub fn queue_and_send_next_page(&self) -> Result<bool, ServiceError> {
+        let _turn = self.turn.lock();
+        let publisher = &self.publisher;
+
+        // After a restore, the log may have later versions and releases than the catalog.
+        if !publisher.log().writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
+            return Err(ServiceError::retryable_error("this hub is still comparing its log with the other hubs"));
+        }
+
+        let mut has_more = self
+            .follower
+            .process_next_page(|changes| self.update_hub_queues(&queue::find_owed_updates(publisher, changes)?))?;
+        if publisher.log().check_may_log_release().is_err() {
+            return Ok(has_more);
+        }
+
+        let snapshot = publisher.membership().snapshot();
+        for hub in snapshot.roster.hubs().iter().filter(|hub| snapshot.may_receive(&hub.id)) {
+            has_more |= self.send_next_missed_updates(&hub.id, &snapshot)?;
+        }
+        Ok(has_more)
+    }
+
+    fn update_hub_queues(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
+        for hub in self.publisher.membership().snapshot().roster.hubs() {
+            queue::sync_hub_update_queue(self.publisher.store(), &hub.id, updates)?;
+        }
+        Ok(())
+    }
+
+    /// Works off the start of a hub's queue, and returns whether there was anything.
+    fn send_next_missed_updates(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
+        let publisher = &self.publisher;
+        let objects = queue::load_page(publisher.store(), queue::QUEUED, hub, STEP_OBJECTS)?;
+        if objects.is_empty() {
+            return Ok(false);
+        }
+
+        self.catch_up_and_check_ready(snapshot)?;
+        resend::resend_newest_versions(publisher, &objects)?;
+
+        self.catch_up_and_check_ready(snapshot)?;
+        resend::send_notices_or_schedule_supersession(publisher, &objects)?;
+
+        self.catch_up_and_check_ready(snapshot)?;
+        queue::finish(publisher, hub, &objects)?;
+        Ok(true)
+    }
+
+    /// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, its catalog
+    /// shows every version in its log, and the membership is still `snapshot`.
+    fn catch_up_and_check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
+        let publisher = &self.publisher;
+        publisher.object_locks().wait_for_running_publishes();
+        publisher.check_may_publish()?;
+        publisher.check_ready().map_err(ServiceError::retryable_error)?;
+        if !publisher.store().queued_entries(LeafKind::Private)?.is_empty() {
+            return Err(ServiceError::retryable_error("the log does not accept entries at the moment"));
+        }
+
+        let sync = &self.lifecycle.sync;
+        while sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)? {}
+
+        // A hub that has just returned must be offered the version before a notice, and one that was just blocked got neither.
+        if !Arc::ptr_eq(snapshot, &publisher.membership().snapshot()) {
+            return Err(PublishError::RosterChanged.into());
+        }
+        Ok(())
+    }
+}
+
+/// Counting stops at this many objects for each hub.
+const COUNTED_MAX: usize = 10_000;
+/// How many of them are named.
+const NAMED_MAX: usize = 5;
+
+/// The objects of which one hub has missed an update.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissedUpdates {
+    /// Two-letter country code.
+    pub country: String,
+    /// DNS name.
+    pub domain: String,
+    /// The number of objects, up to 10,000.
+    pub count: usize,
+    /// The UUIDs of up to five of them.
+    pub objects: Vec<String>,
+    /// What happens next.
+    pub state: MissedUpdatesState,
+}
+
+crate::states! {
+    /// Whether missed updates can be sent.
+    MissedUpdatesState {
+        /// The hub is blocked or suspended, or this hub may not release.
+        Waiting = "waiting",
+        /// They are being released.
+        Sending = "sending",
+        /// They need a person: they have TLP:RED parts or a second person, or the policy has changed.
+        Unsent = "unsent",
+    }
+}
+
+impl fmt::Display for MissedUpdates {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let objects = match self.count {
+            1 => "1 object".to_owned(),
+            count if count >= COUNTED_MAX => format!("at least {count} objects"),
+            count => format!("{count} objects"),
+        };
+        let next = match self.state {
+            MissedUpdatesState::Waiting => "this hub sends them by itself as soon as it may release to that hub again",
+            MissedUpdatesState::Unsent => "this hub may not send them by itself; publish them again, or withdraw them",
+            MissedUpdatesState::Sending => {
+                "this hub now sends the current version of each, or a notice that it is superseded"
+            }
+        };
+        write!(f, "{} {} has missed updates of {objects}; {next}", self.country, self.domain)?;
+        if self.state == MissedUpdatesState::Unsent {
+            write!(f, ", beginning with {}", self.objects.join(", "))?;
+        }
+        Ok(())
+    }
+}

@@ -9,7 +9,6 @@ pub(crate) mod api;
 mod class_index;
 pub(crate) mod commit;
 pub(crate) mod derived;
-mod document;
 pub(crate) mod erasure;
 mod error;
 pub mod hold;
@@ -23,13 +22,13 @@ pub(crate) mod release;
 pub mod request;
 pub mod response;
 pub(crate) mod revise;
-pub(crate) mod secrets;
 pub(crate) mod supersede;
 pub(crate) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aws_lc_rs::hmac;
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_network::NetworkHandle;
 use cresset_policy::detectors::Detectors;
@@ -37,6 +36,7 @@ use cresset_policy::history::HistoryRecord;
 use cresset_policy::{Interventions, MarkingClass, Overrides, ReleasePlan};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
+use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::view::VerifiedView;
@@ -60,8 +60,10 @@ use crate::review::quality::report::QualityFindings;
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
 pub use self::intake::parsing::{parse_and_mark_single_object, parse_single_object_with_warnings};
+pub use self::plan::imported;
 pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_already_marked_object};
-pub use self::plan::{approvals, imported};
+pub use self::plan::saved_plan::{self, ApprovedPlan, replan_and_require_unchanged};
+pub use self::request::PublishDocument;
 pub use api::drafts::DraftBase;
 pub use api::gateways::KnownVersion;
 pub use api::owners::OwnershipClaim;
@@ -69,12 +71,10 @@ pub use api::{feed, file, submit};
 pub use commit::execute::execute_plans;
 pub(crate) use commit::prepare::{check_quality, check_second_person_approval};
 pub use derived::may_quote;
-pub use document::PublishDocument;
 pub use error::{InputError, InputErrorKind, PublishError};
 pub use hold::embargo;
 pub use locks::{ObjectLockGuard, ObjectLocks};
 pub(crate) use plan::saved_plan::build_plan_file;
-pub use plan::saved_plan::{ApprovedPlan, replan_and_require_unchanged};
 pub use release::{report, unconfirmed};
 pub use revise::republish::MarkingAnswers;
 pub(crate) use supersede::restriction::attach_supersession_preview;
@@ -156,7 +156,7 @@ pub struct Publisher {
     checks: QualityChecks,
     /// Values that must not be blocked.
     benign: Arc<BenignValueService>,
-    secrets: secrets::PublishSecrets,
+    secrets: PublishSecrets,
     /// Publishes on hold.
     holds: HoldCoordinator,
     /// `[publish.retention]`.
@@ -188,7 +188,7 @@ pub(crate) struct PublisherParts {
     pub(crate) detectors: Detectors,
     pub(crate) checks: QualityChecks,
     pub(crate) benign: Arc<BenignValueService>,
-    pub(crate) secrets: secrets::PublishSecrets,
+    pub(crate) secrets: PublishSecrets,
     pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
 }
 
@@ -394,4 +394,34 @@ pub struct PublishedViewLeaf {
     pub position: usize,
     /// Bytes of the envelope.
     pub bytes: u64,
+}
+
+/// Derives secrets from the pseudonym key. Every backup has that, so a restored hub arrives at the same ones.
+pub(crate) struct PublishSecrets(hmac::Key);
+
+impl PublishSecrets {
+    pub(crate) fn new(pseudonym_key: &[u8]) -> Self {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, pseudonym_key), b"cresset/publish-secrets/1\n");
+        Self(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()))
+    }
+
+    /// The secret behind the UUIDs that this hub assigns, such as those of feeds.
+    fn derive_uuid_secret(&self) -> [u8; 32] {
+        self.derive_hmac_secret(b"uuids\0")
+    }
+
+    /// The root of a version's seed tree. If a restore has lost the version, the same document gets the root that its
+    /// recipients know. It covers the digest of the whole document, so the key alone opens nothing that was withheld
+    /// or destroyed.
+    fn derive_tree_seed(&self, object: &CtiObject) -> AttributeSeed {
+        let version = object.version.0.to_be_bytes();
+        let input = [b"tree\0".as_slice(), &object.uuid.0, &version, &object.native_digest].concat();
+        AttributeSeed::tree(self.derive_hmac_secret(&input))
+    }
+
+    fn derive_hmac_secret(&self, input: &[u8]) -> [u8; 32] {
+        let mut secret = [0; 32];
+        secret.copy_from_slice(hmac::sign(&self.0, input).as_ref());
+        secret
+    }
 }

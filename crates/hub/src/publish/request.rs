@@ -1,7 +1,11 @@
 //! A request to publish, as the control API and the gateways send it.
 
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::compressed::CompressedBuffer;
 use crate::inputs::DerivationInputs;
 
 /// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&seen=&feed=&pap=&max_drop=&confirm_edition=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
@@ -97,4 +101,59 @@ pub enum Lane {
     Normal,
     /// Signed at once.
     Urgent,
+}
+
+/// Smaller documents are not worth compressing.
+const COMPRESSED_BYTES_MIN: usize = 16 << 20;
+
+/// A normalised document. Clones share its memory.
+///
+/// A large one is compressed during the publish, because only a retry reads it again.
+#[derive(Clone)]
+pub struct PublishDocument(Arc<Mutex<DocumentStorage>>);
+
+enum DocumentStorage {
+    Plain(Arc<Vec<u8>>),
+    Compressed(CompressedBuffer),
+}
+
+impl PublishDocument {
+    /// Returns the bytes. Drop them promptly, because the document cannot be compressed while they are in use.
+    pub fn bytes(&self) -> Arc<Vec<u8>> {
+        match &*self.0.lock() {
+            DocumentStorage::Plain(bytes) => bytes.clone(),
+            DocumentStorage::Compressed(buffer) => Arc::new(buffer.decompress()),
+        }
+    }
+
+    pub(super) fn compress_if_large_and_unshared(&self) {
+        let mut form = self.0.lock();
+        if let DocumentStorage::Plain(bytes) = &mut *form
+            && bytes.len() >= COMPRESSED_BYTES_MIN
+            && let Some(unshared) = Arc::get_mut(bytes)
+        {
+            *form = DocumentStorage::Compressed(std::mem::take(unshared).into());
+        }
+    }
+}
+
+impl<B: Into<Arc<Vec<u8>>>> From<B> for PublishDocument {
+    fn from(bytes: B) -> Self {
+        Self(Arc::new(Mutex::new(DocumentStorage::Plain(bytes.into()))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clone_reads_the_same_bytes_after_a_large_document_was_compressed() {
+        let bytes = || b"0123456789abcdef".repeat(COMPRESSED_BYTES_MIN / 16);
+        let document = PublishDocument::from(bytes());
+        let clone = document.clone();
+        document.compress_if_large_and_unshared();
+        assert!(matches!(&*clone.0.lock(), DocumentStorage::Compressed(_)));
+        assert!(*clone.bytes() == bytes());
+    }
 }

@@ -8,26 +8,21 @@ use cresset_network::NetworkHandle;
 use super::services::HubServices;
 use crate::activity::ActivityLog;
 use crate::catalog::Catalog;
-use crate::cleanup;
 use crate::config::HubConfig;
 use crate::error::ServiceError;
 use crate::history::HistoryService;
 use crate::jobs::{Job, JobFailures, Next};
 use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish, restored_journal};
-use crate::log::LocalLog;
-use crate::log::audiences;
+use crate::log::{LocalLog, audiences};
 use crate::migrate::Migrator;
 use crate::missed::MissedUpdateService;
-use crate::policy;
 use crate::publish::hold::{embargo, queue};
-use crate::quarantine;
 use crate::retention::RetentionService;
-use crate::sightings;
 use crate::sites::SiteDeclarationService;
 use crate::subject::DataSubjectService;
 use crate::supervisor::Supervisor;
-use crate::sync::{contacts, deliver, gate, patches, time_check, waiting_versions, whole_views, withdrawals};
-use crate::withdrawal;
+use crate::sync::{contacts, deliver, gate, patches, time_check, waiting_versions, withdrawals};
+use crate::{cleanup, policy, quarantine, sightings, withdrawal};
 
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
@@ -73,7 +68,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     jobs.spawn("direct deliveries", sync, deliver::run_outbox_loop);
     jobs.spawn("patches", sync, patches::run_patch_expansion);
     jobs.spawn("waiting versions", sync, waiting_versions::run_restriction_checks);
-    jobs.spawn_procedure("whole views", publisher, whole_views::serve);
+    jobs.spawn_procedure("whole views", publisher, patches::serve_whole_views);
     jobs.spawn("contacts", sync, contacts::distribute_and_prune_cards);
 
     // Making up for what this hub or another one has lost or missed.

@@ -31,27 +31,27 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::catalog::unreadable;
 use crate::config::HubConfig;
-use crate::ingest;
 use crate::jobs::Job;
 use crate::lifecycle::renewal::recovery_key;
 use crate::lifecycle::{current_log, restored_journal, succession};
 use crate::migrate::Migrator;
-use crate::policy;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key_name};
 use crate::state::shared_keys::StandbyKeySync;
 use crate::supervisor::Supervisor;
 use crate::suppression::RESTORED_VALUES;
+use crate::sync::envelopes::FetchLanes;
 use crate::sync::heartbeat::HeartbeatWriter;
-use crate::sync::lanes::FetchLanes;
 use crate::sync::replicate::ReplicationTask;
 use crate::sync::serve::StoreServer;
-use crate::sync::{announce, catch_up};
+use crate::sync::{announce, withdrawals};
+use crate::{ingest, policy};
 use credentials::HubCredentials;
+use wiring::TaskChannels;
+
 pub use error::StartError;
 pub use services::{HubDependencies, HubServices};
-use wiring::TaskChannels;
 
 /// How long the start waits for the data key check; in a large store it continues in the background.
 const KEY_CHECK_WAIT: Duration = Duration::from_secs(2);
@@ -154,8 +154,11 @@ impl HubServices {
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
 
         // Give peers a limited time to report what was withdrawn while this hub was down.
-        catch_up::await_and_apply_missed_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait))
-            .await;
+        withdrawals::await_and_apply_missed_withdrawals(
+            &services.sync,
+            Duration::from_secs(config.withdrawal.start_wait),
+        )
+        .await;
         Ok(Self { accounts_folder, tasks, ..services })
     }
 

@@ -1,7 +1,6 @@
 //! Replication with other hubs: logs, envelopes, direct deliveries, rosters and contacts.
 
 pub mod announce;
-pub(crate) mod catch_up;
 pub mod contacts;
 pub mod deliver;
 pub mod envelopes;
@@ -9,9 +8,7 @@ pub mod evidence;
 pub mod gate;
 mod heads;
 pub mod heartbeat;
-pub(crate) mod lanes;
 pub(crate) mod patches;
-mod remote_body;
 pub mod replicate;
 mod roster_push;
 pub mod serve;
@@ -19,7 +16,6 @@ pub mod serve;
 mod tests;
 pub(crate) mod time_check;
 pub(crate) mod waiting_versions;
-pub(crate) mod whole_views;
 pub mod withdrawals;
 
 use std::collections::BTreeMap;

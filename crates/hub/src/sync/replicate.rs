@@ -22,9 +22,9 @@ use cresset_provenance::StoreError;
 use cresset_provenance::logs::peers::HeadObservation;
 use tokio::sync::mpsc;
 
+use super::envelopes::FetchLanes;
 use super::{ReplicationStatus, Replicator, SeenCheckpoint, evidence, gate, heads};
 use crate::log::relay::may_fetch_envelope;
-use crate::sync::lanes::FetchLanes;
 use crate::sync::roster_push::PushTask;
 
 const RESULTS_WAITING_MAX: usize = 256;

@@ -1,12 +1,15 @@
 //! Mounts all routes behind authentication, limits and compression.
+//!
+//! Other spellings of a path are rewritten before routing, so that permissions, limits and forwarding see only one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::{Request, State};
 use axum::http::header::ACCEPT_RANGES;
-use axum::http::{Extensions, HeaderMap, StatusCode, Version};
-use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use axum::http::{Extensions, HeaderMap, StatusCode, Uri, Version};
+use axum::middleware::{from_fn, from_fn_with_state, map_request_with_state, map_response};
 use tower_http::CompressionLevel;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::{CompressionLayer, DefaultPredicate, Predicate};
@@ -22,9 +25,9 @@ use crate::error::{ErrorFormats, HttpError, render_errors};
 use crate::feature::HubFeature;
 use crate::limits::enforce_handler_timeout;
 use crate::oidc::TokenVerifier;
-use crate::routes::BuiltInRouteState;
+use crate::openapi;
+use crate::routes::{self, BuiltInRouteState};
 use crate::services::GatewayContext;
-use crate::{openapi, routes};
 
 /// Longest time until a response begins.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -122,4 +125,29 @@ fn lacks_accept_ranges_header(_: StatusCode, _: Version, headers: &HeaderMap, _:
 
 async fn handle_unknown_route() -> HttpError {
     HttpError::new(StatusCode::NOT_FOUND, "This server has no such route.")
+}
+
+/// Wraps a complete router. Add no layer afterwards: it would not see which route a request takes.
+pub fn add_path_normalisation(routes: Router, features: &[Arc<dyn HubFeature>]) -> Router {
+    // A router's layers run after it has chosen the route, so the layer belongs to an outer router without routes.
+    Router::new().fallback_service(routes).layer(map_request_with_state(Arc::from(features), normalise_request))
+}
+
+async fn normalise_request(State(features): State<Arc<[Arc<dyn HubFeature>]>>, mut request: Request) -> Request {
+    let path = features.iter().find_map(|feature| feature.normalise_path(request.uri().path()));
+    if let Some(uri) = path.and_then(|path| replace_path(request.uri(), path)) {
+        *request.uri_mut() = uri;
+    }
+    request
+}
+
+fn replace_path(uri: &Uri, path: String) -> Option<Uri> {
+    let target = match uri.query() {
+        Some(query) => format!("{path}?{query}"),
+        None => path,
+    };
+
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(target.parse().ok()?);
+    Uri::from_parts(parts).ok()
 }

@@ -12,7 +12,7 @@ const MISP_ITEMS: [&str; 6] = ["misp::", "MispFormat", "MispSchema", "MISP_MEDIA
 /// Words that are MISP keys, but have another meaning in these files.
 const HOMONYMS: [(&str, &[&str]); 4] = [
     // A column of the table of accounts, named after the option `--organisation-uuid`.
-    ("crates/platform/gateway/src/accounts/columns.rs", &["organisation_uuid"]),
+    ("crates/platform/gateway/src/accounts/listing.rs", &["organisation_uuid"]),
     ("crates/policy/src/cedar.rs", &["content", "sector"]),
     ("crates/policy/src/detectors/role_detector.rs", &["authors", "info", "email", "name"]),
     ("crates/policy/src/detectors/values.rs", &["default", "deleted"]),

@@ -14,8 +14,7 @@ use super::stored::{LoadedExtract, classes_digest};
 use crate::access::cache::{Memo, ObjectProfile};
 use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
-use crate::access::reader::Reader;
-use crate::access::recording::ReadExtent;
+use crate::access::reader::{ReadExtent, Reader};
 use crate::parallel;
 
 /// The extracts of larger objects are not read ahead, so that a batch needs little memory.

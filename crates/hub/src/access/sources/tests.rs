@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRef;
 
-use super::object::sorted_hashes;
+use super::sorted_hashes;
 use super::*;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;

@@ -6,6 +6,5 @@ pub mod feed;
 pub mod file;
 pub(super) mod follow_up;
 pub(super) mod gateways;
-pub(super) mod owner_uuids;
 pub(super) mod owners;
 pub mod submit;

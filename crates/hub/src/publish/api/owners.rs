@@ -1,4 +1,6 @@
 //! Publishing for an organisation: every gateway claims an object before it publishes a version of it.
+//!
+//! A UUID can embed a MAC of its organisation, so that ownership survives when objects are recovered from other hubs.
 
 use cresset_interop::convert::to_stix;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -138,4 +140,24 @@ impl Publisher {
     fn is_on_hold(&self, object: &ObjectUuid) -> Result<bool, HoldError> {
         Ok(queue::list(self)?.iter().flat_map(|(_, held)| &held.objects).any(|(held, _)| held == object))
     }
+
+    /// A UUID of version 4 for a new object of an organisation.
+    pub fn mint_uuid(&self, organisation: &ObjectUuid) -> ObjectUuid {
+        self.embed_mac(uuid::Uuid::new_v4().into_bytes(), organisation)
+    }
+
+    /// Whether [`Self::mint_uuid`] made a UUID for this organisation.
+    pub fn was_minted_for(&self, uuid: &ObjectUuid, organisation: &ObjectUuid) -> bool {
+        self.embed_mac(uuid.0, organisation) == *uuid
+    }
+
+    fn embed_mac(&self, mut uuid: [u8; 16], organisation: &ObjectUuid) -> ObjectUuid {
+        let (random, end) = uuid.split_at_mut(RANDOM_BYTES);
+        let mac = self.suppressions.key.digest("owner", &[&*random, &organisation.0[..]].concat());
+        end.iter_mut().zip(mac.to_be_bytes()).for_each(|(byte, of_mac)| *byte = of_mac);
+        ObjectUuid(uuid)
+    }
 }
+
+/// Bytes of a UUID that are random; the others are a MAC, which looks random too.
+const RANDOM_BYTES: usize = 10;

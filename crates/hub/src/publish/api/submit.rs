@@ -17,14 +17,14 @@ use crate::publish::plan::{planner, repeat, suppressed};
 use crate::publish::release::dispatch::{
     PublishCaller, forecast_affected_objects, mark_unreleased_for_storage, publish_as_service, publish_document,
 };
-pub use crate::publish::release::dispatch::{PublishMode, ReleaseRequest};
 use crate::publish::release::report::{describe_plan_with_engine, describe_planned_object};
 use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{AffectedObject, EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
 use crate::publish::revise::republish;
-use crate::publish::versions::affected;
-use crate::publish::{self, PlannedPublish};
-use crate::publish::{PublishDocument, Publisher, derived};
+use crate::publish::versions::narrowing;
+use crate::publish::{self, PlannedPublish, PublishDocument, Publisher, derived};
+
+pub use crate::publish::release::dispatch::{PublishMode, ReleaseRequest};
 
 #[cfg(test)]
 mod tests;
@@ -354,7 +354,7 @@ fn describe_dry_run(
     planned: &PlannedPublish,
     mut affected: Vec<AffectedObject>,
 ) -> Result<PublishedObject, ServiceError> {
-    let own_effect = affected::describe_withdrawals_caused_by_version(service, planned, RepublishEffect::Replaced)?;
+    let own_effect = narrowing::describe_withdrawals_caused_by_version(service, planned, RepublishEffect::Replaced)?;
     if !own_effect.withdrawn_from.is_empty() || !own_effect.derived.is_empty() {
         affected.insert(0, own_effect);
     }

@@ -27,11 +27,10 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStat
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{NewLeaf, NewPayload, SpooledBytes, StoreError};
 
+use super::audit_part;
 use super::patches::{build_patch, preload_previous_version};
 use super::view_source::{OutgoingView, ViewSource, build_view_source};
-use super::{input_leaves, logged_owner};
-use crate::catalog::stored_view;
-use crate::catalog::{BaseVersion, ObjectIdentity, ObjectIndexData};
+use crate::catalog::{BaseVersion, ObjectIdentity, ObjectIndexData, stored_view};
 use crate::log::audiences::{encryption_keys_of_hubs, roster_key_context};
 use crate::log::records::{LeafMaker, build_blinded_record};
 use crate::membership::MembershipSnapshot;
@@ -322,8 +321,8 @@ fn encode_release_audit(service: &Publisher, planned: &PlannedPublish) -> Result
     if let Some((history, _)) = planned.history.as_deref() {
         history.add_to_table(&mut audit)?;
     } else {
-        logged_owner::append_owner_to_table(service, planned, &mut audit)?;
-        input_leaves::append_inputs_to_table(service, planned, &mut audit)?;
+        audit_part::append_owner_to_table(service, planned, &mut audit)?;
+        audit_part::append_inputs_to_table(service, planned, &mut audit)?;
     }
     Ok(audit)
 }

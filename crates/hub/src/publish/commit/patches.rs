@@ -26,7 +26,7 @@ use crate::log::erasures::find_version_at_leaf;
 use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::plan::planner::Planner;
-use crate::publish::versions::stored::rebuild_stored_object;
+use crate::publish::versions::history::rebuild_stored_object;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// Sizes of views that may be patched. A smaller one fits into an announcement. A larger one is streamed, whereas a patch needs

@@ -18,7 +18,7 @@ use crate::catalog::{Cursor, Query};
 use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
-use crate::publish::versions::stored::rebuild_stored_object;
+use crate::publish::versions::history::rebuild_stored_object;
 use crate::publish::{
     ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans, plan_already_marked_object,
 };

@@ -2,11 +2,9 @@
 
 pub(super) mod destroy_by;
 pub(super) mod marking;
-pub(super) mod matchable;
 pub mod normalise;
 pub(super) mod numbering;
 pub(super) mod parsing;
-pub(super) mod reformatted;
 pub(super) mod related;
 
 pub use normalise::{

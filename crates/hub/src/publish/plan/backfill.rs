@@ -14,7 +14,7 @@ use crate::catalog::history;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::parallel;
-use crate::publish::versions::stored::rebuild_stored_object;
+use crate::publish::versions::history::rebuild_stored_object;
 use crate::publish::{PlannedPublish, PublishError, Publisher, derived};
 
 /// A local version that some hubs lack because they joined after its release.

@@ -1,10 +1,8 @@
 //! Decides what each hub gets of an object, and what needs an approval or is refused.
 
-pub mod approvals;
 pub(crate) mod backfill;
 pub mod imported;
-pub(super) mod obstacle;
 pub(super) mod planner;
 pub(super) mod repeat;
-pub(super) mod saved_plan;
+pub mod saved_plan;
 pub(crate) mod suppressed;

@@ -6,7 +6,6 @@
 
 mod copy;
 pub(crate) mod pending;
-mod release;
 mod rows;
 
 use std::ops::Range;
@@ -19,7 +18,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 
-use self::release::LoggedRelease;
+use self::copy::LoggedRelease;
 use super::Publisher;
 use crate::catalog::history;
 

@@ -7,17 +7,17 @@ use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
+use super::copy::LoggedRelease;
 use super::pending;
-use super::release::LoggedRelease;
 use crate::catalog::lineage;
 use crate::catalog::ownership::load_own_versions;
 use crate::publish::Publisher;
+use crate::publish::commit::audit_part;
 use crate::publish::commit::leaves::derive_publish_key;
-use crate::publish::commit::{input_leaves, logged_owner};
 use crate::publish::intake::normalise::feed_metadata_row_key;
 use crate::publish::intake::numbering::{assigned_version_key, load_assigned_version};
 use crate::publish::supersede::notices::notice_idempotency_key;
-use crate::publish::versions::stored::rebuild_stored_object;
+use crate::publish::versions::history::rebuild_stored_object;
 
 pub(super) fn restore_release_rows(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };
@@ -25,9 +25,9 @@ pub(super) fn restore_release_rows(service: &Publisher, release: &LoggedRelease)
         return Ok(());
     }
 
-    logged_owner::restore_owner_from_table(service, &release.object, &release.audit)?;
+    audit_part::restore_owner_from_table(service, &release.object, &release.audit)?;
 
-    let inputs = input_leaves::read_inputs_from_table(&release.audit).or_else(|| collect_parents(&release.shares));
+    let inputs = audit_part::read_inputs_from_table(&release.audit).or_else(|| collect_parents(&release.shares));
     restore_inputs(service, &copy.object, inputs)?;
     restore_numbering_and_feed_row(service, &copy)?;
     restore_publish_keys(service, release)

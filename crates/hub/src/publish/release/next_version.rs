@@ -13,8 +13,8 @@ use crate::publish::intake::related::cache::OpenedStixDocument;
 use crate::publish::intake::related::lookup::{StixLookup, is_own_stix, open_stored_document};
 use crate::publish::plan::planner::plan_objects;
 use crate::publish::response::{AffectedObject, RepublishEffect};
-use crate::publish::versions::affected;
 use crate::publish::versions::history::{self, PublishedVersion};
+use crate::publish::versions::narrowing;
 use crate::publish::{
     PlannedPublish, PublishError, Publisher, attach_supersession_preview, plan_already_marked_object,
 };
@@ -105,7 +105,7 @@ impl NextVersion {
         attach_supersession_preview(service, planned, &self.parameters)?;
 
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
-        Ok(AffectedObject { objects, ..affected::describe_withdrawals_caused_by_version(service, planned, effect)? })
+        Ok(AffectedObject { objects, ..narrowing::describe_withdrawals_caused_by_version(service, planned, effect)? })
     }
 }
 

@@ -15,15 +15,14 @@ use cresset_provenance::queues::QueueNumber;
 use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
 use crate::error::ServiceError;
-use crate::publish::Publisher;
 use crate::publish::hold::queue::HeldPublish;
 use crate::publish::queued::{QueueReason, QueuedRecipient};
 use crate::publish::response::{
     DeliveryMethod, EarlierVersion, HeldObject, HeldUnit, HoldResponse, HubRelease, LeafPosition, LeafState,
     NotReleasedReason, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
 };
-use crate::publish::versions::affected::list_countries;
-use crate::publish::{ExecutionOutcome, PlannedPublish, SubmittedPublish};
+use crate::publish::versions::narrowing::list_countries;
+use crate::publish::{ExecutionOutcome, PlannedPublish, Publisher, SubmittedPublish};
 use crate::review;
 
 /// Describes a plan for the publisher, with the recipients that are not connected and any trouble with the journal.

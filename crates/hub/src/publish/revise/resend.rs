@@ -18,8 +18,8 @@ use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::plan::suppressed;
 use crate::publish::supersede::notices::{SupersessionPlan, choose_notice_version};
 use crate::publish::supersede::outdated_hubs::HubsBehind;
+use crate::publish::versions::history::rebuild_stored_object;
 use crate::publish::versions::holders::VersionHolders;
-use crate::publish::versions::stored::rebuild_stored_object;
 use crate::publish::{
     EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans,
     plan_already_marked_object,

@@ -1,16 +1,17 @@
-//! The release history of a local object.
+//! The release history of a local object, and its stored versions as they were published.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cresset_interop::ParsedObject;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
+use cresset_interop::{ParsedObject, fields};
 use cresset_policy::detectors::stated_kind_in;
-use cresset_policy::release::ReleaseAudit;
-use cresset_policy::{Addressing, Overrides};
+use cresset_policy::{Addressing, Overrides, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind};
+use cresset_protocol::object::schema::FieldRoles;
 use cresset_protocol::object::units::Units;
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use crate::catalog::history;
@@ -194,4 +195,24 @@ fn widen_addressing(addressing: &mut Addressing, release: &ReleaseAudit) {
     addressing.to.extend(&release.named);
     addressing.groups.extend(&release.situation.addressed_groups);
     addressing.only &= release.situation.only;
+}
+
+/// Rebuilds the object of a local version, with its original markings. `None` unless the view is complete.
+pub(crate) fn rebuild_stored_object(
+    service: &Publisher,
+    view: &VerifiedView,
+    table: &ReleaseAudit,
+) -> Option<CtiObject> {
+    let share = view.share();
+    let schema = service.catalog.formats.schema(&share.media_type);
+    Some(CtiObject {
+        uuid: share.uuid,
+        version: share.version,
+        media_type: share.media_type.clone(),
+        kind: table.situation.object.kind,
+        source: fields::of_object(schema, view.units(), FieldRoles::CREATOR_ID),
+        marking: view.units().first()?.marking.clone(),
+        units: view.units().clone(),
+        native_digest: *view.native_digest()?,
+    })
 }

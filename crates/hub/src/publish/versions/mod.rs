@@ -1,7 +1,5 @@
 //! Reads what this hub has released of an object, and to whom.
 
-pub(super) mod affected;
 pub mod history;
 pub(super) mod holders;
 pub(crate) mod narrowing;
-pub(crate) mod stored;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cresset_hub::access::AccountId;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_interop::observable::Mailbox;
+use cresset_messages::{Catalogues, LocaleError, resolve_time_zone};
 use cresset_network::transport::spki_digest;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
@@ -13,13 +14,12 @@ use cresset_protocol::ids::{GroupId, ObjectUuid, SECONDS_PER_DAY, SpkiDigest, Un
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::api_key::ApiKey;
-use super::error::Result;
-use super::locale::LocaleChoice;
+use super::account::{Account, ApiKey};
+use super::error::{AccountError, Result};
 use super::recording::{record_account_change, remember_keys};
 use super::{
-    Account, AccountError, AccountIndex, AccountKey, AccountKind, AccountList, AccountOrganisation, AccountRequest,
-    AccountRole, AccountSummary, Accounts, KeyScope, Organisation,
+    AccountIndex, AccountKey, AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole,
+    AccountSummary, Accounts, KeyScope, Organisation,
 };
 use crate::hub_info::HubInfo;
 
@@ -411,5 +411,31 @@ pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot
         assets: account.assets.as_ref().map(|assets| assets.entries().len()),
         last_use: None,
         last_refused: None,
+    }
+}
+
+/// A language that the hub has and a known time zone, each in its canonical spelling.
+pub(super) struct LocaleChoice {
+    pub(super) language: Option<String>,
+    pub(super) time_zone: Option<String>,
+}
+
+impl LocaleChoice {
+    pub(super) fn resolve(catalogues: &Catalogues, language: Option<&str>, time_zone: Option<&str>) -> Result<Self> {
+        let invalid = |error: LocaleError| AccountError::invalid(error.to_string());
+        Ok(Self {
+            language: language.map(|tag| catalogues.resolve_language(tag)).transpose().map_err(invalid)?,
+            time_zone: time_zone.map(resolve_time_zone).transpose().map_err(invalid)?,
+        })
+    }
+
+    /// Sets what was chosen. What was not is removed if `clears` is set, and otherwise kept.
+    pub(super) fn apply_to(self, account: &mut Account, clears: bool) {
+        if clears || self.language.is_some() {
+            account.language = self.language;
+        }
+        if clears || self.time_zone.is_some() {
+            account.time_zone = self.time_zone;
+        }
     }
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use cresset_interop::assets::{Asset, Assets};
 use serde::{Deserialize, Serialize};
 
-use super::asset_lists::AssetLists;
 use super::recording::record_account_change;
+use super::types::AssetLists;
 use super::{Account, AccountAdmin, AccountError, AccountIndex};
 
 /// What to do with the assets of a request.

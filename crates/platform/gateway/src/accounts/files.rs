@@ -15,7 +15,7 @@ use cresset_provenance::postgres::FILE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
 use super::error::Result;
-use super::transaction::AccountChangeSet;
+use super::index::AccountChangeSet;
 use super::{Account, AccountError, AccountIndex, AssetLists};
 
 const ALL: &str = "accounts.cbor";

@@ -1,4 +1,4 @@
-//! A snapshot of all accounts, indexed by credential and organisation.
+//! A snapshot of all accounts, indexed by credential and organisation, and the transaction that makes the next one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use cresset_interop::assets::Assets;
 use cresset_protocol::ids::{ObjectUuid, SpkiDigest, UnixSeconds};
 use rustls::pki_types::CertificateDer;
 
+use super::account::{KEYS_MAX, NAME_BYTES_MAX};
 use super::{Account, AccountError, KeyDigest, KeyScope};
 
 /// A snapshot of all accounts. Clones share the individual accounts.
@@ -102,7 +103,7 @@ impl AccountIndex {
     }
 
     /// Returns which of this account's credentials is already used by another account, enabled or not.
-    pub(super) fn find_duplicate_credential(&self, account: &Account) -> Option<&'static str> {
+    fn find_duplicate_credential(&self, account: &Account) -> Option<&'static str> {
         let is_other = |holder: Option<&AccountId>| holder.is_some_and(|id| *id != account.id);
         if is_other(account.certificate.and_then(|key| self.by_certificate.get(&key))) {
             return Some("client certificate");
@@ -148,7 +149,7 @@ impl AccountIndex {
     /// Recomputes `own_names` after the last change. Keeps the old `Arc` if they are equal: a new one makes the hub rebuild its
     /// list of values that must never be blocked.
     pub(super) fn into_snapshot(mut self) -> Arc<Self> {
-        let names = super::own_names::collect_names_exempt_from_blocking(self.accounts.values().map(Arc::as_ref));
+        let names = collect_names_exempt_from_blocking(self.accounts.values().map(Arc::as_ref));
         if *names.as_slice() != *self.own_names {
             self.own_names = names.into();
         }
@@ -177,5 +178,157 @@ impl AccountIndex {
             self.by_organisation.remove(&account.organisation.uuid);
         }
         Some(account)
+    }
+}
+
+/// Returns the registered domains, plus the names of each organisation, its administrators and its oldest account. Only names that
+/// contain a dot are included.
+///
+/// Operators chose these names. Other accounts are named by an administrator, who could exempt any domain that way. Registered
+/// networks are not exempted, because attacks also come from a provider's networks.
+///
+/// Such a name may contain a constituent's domain, as `soc@grid.example` does, which must stay off block lists.
+fn collect_names_exempt_from_blocking<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
+    let mut by_organisation: BTreeMap<[u8; 16], Vec<&Account>> = BTreeMap::new();
+    for account in accounts {
+        by_organisation.entry(account.organisation.uuid.0).or_default().push(account);
+    }
+
+    let mut names: BTreeSet<&str> = BTreeSet::new();
+    for accounts in by_organisation.values().filter(|accounts| accounts.iter().any(|account| account.is_enabled())) {
+        let oldest = accounts.iter().min_by_key(|account| (account.created.0, !account.administers));
+        for account in accounts.iter().filter(|account| account.administers).chain(oldest) {
+            names.extend([account.organisation.name.as_str(), account.name.as_str()]);
+        }
+        let assets = accounts.iter().copied().find_map(|account| account.assets.as_deref());
+        names.extend(assets.into_iter().flat_map(|assets| assets.domains()));
+    }
+
+    names.into_iter().filter(|name| name.contains('.')).map(str::to_owned).collect()
+}
+
+const ACCOUNTS_MAX: usize = 100_000;
+const ASSETS_MAX: usize = 20_000;
+
+/// A working copy of the accounts with uncommitted changes.
+pub(super) struct AccountTransaction {
+    index: AccountIndex,
+    changed: AccountChangeSet,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct AccountChangeSet {
+    pub(super) accounts: BTreeSet<AccountId>,
+    pub(super) organisations: BTreeSet<ObjectUuid>,
+    /// Whether personal data was removed, and so must be erased from every file.
+    pub(super) erases: bool,
+}
+
+impl AccountChangeSet {
+    pub(super) fn count(&self) -> usize {
+        self.accounts.len() + self.organisations.len()
+    }
+}
+
+impl AccountTransaction {
+    pub(super) fn new(index: &AccountIndex) -> Self {
+        Self { index: index.clone(), changed: AccountChangeSet::default() }
+    }
+
+    pub(super) fn index(&self) -> &AccountIndex {
+        &self.index
+    }
+
+    /// Validates an account, and adds it or replaces the one with the same id.
+    pub(super) fn validate_and_upsert(&mut self, account: Account) -> Result<(), AccountError> {
+        validate_account(&account)?;
+        if let Some(credential) = self.index.find_duplicate_credential(&account) {
+            return Err(AccountError::invalid(format!("another account has this {credential}")));
+        }
+
+        match self.index.get(&account.id) {
+            Some(old) if **old == account => return Ok(()),
+            Some(old) => self.changed.erases |= replaces_personal_data(old, &account),
+            None if self.index.count() >= ACCOUNTS_MAX => {
+                return Err(AccountError::invalid(format!("this hub has {ACCOUNTS_MAX} accounts already")));
+            }
+            None => {}
+        }
+
+        self.changed.accounts.insert(account.id);
+        self.index.insert(account);
+        Ok(())
+    }
+
+    pub(super) fn remove(&mut self, id: &AccountId) -> Result<Account, AccountError> {
+        let removed = self.index.remove(id).ok_or(AccountError::NotFound)?;
+        self.changed.accounts.insert(*id);
+        self.changed.erases = true;
+        Ok(Account::clone(&removed))
+    }
+
+    pub(super) fn set_assets(&mut self, organisation: ObjectUuid, assets: Assets) -> Result<(), AccountError> {
+        if assets.entries().len() > ASSETS_MAX {
+            return Err(AccountError::invalid(format!(
+                "an organisation can have {ASSETS_MAX} assets at most: merge adjacent networks, and leave out subdomains"
+            )));
+        }
+        let old = self.index.assets_of(&organisation).map(|old| old.entries()).unwrap_or_default();
+        if old != assets.entries() {
+            self.changed.organisations.insert(organisation);
+            self.index.set_assets(organisation, assets);
+        }
+        Ok(())
+    }
+
+    pub(super) fn into_parts(self) -> (AccountIndex, AccountChangeSet) {
+        (self.index, self.changed)
+    }
+}
+
+/// Whether `new` overwrites personal data of `old`, which must then be erased from the files too.
+fn replaces_personal_data(old: &Account, new: &Account) -> bool {
+    let is_replaced = |old: &Option<String>, new: &Option<String>| old.is_some() && old != new;
+    old.name != new.name || is_replaced(&old.email, &new.email) || is_replaced(&old.subject, &new.subject)
+}
+
+fn validate_account(account: &Account) -> Result<(), AccountError> {
+    let name =
+        |name: &str| !name.trim().is_empty() && name.len() <= NAME_BYTES_MAX && !name.chars().any(char::is_control);
+    if !name(&account.name) || !name(&account.organisation.name) || !account.subject.as_deref().is_none_or(name) {
+        return Err(AccountError::invalid(format!(
+            "names and subjects must have 1 to {NAME_BYTES_MAX} bytes and no control characters"
+        )));
+    }
+    if account.keys.len() > KEYS_MAX {
+        return Err(AccountError::invalid(format!(
+            "an account can have {KEYS_MAX} keys at most: wait until one expires, or revoke the old keys"
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+
+    use super::*;
+    use crate::accounts::Organisation;
+
+    fn account(name: &str, organisation: &str, created: u64) -> Account {
+        let uuid = ObjectUuid([organisation.len() as u8; 16]);
+        let organisation = Organisation { uuid, name: organisation.to_owned(), sector: None, public_body: false };
+        Account { created: UnixSeconds(created), ..Account::for_connector(name, organisation) }
+    }
+
+    #[test]
+    fn only_names_that_an_operator_chose_count() {
+        let accounts = [
+            account("late@attacker.example", "Grid", 2),
+            account("soc@Grid.example", "Grid", 1),
+            account("firewall", "bank.example", 1),
+            Account { disabled: Some(UnixSeconds(5)), ..account("soc@former.example", "Former", 1) },
+        ];
+        assert_eq!(collect_names_exempt_from_blocking(accounts.iter()), ["bank.example", "soc@Grid.example"]);
     }
 }

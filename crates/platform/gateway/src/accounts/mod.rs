@@ -2,32 +2,27 @@
 
 mod account;
 mod admin;
-mod api_key;
-mod asset_lists;
 mod assets;
-mod columns;
 mod delegation;
 mod error;
 mod files;
 mod import;
 mod index;
 mod listing;
-mod locale;
-mod own_names;
 mod recording;
 mod registry;
 mod revocations;
 #[cfg(test)]
 mod tests;
-mod transaction;
 mod types;
 
-pub use account::{Account, AccountKey, KeyScope, Organisation, StixVersion};
-pub use admin::AccountAdmin;
 #[cfg(test)]
-pub(crate) use api_key::ApiKey;
-pub use api_key::KeyDigest;
-pub use asset_lists::AssetLists;
+pub(crate) use self::account::ApiKey;
+pub use self::account::{Account, AccountKey, KeyDigest, KeyScope, Organisation, StixVersion};
+pub use self::types::{
+    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, AssetLists, LastUse,
+};
+pub use admin::AccountAdmin;
 pub use assets::{AssetChange, AssetRequest, OrganisationAssets};
 pub use error::AccountError;
 pub use import::{IMPORT_BYTES_MAX, ImportOptions, ImportReport, ImportedAccount};
@@ -36,7 +31,6 @@ pub use listing::AccountQuery;
 pub use recording::record_account_change;
 pub use registry::Accounts;
 pub use revocations::merge_backup_revocations;
-pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, LastUse};
 pub(crate) use types::{AccountPage, DelegatedAccountRequest, KeyRequest};
 
 /// What every account is told while a restore may have revived disabled ones.

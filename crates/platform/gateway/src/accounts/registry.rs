@@ -13,8 +13,8 @@ use parking_lot::{Mutex, RwLock};
 
 use super::error::Result;
 use super::files::AccountFiles;
+use super::index::{AccountChangeSet, AccountTransaction};
 use super::revocations::{AccountRevocationList, RevocationFiles};
-use super::transaction::{AccountChangeSet, AccountTransaction};
 use super::{Account, AccountError, AccountIndex};
 
 const RETRY_PERIOD: Duration = Duration::from_secs(2);

@@ -1,6 +1,8 @@
-//! Identifies the caller by API key, bearer token or client certificate before any handler sees the request.
+//! Identifies and limits the caller before any handler sees the request.
+//!
+//! An account shows an API key, a bearer token or a client certificate. Public routes have limits of their own, so that anonymous
+//! clients cannot starve authenticated ones.
 
-mod anonymous;
 mod scopes;
 
 use std::net::{IpAddr, SocketAddr};
@@ -16,14 +18,15 @@ use cresset_hub::access::{AccountId, READERS_MAX};
 use cresset_hub::activity::{self, Activity, Actor, Subject};
 use cresset_network::transport::spki_digest;
 use cresset_policy::ClientKind;
-use cresset_protocol::ids::SpkiDigest;
+use cresset_protocol::ids::{ObjectUuid, SpkiDigest};
 use data_encoding::BASE64;
 use governor::Quota;
 use ipnet::IpNet;
 use rustls::pki_types::CertificateDer;
+use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-use crate::accounts::{ACCOUNTS_WAIT, Account, Accounts, KeyDigest, KeyScope};
+use crate::accounts::{ACCOUNTS_WAIT, Account, Accounts, KeyDigest, KeyScope, Organisation};
 use crate::base_url::BaseUrl;
 use crate::caller::Caller;
 use crate::error::{ErrorFormats, HttpError};
@@ -33,7 +36,6 @@ use crate::oidc::{TokenError, TokenVerifier};
 use crate::openapi::ALTERNATE_KEY_HEADER;
 use crate::recording::{RouteEffect, run_and_record_request};
 
-pub(crate) use anonymous::{AnonymousLimits, limit_anonymous_requests};
 pub use scopes::RouteScopes;
 
 /// Names a request in its response and in the log.
@@ -386,6 +388,51 @@ fn unread_responses_error() -> HttpError {
 pub(crate) async fn add_connection_close_header(mut response: Response) -> Response {
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
+}
+
+/// Rate limit per address. It is generous, because a mirror fetches several files for each document.
+const ANONYMOUS_REQUESTS: Quota = build_rate_quota(100, 2_000);
+/// Maximum number of concurrent anonymous requests. The remaining read capacity is reserved for accounts.
+const ANONYMOUS_CONCURRENT_REQUESTS: usize = 2;
+
+pub(crate) struct AnonymousLimits {
+    requests: RateLimit<IpNet>,
+    permits: Semaphore,
+    responses: ResponseLimit,
+    /// A dummy account, through which all anonymous clients share one quota of unread response bytes. Handlers never see it.
+    everybody: Caller,
+}
+
+impl AnonymousLimits {
+    pub(crate) fn new() -> Self {
+        let organisation = Organisation::new(ObjectUuid([0; 16]), "");
+        Self {
+            requests: RateLimit::new(ANONYMOUS_REQUESTS),
+            permits: Semaphore::new(ANONYMOUS_CONCURRENT_REQUESTS),
+            responses: ResponseLimit::new(),
+            everybody: Caller::new(Arc::new(Account::for_connector("anonymous", organisation)), None),
+        }
+    }
+}
+
+/// Middleware that limits the rate, concurrency and unread responses of callers without an account.
+pub(crate) async fn limit_anonymous_requests(
+    State(limits): State<Arc<AnonymousLimits>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, HttpError> {
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+    if !peer.is_none_or(|ConnectInfo(address)| limits.requests.try_acquire(&client_prefix(address.ip()))) {
+        return Err(rate_limit_error());
+    }
+    let permit = limits.permits.acquire().await;
+    let response = next.run(request).await;
+    drop(permit);
+    limits
+        .responses
+        .apply_memory_and_time_limits(response, limits.everybody.clone())
+        .await
+        .ok_or_else(unread_responses_error)
 }
 
 #[cfg(test)]

@@ -8,8 +8,6 @@ mod account;
 mod download;
 mod failure;
 mod handle;
-mod schedule;
-mod source_key;
 #[cfg(test)]
 mod tests;
 
@@ -22,12 +20,10 @@ use futures::FutureExt;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub use self::download::{DownloadError, Downloader, KeyFile, Redactor, check_key_placeholder};
+pub use self::handle::{ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger};
 pub use account::{AccountPin, AccountPinError};
-pub use download::{DownloadError, Downloader, KeyFile};
 pub use failure::{ConnectorFailure, RETRY_AFTER_MAX, parse_retry_after};
-pub use handle::ConnectorHandle;
-pub use schedule::{ConnectorSchedule, StepProgress, StepTrigger};
-pub use source_key::{Redactor, check_key_placeholder};
 
 /// How often the backlog of a failing connector is counted.
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);

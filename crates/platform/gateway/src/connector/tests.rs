@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::schedule::ConnectorTimer;
+use super::handle::ConnectorTimer;
 use super::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, RETRY_AFTER_MAX, StepProgress, StepTrigger,
     parse_retry_after, run_connectors_until_stopped,
@@ -176,7 +176,7 @@ async fn no_step_runs_until_a_restore_is_confirmed() {
     set_wait(Some(log.now()));
 
     let info = crate::HubInfo::new(log);
-    let direction = crate::targets::ConnectorDirection::Push;
+    let direction = crate::feature::ConnectorDirection::Push;
     let handle = ConnectorHandle::new(&info, "siem", "soc", direction, ConnectorSchedule::from_interval_s(1));
     let (seen, mut steps) = mpsc::unbounded_channel();
     let connector = Scripted { handle: handle.clone(), script: Vec::new().into_iter(), seen };

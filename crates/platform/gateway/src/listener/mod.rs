@@ -1,10 +1,9 @@
-//! The HTTPS listener: TLS, with limits on connections and time.
+//! The HTTPS listener: the TLS handshake, limits on connections and time, and the addresses that a reverse proxy hides.
+//!
+//! rustls takes the first group in the client's order, so a client that lists any hybrid group gets a configuration that has no other.
 
 mod certificate;
 mod error;
-mod handshake;
-mod renewal;
-mod reverse_proxy;
 #[cfg(test)]
 mod tests;
 
@@ -15,25 +14,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
 use axum_server::Handle;
+use axum_server::accept::Accept;
+use axum_server::tls::TlsInfo;
 use cresset_hub::state::folder::StateDirectory;
-use cresset_pinning::key_exchange;
+use cresset_pinning::key_exchange::{self, is_hybrid};
 use cresset_protocol::ids::UnixSeconds;
+use futures::future::BoxFuture;
 use rustls::crypto::CryptoProvider;
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{RootCertStore, ServerConfig, version};
+use rustls::server::{Acceptor, ClientHello, WebPkiClientVerifier};
+use rustls::{RootCertStore, ServerConfig, ServerConnection, version};
+use tokio::net::TcpStream;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::server::TlsStream;
+use tower_http::add_extension::AddExtension;
 
 use self::certificate::ServerTlsIdentity;
-use self::handshake::{ServerConfigs, TlsAcceptor};
-use self::reverse_proxy::ReverseProxy;
+use crate::base_url::BaseUrl;
 use crate::config::{GatewayConfig, TlsVersion};
+use crate::error::HttpError;
 use crate::limits::{ConnectionLimit, TrustedProxies};
 
-pub use certificate::{read_pem_certificates, self_signed_certificate_path};
+pub(crate) use self::certificate::ANNOUNCED_CERTIFICATE;
+pub use self::certificate::{ServerCertificate, read_pem_certificates, self_signed_certificate_path};
 pub use error::ListenerError;
-pub(crate) use renewal::ANNOUNCED_CERTIFICATE;
-pub use renewal::ServerCertificate;
 
 /// Timeout for a client that connects and sends nothing.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -198,4 +207,111 @@ fn build_client_verifier(authorities: Option<&Path>) -> Result<Arc<dyn ClientCer
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), key_exchange::provider());
     // A client certificate is optional: an API key or token identifies a caller, too.
     verifier.allow_unauthenticated().build().map_err(|_| ListenerError::ClientAuthority { path: path.to_owned() })
+}
+
+/// A listener's TLS configurations, which differ only in their groups.
+#[derive(Clone)]
+struct ServerConfigs {
+    hybrid: Arc<ServerConfig>,
+    general: Arc<ServerConfig>,
+}
+
+impl ServerConfigs {
+    fn choose(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let has_hybrid_group = hello.named_groups().unwrap_or_default().iter().any(|group| is_hybrid(*group));
+
+        // A client that is limited to TLS 1.2 may list groups that it cannot use.
+        let suites = &self.hybrid.crypto_provider().cipher_suites;
+        let has_tls13 =
+            suites.iter().any(|suite| suite.tls13().is_some() && hello.cipher_suites().contains(&suite.suite()));
+
+        if has_hybrid_group && has_tls13 { self.hybrid.clone() } else { self.general.clone() }
+    }
+
+    async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let handshake = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let config = self.choose(&handshake.client_hello());
+        handshake.into_stream(config).await
+    }
+}
+
+/// Limits the connections, makes the handshake, and gives each request its [`TlsInfo`].
+#[derive(Clone)]
+struct TlsAcceptor {
+    connections: ConnectionLimit,
+    configs: ServerConfigs,
+    timeout: Duration,
+}
+
+impl<S: Send + 'static> Accept<TcpStream, S> for TlsAcceptor {
+    type Stream = TlsStream<TcpStream>;
+    type Service = AddExtension<<ConnectionLimit as Accept<TcpStream, S>>::Service, Arc<TlsInfo>>;
+    type Future = BoxFuture<'static, io::Result<(Self::Stream, Self::Service)>>;
+
+    fn accept(&self, stream: TcpStream, service: S) -> Self::Future {
+        let admission = self.connections.accept(stream, service);
+        let configs = self.configs.clone();
+        let timeout = self.timeout;
+
+        Box::pin(async move {
+            let (stream, service) = admission.await?;
+            let stream = tokio::time::timeout(timeout, configs.accept(stream)).await??;
+            let info = describe_connection(stream.get_ref().1);
+            Ok((stream, AddExtension::new(service, Arc::new(info))))
+        })
+    }
+}
+
+fn describe_connection(connection: &ServerConnection) -> TlsInfo {
+    let certificates = connection.peer_certificates().unwrap_or_default();
+
+    let mut info = TlsInfo::default();
+    info.server_name = connection.server_name().map(str::to_owned);
+    info.alpn_protocol = connection.alpn_protocol().map(<[u8]>::to_vec);
+    info.peer_certificates = certificates.iter().map(|certificate| certificate.to_vec()).collect();
+    info
+}
+
+struct ReverseProxy {
+    base_url: BaseUrl,
+    proxies: TrustedProxies,
+    connections: ConnectionLimit,
+}
+
+impl ReverseProxy {
+    /// `None` if the configuration says nothing of a proxy.
+    fn from_config(config: &GatewayConfig, connections: &ConnectionLimit) -> Option<Self> {
+        if config.url.is_none() && config.trusted_proxies.is_empty() {
+            return None;
+        }
+
+        Some(Self {
+            base_url: BaseUrl(config.url.as_deref().map(Arc::from)),
+            proxies: TrustedProxies::new(&config.trusted_proxies),
+            connections: connections.clone(),
+        })
+    }
+
+    fn add_middleware(self, routes: Router) -> Router {
+        routes.layer(from_fn_with_state(Arc::new(self), restore_addresses_and_limit_requests))
+    }
+}
+
+async fn restore_addresses_and_limit_requests(
+    State(proxy): State<Arc<ReverseProxy>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    request.extensions_mut().insert(proxy.base_url.clone());
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(address)| address.ip());
+    let Some(peer) = peer.filter(|peer| proxy.proxies.contains(*peer)) else { return next.run(request).await };
+
+    let client = proxy.proxies.find_client_address(peer, request.headers());
+    // Each open request takes one of the proxy's connections, so it counts as a connection of the client.
+    let Ok(_permit) = proxy.connections.try_acquire_address(client) else {
+        let message = "Too many requests from this address are open: wait for their responses.";
+        return HttpError::new(StatusCode::TOO_MANY_REQUESTS, message).render(request.uri().path());
+    };
+    request.extensions_mut().insert(ConnectInfo(SocketAddr::new(client, 0)));
+    next.run(request).await
 }

@@ -2,9 +2,7 @@
 //!
 //! The key set decides which algorithms are allowed. The token's own `alg` must be one of them.
 
-mod error;
-mod key_cache;
-mod key_set;
+mod keys;
 
 use std::sync::Arc;
 
@@ -13,10 +11,11 @@ use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-pub use self::error::OidcError;
-use self::key_cache::{JwksSource, KeyCache};
+use self::keys::{JwksSource, KeyCache};
 use crate::config::OidcConfig;
 use crate::outbound::{EgressSettings, OutboundClient};
+
+pub use self::keys::OidcError;
 
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 /// Tolerated clock skew.

@@ -8,9 +8,8 @@ mod allow_list;
 mod error;
 mod fallback;
 mod secret;
-mod section;
+mod settings;
 mod stream;
-mod tls;
 
 use std::io::Write;
 use std::sync::Arc;
@@ -26,13 +25,13 @@ use crate::body::BoundedBuffer;
 use error::{BlockedName, QUOTE_CHARS_MAX};
 use fallback::{WithFallback, may_be_rejected_hello};
 
+pub use self::settings::EgressSettings;
+pub(crate) use self::settings::pinned_tls_config;
 pub use allow_list::{AllowList, deserialise_networks};
 pub use error::OutboundError;
 pub use ipnet::IpNet;
 pub use secret::{SecretError, read_secret};
 pub use stream::{TlsEndpoint, TlsStream};
-pub use tls::EgressSettings;
-pub(crate) use tls::pinned_tls_config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest pause within a response body. Before its headers a server may take all of [`RESPONSE_TIMEOUT`], for example to save a large

@@ -15,8 +15,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::columns;
 use super::comparison::{Comparison, Doubt, LastEdition, save_edition_file_flags};
-use super::repeat::answer_or_redeliver_repeated_edition;
-use super::replacement::force_new_version_if_stricter;
+use super::repeat::{answer_or_redeliver_repeated_edition, force_new_version_if_stricter};
 use super::sender::FeedPublisher;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;

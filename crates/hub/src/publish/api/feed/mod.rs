@@ -4,7 +4,6 @@ mod columns;
 mod comparison;
 mod edition;
 mod repeat;
-mod replacement;
 mod sender;
 mod suggestion;
 mod tally;

@@ -1,15 +1,14 @@
 //! What the propagation of markings keeps in memory: opened STIX documents, their ids, and its progress.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use cresset_interop::stix::graph::Graph;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
 
-use super::progress;
 use crate::publish::ObjectLocks;
 
 const CACHE_BYTES_MAX: u64 = 64 << 20;
@@ -22,7 +21,7 @@ pub(crate) struct PropagationState {
     pub(crate) opened: StixDocumentCache,
     pub(crate) id_sets: IdCache,
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
-    pub(crate) progress: Mutex<progress::PropagationProgress>,
+    pub(crate) progress: Mutex<PropagationProgress>,
     /// Documents whose markings are being propagated. Lock this before `marking_locks`.
     pub(crate) propagation_locks: ObjectLocks,
     /// Documents that are being marked again.
@@ -75,5 +74,22 @@ impl Default for IdCache {
 impl IdCache {
     pub(crate) fn invalidate_object(&self, object: ObjectRef) {
         [IdSet::Independent, IdSet::Local, IdSet::Raised].into_iter().for_each(|set| self.0.invalidate(&(object, set)));
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct PropagationProgress {
+    /// Versions whose markings have been propagated, with the documents that changed as a result.
+    pub(crate) done: HashMap<ObjectRef, BTreeSet<ObjectUuid>>,
+    /// Versions that were given to the log and may not be stored yet.
+    pub(crate) issued: HashMap<ObjectUuid, ObjectVersion>,
+    /// For each document, the size of the log when it was last marked.
+    pub(crate) marked_at: HashMap<ObjectUuid, u64>,
+}
+
+impl PropagationProgress {
+    /// Whether a document was re-marked after the version at `index` was stored. Avoids repeating that for each file of a request.
+    pub(crate) fn was_marked_after(&self, document: &ObjectUuid, index: u64) -> bool {
+        self.marked_at.get(document).is_some_and(|size| *size > index)
     }
 }

@@ -9,9 +9,7 @@
 pub(in crate::publish) mod cache;
 pub(in crate::publish) mod dependents;
 mod gather;
-mod identity;
 pub(in crate::publish) mod lookup;
-mod progress;
 mod resent;
 pub(in crate::publish) mod rows;
 #[cfg(test)]
@@ -26,16 +24,15 @@ use cresset_policy::Engine;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
 
-pub(crate) use cache::PropagationState;
-pub(in crate::publish) use identity::reassign_reused_uuids;
-pub(in crate::publish) use resent::renumber_resubmitted_documents;
-pub(in crate::publish) use rows::record_self_marked_objects;
-
-use super::{marking, matchable};
+use super::marking;
 use crate::publish::{PublishError, Publisher};
 use crate::review::RememberedAnswers;
 use cache::OpenedStixDocument;
 use lookup::StixLookup;
+
+pub(in crate::publish) use self::resent::{reassign_reused_uuids, renumber_resubmitted_documents};
+pub(crate) use cache::PropagationState;
+pub(in crate::publish) use rows::record_self_marked_objects;
 
 /// Whether the documents of a format depend on each other.
 pub(in crate::publish) fn format_has_cross_document_dependencies(format: &dyn Format) -> bool {
@@ -133,7 +130,7 @@ fn mark_document(
     let service = lookup.service;
 
     // Note, before anything is inherited, whether it allows other hubs to query its values (private matching).
-    let is_matchable = matchable::has_private_matching_purpose(&parsed.object);
+    let is_matchable = marking::has_private_matching_purpose(&parsed.object);
 
     // Inherit from related documents. If the hub itself is marking a stored document again, `cause` is the document
     // whose change triggered that.
@@ -161,7 +158,7 @@ fn mark_document(
 
     // Markings are inherited across documents and hubs, but consent to private matching must not be.
     if !is_matchable {
-        matchable::remove_purpose(&mut marked.object)?;
+        marking::remove_matching_purpose(&mut marked.object)?;
     }
     Ok(Some(marked))
 }

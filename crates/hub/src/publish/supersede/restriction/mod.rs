@@ -3,7 +3,6 @@
 //! A recipient may hold or refuse that version, and a restore may lose it at either end. So the log and the journal also say that the
 //! earlier views are superseded. That needs no release decision, and every hub mirrors it.
 
-mod comparison;
 mod leaves;
 mod scope;
 

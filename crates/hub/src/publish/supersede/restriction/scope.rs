@@ -4,16 +4,20 @@
 //! edition of a feed costs nothing, and replaces the last one without a gap.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use cresset_interop::FormatCategory;
+use cresset_interop::fingerprint::{self, Fingerprint};
 use cresset_policy::plan::DeliveryMode;
 use cresset_policy::{MarkingClass, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use super::comparison::{Content, Depth, Transition, enumerate_possible_transitions};
 use super::leaves::find_views_to_supersede;
 use crate::catalog::Catalog;
 use crate::catalog::ownership::{load_own_versions, load_release_tables};
@@ -21,9 +25,10 @@ use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::catalog::views::reorder_container_first;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
+use crate::publish::class_index::ClassIndex;
 use crate::publish::derived::find_missing_restriction;
 use crate::publish::supersede::notices;
-use crate::publish::versions::narrowing::group_released_classes_by_hub;
+use crate::publish::versions::narrowing::{group_released_classes_by_hub, hash_unit_identity};
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// Records in a plan what it would do to earlier versions, without executing it.
@@ -341,4 +346,108 @@ impl<'a> Successor<'a> {
     fn is_stricter(&self, before: &MarkingClass, now: &MarkingClass) -> bool {
         now.identifier_role > before.identifier_role || find_missing_restriction(before, now, self.now).is_some()
     }
+}
+
+/// What became of some content. Marking classes are given by their position in each version's list of classes.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Transition {
+    pub(super) from: u32,
+    /// The classes that have the content now; empty if it was dropped.
+    pub(super) to: BTreeSet<u32>,
+}
+
+/// How closely versions are compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Depth {
+    /// Units and their values.
+    Values,
+    /// Also names and longer texts, which costs a digest for each.
+    Texts,
+}
+
+/// A piece of content that can be recognised in another version.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ContentKey {
+    /// An element, a value, a text, or the use of a value for detection.
+    Stable(u64),
+    /// A unit without a UUID, such as a tag. Any edit changes its key, so its absence means nothing.
+    Volatile(u64),
+}
+
+/// The content of one version, with the marking classes under which it occurs.
+pub(super) struct Content(ClassIndex<ContentKey>);
+
+impl Content {
+    /// `classes` gives the class of each unit.
+    pub(super) fn from_units(
+        schema: &dyn Schema,
+        units: &Units,
+        classes: impl Iterator<Item = u32>,
+        depth: Depth,
+    ) -> Self {
+        let mut content = Vec::new();
+        for (unit, class) in units.iter().zip(classes) {
+            content.extend(collect_content_keys(schema, &unit, depth).into_iter().map(|key| (key, class)));
+        }
+        Self(ClassIndex::new(content))
+    }
+
+    fn find_transitions_to(&self, next: &Self) -> BTreeSet<Transition> {
+        let mut transitions = BTreeSet::new();
+        for (key, from) in self.0.occurrences() {
+            let to = BTreeSet::from_iter(next.0.find_classes(*key));
+            if !to.is_empty() || matches!(key, ContentKey::Stable(_)) {
+                transitions.insert(Transition { from: *from, to });
+            }
+        }
+        transitions
+    }
+}
+
+/// Everything that can happen between versions with these numbers of classes.
+fn enumerate_possible_transitions(before: usize, now: usize) -> impl Iterator<Item = Transition> {
+    (0..).take(before).flat_map(move |from| {
+        let targets = (0..).take(now).map(|class| BTreeSet::from([class]));
+        targets.chain([BTreeSet::new()]).map(move |to| Transition { from, to })
+    })
+}
+
+/// The keys by which a unit and its content are recognised in another version. A deleted unit has none, so it
+/// counts as dropped.
+fn collect_content_keys(schema: &dyn Schema, unit: &Unit, depth: Depth) -> Vec<ContentKey> {
+    if schema.is_deleted(unit) {
+        return Vec::new();
+    }
+
+    let mut keys = vec![match unit.uuid {
+        Some(_) => ContentKey::Stable(hash_unit_identity(unit)),
+        None => ContentKey::Volatile(hash_unit_identity(unit)),
+    }];
+
+    // A value may move to an element with another UUID.
+    if let Some(field) = schema.value(unit) {
+        keys.push(hash_stable_key(&field.value));
+        if schema.is_for_detection(unit) {
+            keys.push(hash_stable_key(&("detection", &field.value)));
+        }
+    }
+
+    if depth == Depth::Texts {
+        add_text_keys(schema, unit, &mut keys);
+    }
+    keys
+}
+
+fn add_text_keys(schema: &dyn Schema, unit: &Unit, keys: &mut Vec<ContentKey>) {
+    for fingerprint in fingerprint::in_unit(schema, unit) {
+        if let Fingerprint::Text(digest) = fingerprint {
+            keys.push(hash_stable_key(&digest));
+        }
+    }
+}
+
+fn hash_stable_key(content: &impl Hash) -> ContentKey {
+    let mut hasher = DefaultHasher::new();
+    content.hash(&mut hasher);
+    ContentKey::Stable(hasher.finish())
 }

@@ -4,7 +4,7 @@ use cresset_interop::spreadsheet::heading_key;
 use cresset_interop::{Row, read_rows};
 
 use crate::accounts::AccountError;
-use crate::accounts::columns::{COLUMNS, CsvColumn};
+use crate::accounts::listing::{COLUMNS, CsvColumn};
 
 /// Maximum size of an import file.
 pub const IMPORT_BYTES_MAX: usize = 64 << 20;

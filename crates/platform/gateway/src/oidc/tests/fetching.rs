@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::super::key_cache::{FRESH_FOR, KEYS_BYTES_MAX, RETRY_INTERVAL, STALE_MAX};
 use super::*;
+use crate::oidc::keys::{FRESH_FOR, KEYS_BYTES_MAX, RETRY_INTERVAL, STALE_MAX};
 
 /// A mock of the provider's server.
 struct Online {
