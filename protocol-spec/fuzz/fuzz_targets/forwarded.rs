@@ -1,7 +1,7 @@
 //! The headers in which a reverse proxy names the client. The input is the value of the header.
 #![no_main]
 
-#[path = "../../../crates/platform/gateway/src/limits/connections.rs"]
+#[path = "../../../crates/platform/gateway/src/limits/proxies.rs"]
 mod proxies;
 mod seeds;
 

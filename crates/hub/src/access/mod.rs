@@ -36,10 +36,6 @@ mod times;
 mod transfer;
 mod visibility;
 
-pub use self::history::{Unavailability, UnitHistory, VersionStatus};
-pub use self::output::{CarriedMarkings, OutputTarget, TransferBoundary};
-pub use self::reader::{ALL_OBJECTS, Principal, Reader, ScanStep};
-pub use self::service::{AccessService, AnchoringSummary, DefaultPap, GrowthLimit, HeldBackObject, HeldBackObjects};
 pub use crate::activity::{AccessAction, AccessRecord, AccountId};
 pub use crate::catalog::{
     DraftProfile, Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition,
@@ -58,11 +54,15 @@ pub(crate) use extracts::load_decryptable_layer_rows;
 pub use extracts::{Extract, ExtractKind, Extracted, Extractor, RowWriter, ScannedObject};
 pub use grant::{ReadGrant, Visibility};
 pub use handle::ObjectHandle;
+pub use history::{Unavailability, UnitHistory, VersionStatus};
 pub use inventory::{ChangePage, LiveVersion};
 pub use lanes::{READERS_MAX, ReadLane};
 pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
 pub use open::AuthorisedView;
+pub use output::{CarriedMarkings, OutputTarget, TransferBoundary};
+pub use reader::{ALL_OBJECTS, Principal, Reader, ScanStep};
+pub use service::{AccessService, AnchoringSummary, DefaultPap, GrowthLimit, HeldBackObject, HeldBackObjects};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};
 pub use times::ObjectTimes;
 pub use transfer::{

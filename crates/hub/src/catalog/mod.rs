@@ -48,24 +48,24 @@ use tokio::sync::watch;
 use crate::jobs::JobFailures;
 use terms::IndexHasher;
 
-pub(crate) use self::find::ValueLocator;
-pub(crate) use self::indexing::{ObjectIdentity, ObjectIndexData};
-pub(crate) use self::stored_view::BaseVersion;
-pub use self::summary::{
-    Authorship, CatalogSummary, DraftProfile, SummaryTag, UnitClassification, creator_organisation_name,
-    extract_short_title,
-};
-pub use self::terms::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN, SearchTerm};
 pub use cresset_provenance::catalog::{
     CatalogScan, Change, ChangeKind, CurrentVersion, Cursor, Page, ScanDirection, TimePosition,
 };
+pub(crate) use find::ValueLocator;
 pub use find::{CandidateOrder, TermMatcher, ValueMatches};
 pub use follower::{Follower, RemovedVersion};
+pub(crate) use indexing::{ObjectIdentity, ObjectIndexData};
 pub(crate) use origins::OriginVerificationError;
 pub use origins::TransferOrigin;
 pub use partial::PartialView;
 pub(crate) use partial::{BEGINNING_UNITS, is_leading_or_metadata_unit};
 pub(crate) use partner_rosters::VERSION_STEP;
+pub(crate) use stored_view::BaseVersion;
+pub use summary::{
+    Authorship, CatalogSummary, DraftProfile, SummaryTag, UnitClassification, creator_organisation_name,
+    extract_short_title,
+};
+pub use terms::{PREFIX_CHARS_INDEXED, PREFIX_CHARS_MIN, SearchTerm};
 pub use timeline::TimelineQuery;
 
 const ONLY_REMOVALS_CACHED_MAX: u64 = 100_000;

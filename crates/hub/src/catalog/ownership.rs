@@ -13,10 +13,10 @@ use cresset_provenance::{Store, StoreError};
 
 use super::{Catalog, audiences, history};
 
-pub use self::stix::{OwnershipResolver, ReplacedContent, can_have_owner, content_hash};
 pub(crate) use imported::{ImportRecord, reimport_permission_row};
 pub(crate) use register::Claimant;
 pub use register::{Owner, derive_source_organisation_id};
+pub use stix::{OwnershipResolver, ReplacedContent, can_have_owner, content_hash};
 
 /// The root in the record of a lost version that went to nobody. Only views state a root.
 pub(crate) const UNKNOWN_ROOT: ObjectRoot = ObjectRoot([0; 32]);

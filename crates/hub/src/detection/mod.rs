@@ -10,11 +10,11 @@ mod obstacles;
 mod tests;
 mod verdict;
 
-pub use self::assessment::{
+pub use crate::sightings::LatestSightingTimes;
+pub use assessment::{
     DecayModel, ExclusionReason, IndicatorReport, RECOMMENDED_MIN_SCORE, SCORE_MAX, StatedTimes, ValueAssessment,
     assess_reports, parse_min_score,
 };
-pub use self::obstacles::GrowthCheck;
-pub use self::verdict::{CheckedReport, DetectionDecision, Use, Verdict, verdict};
-pub use crate::sightings::LatestSightingTimes;
 pub use detector::IndicatorAssessor;
+pub use obstacles::GrowthCheck;
+pub use verdict::{CheckedReport, DetectionDecision, Use, Verdict, verdict};

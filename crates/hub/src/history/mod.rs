@@ -22,8 +22,6 @@ use cresset_provenance::{AppendResponse, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use self::job::{HistoryJob, Pass};
-use self::selection::{Selection, Selector};
 use crate::catalog::{ChangeKind, Cursor};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
@@ -34,6 +32,8 @@ use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::plan::backfill::plan_history;
 use crate::publish::{self, ExecutionOutcome, Publisher};
+use job::{HistoryJob, Pass};
+use selection::{Selection, Selector};
 
 pub use progress::{HistoryProgress, HistoryState, IncomingHistory, OutgoingHistory};
 

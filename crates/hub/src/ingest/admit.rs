@@ -22,7 +22,7 @@ use super::payload::{self, ErasedValues, OpenedView};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope};
 use crate::catalog::{ownership, superseded};
 use crate::policy::to_hub_principal;
-use crate::publish::erasure::redaction::search_view;
+use crate::publish::erasure::search_view;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
 use crate::suppression::SearchOutcome;

@@ -44,18 +44,18 @@ use crate::sightings::ReportedSighting;
 use crate::suppression::SuppressionService;
 use crate::withdrawal::Withdrawals;
 
-pub(crate) use self::inbox::{
-    ENVELOPE_BYTES_MAX, build_fetch_request, defer_until_upgrade, mark_missing_envelopes_due,
-    requeue_deferred_envelopes, retry_due_inbox_rows,
-};
-pub use self::payload::find_format_fault;
 pub use admit::{find_conflict_with_stored, find_refusal_reason};
 pub use batch::receive_envelope;
 pub(crate) use batch::receive_envelope_alone;
 pub use inbox::load_entries;
+pub(crate) use inbox::{
+    ENVELOPE_BYTES_MAX, build_fetch_request, defer_until_upgrade, mark_missing_envelopes_due,
+    requeue_deferred_envelopes, retry_due_inbox_rows,
+};
 pub(crate) use keys::is_outside_audience;
 pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
+pub use payload::find_format_fault;
 pub(crate) use receive::receive_envelopes;
 pub(crate) use restrictions::{
     WaitCause, apply_restrictions, apply_restrictions_of_large, find_waiting_envelope, is_key_missing,

@@ -18,7 +18,7 @@ use super::keys::{AudienceKeys, active_hub_ids, find_own_encryption_key, find_st
 use super::payload::{DecryptionOutcome, ErasedValues, OpenedView, parse_contact_card, verify_payload_or_defer_patch};
 use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, blocked};
 use crate::catalog::ownership::is_complete_copy;
-use crate::publish::erasure::redaction::{RedactedView, search_view};
+use crate::publish::erasure::{RedactedView, search_view};
 use crate::suppression::{SearchOutcome, has_embedded_document, limit_parsing};
 use crate::withdrawal;
 

@@ -19,7 +19,8 @@ use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
-use crate::publish::plan::imported::{self, ForeignView};
+use crate::publish::ForeignView;
+use crate::publish::plan::imported;
 use crate::publish::{self, ExecutionOutcome, InputError, InputErrorKind, PlannedPublish, PublishError};
 
 const GATE_PERIOD: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
 use crate::publish::Publisher;
-use crate::publish::erasure::redaction::UnitEdit;
+use crate::publish::erasure::UnitEdit;
 use crate::publish::revise::revision;
 use crate::review::{self, ReviewQueueCase};
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest, Withdrawals};

@@ -12,7 +12,7 @@ use super::{
     SubjectEraseRequest, SubjectValueMatcher,
 };
 use crate::error::{ErrorKind, ServiceError};
-use crate::publish::erasure::redaction::{ErasureMethod, ValueEraser};
+use crate::publish::erasure::{ErasureMethod, ValueEraser};
 use crate::publish::response::PublishedObject;
 use crate::publish::revise::revision::{self, RevisedDocument};
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest};

@@ -11,7 +11,7 @@ use super::{SubjectDataItem, SubjectValueMatcher};
 use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::erasure::redaction::{ErasureMethod, ValueEraser, matches_top_level_fields};
+use crate::publish::erasure::{ErasureMethod, ValueEraser, matches_top_level_fields};
 use crate::publish::hold::queue::{self, HeldPublish};
 use crate::publish::revise::{requeue, revision};
 use crate::review::{self, LocalReviewCase, ReviewQueueCase};

@@ -17,7 +17,7 @@ use super::{DataSubjectService, SubjectValueMatcher};
 use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
-use crate::publish::erasure::redaction::{RedactedView, contains_matching_value};
+use crate::publish::erasure::{RedactedView, contains_matching_value};
 use crate::withdrawal::DestructionOutcome;
 
 /// The name of the stash that holds a redacted copy's record, share and payload.

@@ -49,7 +49,6 @@ use crate::log::LocalLog;
 use crate::publish::Publisher;
 use crate::review::ReviewQueue;
 
-pub(crate) use self::replay::log_cut_off_withdrawals;
 pub(crate) use cascade::CASCADE_FEED;
 pub use cascade::run_cascade_loop;
 pub use case::{WithdrawalCase, is_withdrawn};
@@ -63,6 +62,7 @@ pub use legal_hold::LegalHold;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
 pub(crate) use pending_supersessions::run_supersession_logging_loop;
 pub use record::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
+pub(crate) use replay::log_cut_off_withdrawals;
 pub use too_wide::run_overshare_withdrawal_loop;
 pub use undelivered::{UndeliveredReason, UnnotifiedRecipient};
 

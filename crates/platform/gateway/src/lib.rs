@@ -37,13 +37,13 @@ pub mod storage;
 pub mod submissions;
 pub mod work;
 
-pub use self::caller::{Caller, read_as_caller};
-pub use self::feature::{ConnectorDirection, HubFeature, NavEntry, NavGroup, TargetStatus, problem_text};
-pub use self::router::{add_path_normalisation, build_api_router, build_openapi_description};
 pub use auth::RouteScopes;
 pub use base_url::BaseUrl;
+pub use caller::{Caller, read_as_caller};
 pub use error::{ErrorFormat, HttpError, to_http_status};
+pub use feature::{ConnectorDirection, HubFeature, NavEntry, NavGroup, TargetStatus, problem_text};
 pub use file_name::sanitise_file_name;
 pub use hub_info::HubInfo;
+pub use router::{add_path_normalisation, build_api_router, build_openapi_description};
 pub use routes::{ACCOUNT_CHANGES_BURST, RESULT_COUNT};
 pub use services::GatewayContext;

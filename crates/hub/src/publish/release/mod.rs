@@ -2,6 +2,5 @@
 
 pub(super) mod dispatch;
 pub(super) mod forecast;
-pub(super) mod next_version;
 pub mod report;
 pub mod unconfirmed;

@@ -22,7 +22,7 @@ use crate::catalog::{VERSION_STEP, lineage};
 use crate::error::ServiceError;
 use crate::inputs::{DerivationInput, DerivationInputs};
 use crate::order::PublishParameters;
-use crate::publish::erasure::redaction::UnitEdit;
+use crate::publish::erasure::UnitEdit;
 use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::{numbering, related};
 use crate::publish::release::dispatch::{self, ReleaseRequest};

@@ -17,11 +17,8 @@ mod tests;
 mod types;
 
 #[cfg(test)]
-pub(crate) use self::account::ApiKey;
-pub use self::account::{Account, AccountKey, KeyDigest, KeyScope, Organisation, StixVersion};
-pub use self::types::{
-    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, AssetLists, LastUse,
-};
+pub(crate) use account::ApiKey;
+pub use account::{Account, AccountKey, KeyDigest, KeyScope, Organisation, StixVersion};
 pub use admin::AccountAdmin;
 pub use assets::{AssetChange, AssetRequest, OrganisationAssets};
 pub use error::AccountError;
@@ -31,6 +28,9 @@ pub use listing::AccountQuery;
 pub use recording::record_account_change;
 pub use registry::Accounts;
 pub use revocations::merge_backup_revocations;
+pub use types::{
+    AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary, AssetLists, LastUse,
+};
 pub(crate) use types::{AccountPage, DelegatedAccountRequest, KeyRequest};
 
 /// What every account is told while a restore may have revived disabled ones.

@@ -20,10 +20,10 @@ use futures::FutureExt;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use self::download::{DownloadError, Downloader, KeyFile, Redactor, check_key_placeholder};
-pub use self::handle::{ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger};
 pub use account::{AccountPin, AccountPinError};
+pub use download::{DownloadError, Downloader, KeyFile, Redactor, check_key_placeholder};
 pub use failure::{ConnectorFailure, RETRY_AFTER_MAX, parse_retry_after};
+pub use handle::{ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger};
 
 /// How often the backlog of a failing connector is counted.
 const BACKLOG_INTERVAL: Duration = Duration::from_secs(1);

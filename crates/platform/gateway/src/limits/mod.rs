@@ -2,12 +2,14 @@
 
 mod connections;
 mod per_client;
+mod proxies;
 mod responses;
 mod timing;
 
-pub(crate) use self::connections::{ConnectionLimit, TrustedProxies, client_prefix};
-pub use self::per_client::KeyedSemaphore;
-pub(crate) use self::per_client::{RateLimit, build_rate_quota};
-pub(crate) use self::timing::enforce_handler_timeout;
-pub use self::timing::{pad_latency, pad_search_latency, search_with_padded_latency};
+pub(crate) use connections::{ConnectionLimit, client_prefix};
+pub use per_client::KeyedSemaphore;
+pub(crate) use per_client::{RateLimit, build_rate_quota};
+pub(crate) use proxies::TrustedProxies;
 pub(crate) use responses::ResponseLimit;
+pub(crate) use timing::enforce_handler_timeout;
+pub use timing::{pad_latency, pad_search_latency, search_with_padded_latency};

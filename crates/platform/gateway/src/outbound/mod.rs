@@ -25,12 +25,12 @@ use crate::body::BoundedBuffer;
 use error::{BlockedName, QUOTE_CHARS_MAX};
 use fallback::{WithFallback, may_be_rejected_hello};
 
-pub use self::settings::EgressSettings;
-pub(crate) use self::settings::pinned_tls_config;
 pub use allow_list::{AllowList, deserialise_networks};
 pub use error::OutboundError;
 pub use ipnet::IpNet;
 pub use secret::{SecretError, read_secret};
+pub use settings::EgressSettings;
+pub(crate) use settings::pinned_tls_config;
 pub use stream::{TlsEndpoint, TlsStream};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

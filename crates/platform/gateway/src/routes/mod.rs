@@ -1,16 +1,19 @@
-//! The routes that every hub has, whatever its gateways.
+//! The routes that every hub has, whatever its gateways, and the mark on responses that may be incomplete.
+//!
+//! The mark keeps clients from mistaking an empty result for "no match" while some stored objects are unreadable. It does not say how
+//! much or what is lost: the caller may not be entitled to know.
 
 mod access_log;
 mod accounts;
-mod incomplete;
 mod state;
 mod withdrawals;
 
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
-use axum::http::StatusCode;
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use cresset_hub::access::AccessService;
 use utoipa::openapi::OpenApi;
@@ -25,8 +28,6 @@ use crate::services::GatewayContext;
 use state::RouteState;
 
 pub use accounts::ACCOUNT_CHANGES_BURST;
-pub use incomplete::RESULT_COUNT;
-pub(crate) use incomplete::flag_or_fail_incomplete_response;
 pub(crate) use state::BuiltInRouteState;
 
 impl BuiltInRouteState {
@@ -70,4 +71,27 @@ async fn report_readiness(State(access): State<Arc<AccessService>>) -> Result<&'
 async fn serve_openapi_description(State(state): RouteState) -> Result<Response, HttpError> {
     let description = state.description.as_ref().map_err(|error| HttpError::internal(error))?;
     Ok(Json(description).into_response())
+}
+
+/// Header in which a search or list states its number of results.
+pub const RESULT_COUNT: HeaderName = HeaderName::from_static("x-result-count");
+const INCOMPLETE: HeaderName = HeaderName::from_static("x-cresset-incomplete");
+const MESSAGE: &str = "This server cannot read some of the events that it stores, so results may be missing. Its operator has to restore them.";
+
+/// While some objects are unreadable, says so in a header. Most clients ignore headers, so an empty search result becomes a 503.
+pub(crate) async fn flag_or_fail_incomplete_response(
+    State(access): State<Arc<AccessService>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = request.uri().path().to_owned();
+    let mut response = next.run(request).await;
+    if !access.has_unreadable_objects() {
+        return response;
+    }
+    if response.status().is_success() && response.headers().get(RESULT_COUNT).is_some_and(|count| count == "0") {
+        response = HttpError::new(StatusCode::SERVICE_UNAVAILABLE, MESSAGE).render(&path);
+    }
+    response.headers_mut().insert(INCOMPLETE, HeaderValue::from_static(MESSAGE));
+    response
 }

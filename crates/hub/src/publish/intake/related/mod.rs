@@ -30,8 +30,8 @@ use crate::review::RememberedAnswers;
 use cache::OpenedStixDocument;
 use lookup::StixLookup;
 
-pub(in crate::publish) use self::resent::{reassign_reused_uuids, renumber_resubmitted_documents};
 pub(crate) use cache::PropagationState;
+pub(in crate::publish) use resent::{reassign_reused_uuids, renumber_resubmitted_documents};
 pub(in crate::publish) use rows::record_self_marked_objects;
 
 /// Whether the documents of a format depend on each other.

@@ -31,7 +31,7 @@ use crate::catalog::stored_view::{self, StoredViewError};
 use crate::catalog::views::reorder_container_first;
 use crate::order::PublishParameters;
 use crate::parallel;
-use crate::publish::erasure::redaction::{RedactedView, contains_matching_value};
+use crate::publish::erasure::{RedactedView, contains_matching_value};
 use crate::publish::{ForeignView, PlannedPublish, PublishError, Publisher};
 
 pub(crate) use filter::ImportRejection;

@@ -18,7 +18,7 @@ use crate::publish::Publisher;
 use crate::publish::intake::related::dependents::{self, ChangedDocument};
 use crate::publish::intake::related::lookup::{StixLookup, VisitControl, is_own_stix};
 use crate::publish::release::dispatch::{self, ReleaseRequest};
-use crate::publish::release::next_version::{self, NextVersion};
+use crate::publish::release::forecast::{self, NextVersion};
 use crate::publish::response::PublishResponse;
 use crate::review;
 
@@ -270,7 +270,7 @@ fn update_markings_and_queue_dependents(
         Ok(Some(republished)) => republished,
         Ok(None) => return Ok(()),
         // A retry would fail in the same way, so a person has to look at it.
-        Err(error) if next_version::is_permanent(&error) => {
+        Err(error) if forecast::is_permanent(&error) => {
             let object = task.document.hyphenated();
             tracing::error!(object, %error, "cannot update the markings of a stored STIX document; check it, and withdraw it if necessary");
             return Ok(());

@@ -10,7 +10,7 @@ use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::intake::related::lookup::StixLookup;
 use crate::publish::release::dispatch::{self, ReleaseRequest};
-use crate::publish::release::next_version::{self, NextVersion};
+use crate::publish::release::forecast::{self, NextVersion};
 use crate::publish::response::{AffectedObject, Reassessment};
 
 impl Publisher {
@@ -39,7 +39,7 @@ impl Publisher {
                 Ok(object) => result.affected.extend(object),
 
                 // A failure that no retry would cure is reported, and does not stop the others.
-                Err(error) if next_version::is_permanent(&error) => {
+                Err(error) if forecast::is_permanent(&error) => {
                     result.failed.insert(uuid.hyphenated(), error.message);
                 }
                 Err(error) => return Err(error),

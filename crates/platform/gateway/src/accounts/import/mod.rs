@@ -15,7 +15,6 @@ use cresset_policy::ClientKind;
 use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
 use serde::{Deserialize, Serialize};
 
-use self::table::{AccountImportCell, AccountImportTable, RowError, fail_on_row_errors};
 use crate::accounts::account::ApiKey;
 use crate::accounts::admin::{
     add_key_and_expire_old, compute_key_expiry, generate_key_with_lifetime, parse_email_address,
@@ -25,6 +24,7 @@ use crate::accounts::index::AccountTransaction;
 use crate::accounts::listing::CsvColumn;
 use crate::accounts::recording::record_import;
 use crate::accounts::{Account, AccountAdmin, AccountError, AccountIndex, Organisation};
+use table::{AccountImportCell, AccountImportTable, RowError, fail_on_row_errors};
 
 pub use table::IMPORT_BYTES_MAX;
 

@@ -1,7 +1,7 @@
 //! Unrelated reports that repeat an author, a technique or an indicator.
 
 use super::*;
-use crate::publish::erasure::redaction::UnitEdit;
+use crate::publish::erasure::UnitEdit;
 use crate::publish::revise::revision;
 
 const SET: Set = Set(1);

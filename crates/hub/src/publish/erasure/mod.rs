@@ -1,3 +1,0 @@
-//! Removes erased values from documents.
-
-pub(crate) mod redaction;
