@@ -15,10 +15,8 @@ use crate::catalog::ownership::ImportRecord;
 use crate::error::ServiceError;
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
-use crate::publish::plan::imported::{
-    self, ForeignView, ImportOutcome, ImportRejection, ImportSource, has_all_fields_of,
-};
-use crate::publish::{self, ExecutionOutcome, PlannedPublish, PublishError, SubmittedPublish};
+use crate::publish::plan::imported::{self, ImportOutcome, ImportRejection, ImportSource, has_all_fields_of};
+use crate::publish::{self, ExecutionOutcome, ForeignView, PlannedPublish, PublishError, SubmittedPublish};
 use crate::sightings;
 use crate::withdrawal::Class;
 
