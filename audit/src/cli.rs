@@ -306,7 +306,7 @@ struct TimestampsArgs {
     #[arg(long, value_name = "FILE")]
     authority: PathBuf,
     /// Report a gap if a leaf gets no time stamp within this duration.
-    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = cresset_cli::duration::parse_seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = cresset_protocol::duration::parse_seconds)]
     within: u64,
 }
 

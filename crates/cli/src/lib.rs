@@ -4,7 +4,6 @@
 
 pub mod country;
 pub mod deadlines;
-pub mod duration;
 mod file_kind;
 mod help;
 pub mod keys;

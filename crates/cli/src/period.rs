@@ -1,11 +1,10 @@
 //! Parses `--since` and `--until`. `--since 2026-03 --until 2026-03` is all of March, in UTC.
 
+use cresset_protocol::duration::parse_signed_seconds;
 use cresset_protocol::ids::UnixSeconds;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
-
-use crate::duration::parse_signed_seconds;
 
 /// The accepted forms, for error messages.
 pub const FORMS: &str = "a duration (24h, 7d), a year, month or day (2026, 2026-03, 2026-03-31), a time (2026-03-31T12:00:00Z) or Unix time";

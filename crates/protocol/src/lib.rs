@@ -27,6 +27,7 @@ pub mod codec;
 pub mod csv;
 pub mod diagnostic;
 pub mod domain;
+pub mod duration;
 pub mod envelope;
 pub mod hash;
 pub mod ids;

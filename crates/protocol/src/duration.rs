@@ -13,7 +13,7 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
 }
 
 /// The seconds of `1h 30m`, `2 weeks` or `P7D`. They are negative for `7 days ago`.
-pub(crate) fn parse_signed_seconds(text: &str) -> Option<i64> {
+pub fn parse_signed_seconds(text: &str) -> Option<i64> {
     let span: Span = text.parse().ok()?;
     Some(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_secs())
 }
