@@ -5,7 +5,7 @@
 //! | Module | Job |
 //! |---|---|
 //! | [`text`], [`duration`], [`http`], [`error`], [`inputs`], [`order`], [`compressed`], `parallel`, `counted_lock` | Small shared types and helpers |
-//! | [`datasets`] | What features keep, and how it is erased and restored |
+//! | [`tables`] | What is kept beside objects and logs, and how it is erased and restored |
 //! | [`jobs`] | Runs background jobs, and lists those that fail |
 //! | [`supervisor`] | Watches background tasks |
 //! | [`config`] | The hub's sections of the configuration file |
@@ -47,7 +47,6 @@ mod cleanup;
 pub mod compressed;
 pub mod config;
 mod counted_lock;
-pub mod datasets;
 pub mod detection;
 pub mod duration;
 pub mod error;
@@ -77,6 +76,7 @@ pub mod subject;
 pub mod supervisor;
 pub mod suppression;
 pub mod sync;
+pub mod tables;
 pub mod text;
 pub mod withdrawal;
 

@@ -151,7 +151,7 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     record_offline_action(&config.hub, ActionKind::OtherChange, format!("restore {}", directory.join(&name).display()));
 
     // Tell the operator which kinds of data have gone back to their older state.
-    let rolled_back = cresset_hub::datasets::restore_notes();
+    let rolled_back = cresset_hub::tables::restore_notes();
     let response =
         BackupResponse { warnings, rolled_back, ..build_backup_response(&directory, &name, &restored.manifest, 0) };
     Ok(output.print_success(&response, |response| disk::text::render_restore(response, has_fence, advice.next_step))?)

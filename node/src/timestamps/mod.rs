@@ -9,13 +9,13 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use cresset_control::export::bundle::list_timestamp_paths;
+use cresset_control::export::timestamps::row_name;
 use cresset_control::status::targets::TimestampStatus;
-use cresset_gateway::connector::{
-    self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
-};
+use cresset_gateway::connector::{self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger};
 use cresset_gateway::outbound::{OutboundClient, OutboundError};
 use cresset_gateway::{ConnectorDirection, HubFeature, HubInfo, TargetStatus, outbound_section};
 use cresset_hub::log::LocalLog;
+use cresset_hub::tables::Table;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
@@ -25,6 +25,7 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
+
 
 /// Pause while there is no new checkpoint, unless the interval is shorter.
 const RECHECK_SECONDS: u64 = 60;
@@ -151,9 +152,8 @@ impl AuthorityClient {
         let Some(newest) = store.logs.head(&log.id)? else { return Ok(None) };
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: newest.head.size, root: newest.head.root };
 
-        // Tokens are kept under a name made from the log's size, in `cursors`, the store's table of small values.
-        let name = cresset_timestamp::response_path(&log.id, checkpoint.size);
-        if store.cursors.cursor(&name)?.is_some() {
+        let path = cresset_timestamp::response_path(&log.id, checkpoint.size);
+        if Table::Timestamps.open(store).contains(row_name(&path))? {
             return Ok(None);
         }
 
@@ -173,13 +173,14 @@ impl AuthorityClient {
             return Err(StampError::Nonce);
         }
 
-        store.cursors.set_cursor(&name, &response.body)?;
+        Table::Timestamps.open(store).set(row_name(&path), &response.body)?;
         Ok(Some(token.time.0))
     }
 }
 
 fn find_last_stamp_time(store: &Store, log: &LogId) -> Option<u64> {
-    let response = store.cursors.cursor(list_timestamp_paths(store, log, TreeSize(u64::MAX)).ok()?.last()?).ok()??;
+    let paths = list_timestamp_paths(store, log, TreeSize(u64::MAX)).ok()?;
+    let response = Table::Timestamps.open(store).get(row_name(paths.last()?)).ok()??;
     Some(TimestampToken::from_response(&response).ok()?.time.0)
 }
 

@@ -31,14 +31,14 @@ impl AlertService {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
             let step = AlertShare { channel, ..build_step_record(&row, AlertStep::Delivered) };
             self.publisher.log().log_private_records_once(TOPIC, [step.to_bytes()])?;
-            self.deliveries.set(&name, &self.now().to_be_bytes())?;
+            self.deliveries.set_number(&name, self.now())?;
             self.changed.send_replace(());
         }
         Ok(())
     }
 
     pub(crate) fn load_deliveries(&self, warning: &ObjectUuid) -> Result<Vec<EarlyWarningDelivery>, ServiceError> {
-        let rows = self.deliveries.read_range(&format!("{warning}/"), "", DELIVERIES_MAX)?;
+        let rows = self.deliveries.read_range(format!("{warning}/"), "", DELIVERIES_MAX)?;
         let delivery = |(channel, at): (String, Vec<u8>)| {
             Some(EarlyWarningDelivery { channel, at: u64::from_be_bytes(at.try_into().ok()?) })
         };

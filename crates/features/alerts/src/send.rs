@@ -184,7 +184,7 @@ impl AlertService {
                 media_type: &new.media_type,
                 version,
             })?;
-            self.senders.set(&object.hyphenated(), author.principal().account.as_bytes())?;
+            self.senders.set(object.hyphenated(), author.principal().account.as_bytes())?;
         }
         self.publish_release(author, release)
     }
@@ -192,7 +192,7 @@ impl AlertService {
     /// Checks that `author` may change an alert: `author` must have sent it, or have the alert role in the organisation that owns it.
     fn check_may_change(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<(), AlertError> {
         let owner = self.publisher.find_owner(id).map_err(ServiceError::from)?;
-        let sender = self.senders.get(&id.hyphenated()).map_err(ServiceError::from)?;
+        let sender = self.senders.get(id.hyphenated()).map_err(ServiceError::from)?;
         let is_sender = sender.is_some_and(|sender| sender == author.principal().account.as_bytes());
         if is_sender || owner.is_some_and(|owner| author.may_change(owner)) {
             return Ok(());
@@ -253,7 +253,7 @@ impl AlertService {
         }
 
         // Stored first, so that no acknowledgement is ever shown under an earlier person's name.
-        self.acknowledgers.commit_changes([(entry.id, Some(author.principal().account.to_string().into_bytes()))])?;
+        self.acknowledgers.commit(entry.id, Some(author.principal().account.to_string().into_bytes()))?;
         self.publish_release(author, release)?;
         self.find_entry(&reader, id)?.ok_or_else(alert_not_found_error)
     }

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{AccessService, AuthorisedView, ObjectHandle, OutputTarget, Query, Reader};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
 use cresset_hub::sightings::SightingService;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, MESSAGE_MEDIA_TYPE, Message};
 use cresset_interop::misp::served::is_annotation_event;
@@ -35,11 +34,11 @@ pub struct AlertService {
     pub(crate) sightings: Arc<SightingService>,
     pub(crate) withdrawals: Arc<Withdrawals>,
     /// The time of each delivery of an early warning, by `UUID/channel`.
-    pub(crate) deliveries: KeyValueStore,
+    pub(crate) deliveries: TableRows,
     /// The sending account of each alert from this hub, by UUID.
-    pub(crate) senders: KeyValueStore,
+    pub(crate) senders: TableRows,
     /// The account that last acknowledged each alert of another hub, by UUID.
-    pub(crate) acknowledgers: KeyValueStore,
+    pub(crate) acknowledgers: TableRows,
     pub(crate) channels: Mutex<Vec<EarlyWarningChannel>>,
     /// Held between reading an alert and publishing an update or reply that depends on it.
     pub(crate) writing: Mutex<()>,
@@ -59,9 +58,9 @@ impl AlertService {
             publisher: context.publisher.clone(),
             sightings: context.sightings.clone(),
             withdrawals: context.withdrawals.clone(),
-            deliveries: context.storage.key_value_store(Dataset::AlertDeliveries).to_encrypted(),
-            senders: context.storage.key_value_store(Dataset::AlertSenders),
-            acknowledgers: context.storage.key_value_store(Dataset::AlertSenders).with_prefix("acknowledged/"),
+            deliveries: context.storage.open(Table::AlertDeliveries),
+            senders: context.storage.open(Table::AlertSenders),
+            acknowledgers: context.storage.open(Table::AlertSenders).with_prefix("acknowledged/"),
             channels: Mutex::default(),
             writing: Mutex::default(),
             logging: Mutex::default(),

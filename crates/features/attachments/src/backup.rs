@@ -10,7 +10,7 @@ use std::path::Path;
 
 use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::catalog::manifests::{ManifestStatus, manifest_status};
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::Table;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
@@ -21,8 +21,6 @@ use crate::file::{self, ContentFile};
 const FOLDER: &str = "attachments";
 /// Has an empty file for each one in [`FOLDER`], so that a missing one is noticed without the database.
 const INDEX: &str = "attachment-index";
-/// Key prefix under which the store records the path of each backup directory.
-const DIRECTORIES: &str = Dataset::AttachmentBackups.declaration().key;
 /// Serialises backups, which share temporary names. Copying onto another backup's new hard link would truncate the original.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
@@ -40,8 +38,11 @@ pub struct AttachmentBackupStats {
 /// Registers a backup directory, so that destroyed content is also deleted there. Call this before backing up the store, so that a
 /// hub restored from that backup knows the directory.
 pub fn register_directory(store: &Store, backups: &Path) -> Result<(), StoreError> {
-    let name = format!("{DIRECTORIES}{}", backups.display());
-    if store.cursors.cursor(&name)?.is_some() { Ok(()) } else { store.cursors.change_cursors([(name, Some(vec![1]))]) }
+    let directories = Table::AttachmentBackups.open(store);
+    if directories.contains(backups.display())? {
+        return Ok(());
+    }
+    directories.commit(backups.display(), Some(vec![1]))
 }
 
 /// Copies this hub's own content from `directory` to `backups`, and deletes destroyed content there. Call this after backing up the
@@ -135,7 +136,7 @@ pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
 
 /// Deletes destroyed content from all registered backup directories. An unavailable one is cleaned by its next backup.
 pub(crate) fn erase_from_backups(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), StoreError> {
-    for directory in storage.key_value_store(Dataset::AttachmentBackups).list_names("")? {
+    for directory in storage.open(Table::AttachmentBackups).list_names("")? {
         if let Err(error) = delete_backup_copy(Path::new(&directory), id) {
             tracing::warn!(directory, %error, "cannot delete a destroyed attachment from a backup directory; the next backup there will delete it");
         }

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use cresset_hub::catalog::RemovedVersion;
 use cresset_hub::catalog::manifests::ManifestStatus;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::jobs::{Job, Next};
+use cresset_hub::tables::Table;
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, Manifest};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::objects::ObjectRecord;
@@ -22,6 +22,8 @@ use crate::fetch::FetchManager;
 use crate::file::{self, ContentFile};
 use crate::status::ContentDamage;
 use crate::upload::UploadService;
+
+
 
 /// Interval between checks for expired uploads and free space.
 const PERIOD: Duration = Duration::from_secs(60);
@@ -188,25 +190,23 @@ impl AttachmentMaintenance {
 
     /// Forgets the files that are no longer among `orphans`: they are gone, or have a manifest again.
     fn delete_stale_orphan_records(&self, orphans: &BTreeSet<String>) -> Result<(), ServiceError> {
-        let orphaned_since = self.context.storage.key_value_store(Dataset::AttachmentOrphans);
+        let orphaned_since = self.context.storage.open(Table::AttachmentOrphans);
         let former = orphaned_since.list_names("")?.into_iter().filter(|name| !orphans.contains(name));
-        let removals: Vec<_> = former.map(|name| (name, None)).collect();
-        if removals.is_empty() { Ok(()) } else { Ok(orphaned_since.commit_changes(removals)?) }
+        Ok(orphaned_since.commit_removals(former)?)
     }
 
     /// Records when a file of this hub was first found without a manifest, and deletes it [`ORPHAN_KEPT_S`] later.
     fn track_or_delete_orphan(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let AttachmentContext { directory, log, storage, .. } = &*self.context;
-        let orphaned_since = storage.key_value_store(Dataset::AttachmentOrphans);
-        let name = id.to_string();
+        let orphaned_since = storage.open(Table::AttachmentOrphans);
 
-        match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {
+        match orphaned_since.get_number(id)? {
             Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= log.confirmed_now().0 => {
                 backup::erase_from_backups(storage, id)?;
                 directory.remove(id)?;
             }
             Some(_) => {}
-            None => orphaned_since.set(&name, &log.now().0.to_be_bytes())?,
+            None => orphaned_since.set_number(id, log.now().0)?,
         }
         Ok(())
     }

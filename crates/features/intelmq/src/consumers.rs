@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use cresset_gateway::HttpError;
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ pub(crate) struct ConsumerProgress {
 
 /// A named server-side cursor of one account.
 pub(crate) struct Consumer {
-    stored: KeyValueStore,
+    stored: TableRows,
     name: String,
 }
 
@@ -39,7 +39,7 @@ impl Consumer {
                 "`consumer` must consist of 1 to 64 letters, digits, `-`, `_` and `.`.",
             ));
         }
-        let stored = storage.key_value_store(Dataset::IntelMqConsumers).with_prefix(&format!("{account}/"));
+        let stored = storage.open(Table::IntelMqConsumers).with_prefix(format!("{account}/"));
         Ok(Self { stored, name: name.to_owned() })
     }
 
@@ -55,6 +55,6 @@ impl Consumer {
 
     /// Saves the progress without syncing. A crash can then repeat events, but not lose them.
     pub(crate) fn save_progress(&self, progress: &ConsumerProgress) -> Result<(), StoreError> {
-        self.stored.set(&self.name, &serde_json::to_vec(progress).unwrap_or_default())
+        self.stored.set_json(&self.name, progress)
     }
 }

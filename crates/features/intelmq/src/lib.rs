@@ -19,9 +19,9 @@ mod tests;
 use std::sync::Arc;
 
 use cresset_gateway::{GatewayContext, HubFeature};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use utoipa::openapi::OpenApi;
@@ -42,7 +42,7 @@ pub struct IntelMqGateway {
 impl IntelMqGateway {
     /// Creates the gateway. The spool is loaded on first use.
     pub fn new(context: &GatewayContext) -> Self {
-        let spool = Arc::new(Spool::new(context.storage.queue(Dataset::IntelMqSpool)));
+        let spool = Arc::new(Spool::new(context.storage.queue(Table::IntelMqSpool)));
         Self {
             intake: Arc::new(EventIntake::new(context, spool.clone())),
             context: context.clone(),
@@ -65,8 +65,8 @@ fn build_collector_routes() -> OpenApiRouter<GatewayContext> {
 }
 
 impl GatewayData for IntelMqGateway {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::IntelMqSpool]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::IntelMqSpool]
     }
 
     fn search_and_erase_selected(

@@ -5,9 +5,9 @@ use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_gateway::{GatewayContext, build_api_router};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::{RemainderAction, SubjectEraseRequest, SubjectFindRequest};
+use cresset_hub::tables::Table;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::Format;
 use cresset_interop::intake::IntakeContext;
@@ -130,7 +130,7 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     assert_eq!(hub.test.files_containing("spool-canary"), [] as [std::path::PathBuf; 0]);
     let hub = hub.restart().await;
     // The hub stops after publishing the batch and before removing it.
-    let spool = Spool::new(hub.test.context.storage.queue(Dataset::IntelMqSpool));
+    let spool = Spool::new(hub.test.context.storage.queue(Table::IntelMqSpool));
     let (_, seal) =
         spool.seal_next_batch(hub.test.context.hub.now(), |waiting| Some(waiting[0].group.clone())).unwrap().unwrap();
     hub.gateway.releaser.publish_or_submit_batch(&seal).await.unwrap();
@@ -140,8 +140,8 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     assert_eq!(ports(&hub.get("").await), [1, 2, 3]);
     let storage = &hub.test.context.storage;
     assert!(
-        storage.queue(Dataset::IntelMqSpool).load_entries().unwrap().is_empty()
-            && storage.queue(Dataset::Submissions).load_entries().unwrap().is_empty()
+        storage.queue(Table::IntelMqSpool).load_entries().unwrap().is_empty()
+            && storage.queue(Table::Submissions).load_entries().unwrap().is_empty()
     );
 }
 

@@ -6,10 +6,9 @@ use std::time::Duration;
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{ConnectorDirection, GatewayContext, TargetStatus};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::log::LocalLog;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::Cursor;
 use cresset_tasks::block_in_place;
@@ -48,7 +47,7 @@ pub(crate) struct LakeJob {
     log: Arc<LocalLog>,
     part_weight: u64,
     /// The position of the last successful update, used to compute the backlog while the target is unreachable.
-    positions: KeyValueStore,
+    positions: TableRows,
     pub(crate) handle: ConnectorHandle,
     summary: Mutex<Option<LakeSummary>>,
     cache: Mutex<LakeJobCache>,
@@ -92,7 +91,7 @@ impl LakeJob {
             context: context.clone(),
             log: log.clone(),
             part_weight,
-            positions: context.storage.key_value_store(Dataset::LakePositions),
+            positions: context.storage.open(Table::LakePositions),
             handle: ConnectorHandle::new(&context.hub, "lake", &config.name, ConnectorDirection::Push, schedule),
             summary: Mutex::default(),
             cache: Mutex::default(),

@@ -8,9 +8,9 @@ use cresset_gateway::connector::{self, Connector, ConnectorFailure, StepProgress
 use cresset_gateway::work::WorkSource;
 use cresset_gateway::{HubFeature, NavEntry, TargetStatus};
 use cresset_hub::access::Query;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 use cresset_interop::matching::MATCH_MEDIA_TYPE;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
@@ -102,8 +102,8 @@ impl HubFeature for MatchingService {
 }
 
 impl GatewayData for MatchingService {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::MatchingSecrets]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::MatchingSecrets]
     }
 
     fn search_and_erase_selected(

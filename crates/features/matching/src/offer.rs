@@ -252,7 +252,7 @@ impl MatchingService {
         let account = pin.resolve_and_pin(&self.accounts.snapshot(), setting);
         let account = account.map_err(|error| ServiceError::from_diagnostic(ErrorKind::Invalid, &error))?;
         if pinned.is_none() {
-            self.pins.commit_changes([(setting.to_owned(), pin.id.map(String::into_bytes))])?;
+            self.pins.commit(setting, pin.id.map(String::into_bytes))?;
         }
 
         if !account.is_enabled() {

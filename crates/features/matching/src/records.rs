@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
-use cresset_hub::datasets::Dataset;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -172,19 +172,19 @@ impl Record for QuotaUsage {
 }
 
 /// The record store. Writes are durable when they return.
-pub(crate) struct MatchRecordStore(KeyValueStore);
+pub(crate) struct MatchRecordStore(TableRows);
 
 impl MatchRecordStore {
     pub(crate) fn new(storage: &GatewayStorage) -> Self {
-        Self(storage.key_value_store(Dataset::MatchingRecords).to_encrypted())
+        Self(storage.open(Table::MatchingRecords))
     }
 
     pub(crate) fn get<R: Record>(&self, name: &str) -> Result<Option<R>, ServiceError> {
-        self.0.get(&format!("{}{name}", R::PREFIX))?.as_deref().map(decode).transpose()
+        self.0.get(format!("{}{name}", R::PREFIX))?.as_deref().map(decode).transpose()
     }
 
     pub(crate) fn load_with_prefix<R: Record>(&self, prefix: &str) -> Result<Vec<R>, ServiceError> {
-        let rows = self.0.read_range(&format!("{}{prefix}", R::PREFIX), "", usize::MAX)?;
+        let rows = self.0.read_range(format!("{}{prefix}", R::PREFIX), "", usize::MAX)?;
         rows.iter().map(|(_, row)| decode(row)).collect()
     }
 

@@ -2,8 +2,8 @@
 
 use cresset_crypto::random_secret;
 use cresset_gateway::storage::{DocumentQueue, GatewayStorage};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::Table;
 use cresset_provenance::queues::QueueNumber;
 use zeroize::Zeroizing;
 
@@ -18,7 +18,7 @@ pub(crate) fn new_seed() -> Result<Seed, ServiceError> {
 
 impl MatchSecretStore {
     pub(crate) fn new(storage: &GatewayStorage) -> Self {
-        Self(storage.queue(Dataset::MatchingSecrets))
+        Self(storage.queue(Table::MatchingSecrets))
     }
 
     /// Stores a secret that is destroyed at `until`, even if no record refers to it.

@@ -7,16 +7,15 @@ use std::sync::atomic::AtomicU64;
 use cresset_alerts::{AlertAuthor, AlertService, HubName};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::connector::{ConnectorHandle, ConnectorSchedule};
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::access::{AccessService, ObjectHandle, OutputTarget, Principal, Reader};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::{PlannedPublish, Publisher, plan_already_marked_object};
 use cresset_interop::Format;
 use cresset_interop::matching::{MATCH_MEDIA_TYPE, MatchBody, MatchFormat, MatchMessage};
 use cresset_policy::Addressing;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use parking_lot::Mutex;
@@ -27,6 +26,8 @@ use uuid::Uuid;
 
 use crate::records::MatchRecordStore;
 use crate::secrets::MatchSecretStore;
+
+
 
 /// The roster role of the hubs that take part.
 pub const ROLE: &str = "matching";
@@ -50,7 +51,7 @@ pub struct MatchingService {
     pub(crate) records: MatchRecordStore,
     pub(crate) secrets: MatchSecretStore,
     /// Maps each `account` setting to the account id that it first resolved to.
-    pub(crate) pins: KeyValueStore,
+    pub(crate) pins: TableRows,
     /// Held while the offer is checked or made.
     pub(crate) offering: Mutex<()>,
     pub(crate) candidates: Mutex<MatchableCandidates>,
@@ -99,7 +100,7 @@ impl MatchingService {
             config,
             records: MatchRecordStore::new(storage),
             secrets: MatchSecretStore::new(storage),
-            pins: storage.key_value_store(Dataset::MatchingAccounts),
+            pins: storage.open(Table::MatchingAccounts),
             offering: Mutex::default(),
             candidates: Mutex::default(),
             surveyed_at: AtomicU64::new(0),

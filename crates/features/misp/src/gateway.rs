@@ -10,11 +10,11 @@ use cresset_gateway::config::EventFormat;
 use cresset_gateway::limits::KeyedSemaphore;
 use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::access::Follower;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_misp_events::Taxonomy;
+use cresset_hub::tables::Table;
 use cresset_protocol::ids::ObjectUuid;
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -27,6 +27,8 @@ use crate::copies::{self, ServerCopy};
 use crate::erasure;
 use crate::local_tags::{LocalTags, LocalTagsError};
 use crate::reader::MispEventService;
+
+
 
 /// Maximum events imported concurrently by the API and all connectors. Each is held entirely in memory.
 pub const UPLOADS_MAX: usize = 2;
@@ -130,8 +132,8 @@ impl MispGateway {
 }
 
 impl GatewayData for MispGateway {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::MispConnectors, Dataset::MispContributions, Dataset::MispLocalTags]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::MispConnectors, Table::MispContributions, Table::MispLocalTags]
     }
 
     fn search_and_erase_selected(

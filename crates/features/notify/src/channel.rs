@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use cresset_alerts::Severity;
 use cresset_gateway::connector::{ConnectorHandle, ConnectorSchedule};
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::TableRows;
 use cresset_protocol::diagnostic::Problem;
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
@@ -68,7 +68,7 @@ impl Channel {
         config: ChannelConfig,
         change: Option<SubscriptionChange>,
         sources: ChannelSources,
-        rows: KeyValueStore,
+        rows: TableRows,
     ) -> Result<Self, StoreError> {
         let schedule = ConnectorSchedule::from_interval_s(DEFERRAL_S);
         let handle = ConnectorHandle::new(&sources.hub, "notify", &config.name, ConnectorDirection::Push, schedule);

@@ -1,16 +1,16 @@
 //! Erases a data subject's value from watch lists that were edited at run time.
 
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 
 use crate::config::SubscriptionOverride;
 use crate::slot::ChannelSlot;
 use crate::{NotificationTopic, Notifier, SubscribeError};
 
 impl GatewayData for Notifier {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::Subscriptions]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::Subscriptions]
     }
 
     /// Visits each stored watch list that contains `needle`, and removes the matching values if `visit` returns

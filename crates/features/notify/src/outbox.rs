@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use cresset_gateway::connector::ConnectorHandle;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::TableRows;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
@@ -64,7 +64,7 @@ pub(crate) struct OutboxEntry {
 pub(crate) type StateRow = (String, Option<Vec<u8>>);
 
 pub(crate) struct Outbox {
-    rows: KeyValueStore,
+    rows: TableRows,
     /// The number of queued entries. Briefly negative if the sender removes an entry before its collector has counted it.
     backlog: AtomicI64,
     /// Woken for each new entry.
@@ -72,7 +72,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn open(rows: KeyValueStore, sender: ConnectorHandle) -> Result<Self, StoreError> {
+    pub(crate) fn open(rows: TableRows, sender: ConnectorHandle) -> Result<Self, StoreError> {
         let backlog = rows.list_names(QUEUE)?.len() + rows.list_names(DEFERRED)?.len();
         Ok(Self { rows, backlog: AtomicI64::new(backlog as i64), sender })
     }
@@ -88,7 +88,7 @@ impl Outbox {
 
     /// Writes a state row without waiting for the disk, so a crash may lose it.
     pub(crate) fn set_state(&self, name: &str, value: &impl Serialize) -> Result<(), ServiceError> {
-        Ok(self.rows.set(name, &encode(value))?)
+        Ok(self.rows.set_json(name, value)?)
     }
 
     /// Atomically and durably queues items together with the collector's new state.
@@ -153,7 +153,7 @@ impl Outbox {
     }
 
     pub(crate) fn remove(&self, position: &str) -> Result<(), ServiceError> {
-        self.rows.commit_changes([(format!("{QUEUE}{position}"), None)])?;
+        self.rows.commit(format!("{QUEUE}{position}"), None)?;
         self.backlog.fetch_sub(1, Ordering::Relaxed);
         Ok(())
     }

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use cresset_alerts::AlertService;
 use cresset_constituents::ConcernService;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, TargetStatus};
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
@@ -25,9 +24,9 @@ const STATE_PERIOD: Duration = Duration::from_secs(10);
 /// All channels of a hub.
 pub struct Notifier {
     pub(crate) channels: Vec<Arc<ChannelSlot>>,
-    pub(crate) rows: KeyValueStore,
+    pub(crate) rows: TableRows,
     /// Subscription overrides by channel. Encrypted, because watch lists are confidential.
-    pub(crate) overrides: KeyValueStore,
+    pub(crate) overrides: TableRows,
     pub(crate) alerts: Arc<AlertService>,
     pub(crate) concerns: ConcernService,
     /// Locked while a warning is passed on, so that a form that is sent twice queues each notice once.
@@ -60,16 +59,15 @@ impl Notifier {
         let concerns = ConcernService::new(context).with_alerts(alerts.clone());
         let sources_factory =
             ChannelSourcesFactory { context: context.clone(), alerts: alerts.clone(), conditions, state_period };
-        let changes = context.storage.key_value_store(Dataset::Subscriptions).to_encrypted();
+        let changes = context.storage.open(Table::Subscriptions);
         let open = |config: &ChannelConfig| {
-            let rows =
-                context.storage.key_value_store(Dataset::Notifications).with_prefix(&format!("{}/", config.name));
+            let rows = context.storage.open(Table::Notifications).with_prefix(format!("{}/", config.name));
             ChannelSlot::open(config.clone(), sources_factory.clone(), rows, changes.clone()).map(Arc::new)
         };
         let channels = configs.iter().map(open).collect::<Result<_, _>>()?;
         Ok(Self {
             channels,
-            rows: context.storage.key_value_store(Dataset::Notifications),
+            rows: context.storage.open(Table::Notifications),
             overrides: changes,
             alerts,
             concerns,
@@ -128,15 +126,10 @@ impl Notifier {
         let is_configured = |name: &str| self.find_slot(name).is_ok();
         let mut changed = self.overrides.list_names("")?;
         changed.retain(|name| !is_configured(name));
-        if !changed.is_empty() {
-            self.overrides.commit_changes(changed.into_iter().map(|name| (name, None)))?;
-        }
+        self.overrides.commit_removals(changed)?;
 
         let mut rows = self.rows.list_names("")?;
         rows.retain(|row| !row.split_once('/').is_some_and(|(name, _)| is_configured(name)));
-        if !rows.is_empty() {
-            self.rows.commit_changes(rows.into_iter().map(|row| (row, None)))?;
-        }
-        Ok(())
+        Ok(self.rows.commit_removals(rows)?)
     }
 }

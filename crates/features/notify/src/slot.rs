@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::TableRows;
 use cresset_provenance::StoreError;
 use parking_lot::{Mutex, RwLock};
 
@@ -17,7 +17,7 @@ pub(crate) struct ChannelSlot {
     current: RwLock<Arc<Channel>>,
     sources_factory: ChannelSourcesFactory,
     /// Subscription overrides by channel. The lock keeps the stored and the active subscription consistent.
-    overrides: Mutex<KeyValueStore>,
+    overrides: Mutex<TableRows>,
 }
 
 impl ChannelSlot {
@@ -25,8 +25,8 @@ impl ChannelSlot {
     pub(crate) fn open(
         configured: ChannelConfig,
         sources_factory: ChannelSourcesFactory,
-        rows: KeyValueStore,
-        changes: KeyValueStore,
+        rows: TableRows,
+        changes: TableRows,
     ) -> Result<Self, StoreError> {
         let mut config = configured.clone();
         let mut change = None;
@@ -63,7 +63,7 @@ impl ChannelSlot {
         let changes = self.overrides.lock();
         let before = self.current();
         let after = before.create_successor(config, change, sources).map_err(ServiceError::from)?;
-        changes.commit_changes([(self.configured.name.clone(), row)]).map_err(ServiceError::from)?;
+        changes.commit(&self.configured.name, row).map_err(ServiceError::from)?;
         *self.current.write() = Arc::new(after);
         before.replaced.cancel();
         Ok(())

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_crypto::Verifier;
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
-use cresset_hub::datasets::Dataset;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::policy::{self, PolicyService};
 use cresset_hub::startup::HubServices;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_network::NetworkHandle;
 use cresset_policy::PolicyBundle;
 use cresset_protocol::codec;
@@ -37,7 +37,7 @@ pub struct ProposalService {
     pub(crate) network: NetworkHandle,
     pub(crate) log: Arc<LocalLog>,
     policy: Arc<PolicyService>,
-    rows: KeyValueStore,
+    rows: TableRows,
     state: Mutex<State>,
     generation: AtomicU64,
 }
@@ -60,7 +60,7 @@ impl ProposalService {
             network: hub.sync.network.clone(),
             log: hub.log.clone(),
             policy: hub.policy.clone(),
-            rows: GatewayStorage::from_hub(hub).key_value_store(Dataset::Proposals),
+            rows: GatewayStorage::from_hub(hub).open(Table::Proposals),
             state: Mutex::default(),
             generation: AtomicU64::new(0),
         }

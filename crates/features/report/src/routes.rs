@@ -10,9 +10,9 @@ use axum::{Json, Router};
 use cresset_gateway::body::read_body;
 use cresset_gateway::{Caller, HttpError, HubFeature, NavEntry};
 use cresset_hub::access::Extractor;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 use cresset_policy::ClientKind;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -83,8 +83,8 @@ impl HubFeature for ReportService {
 }
 
 impl GatewayData for ReportService {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::ReportDraft]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::ReportDraft]
     }
 
     fn search_and_erase_selected(

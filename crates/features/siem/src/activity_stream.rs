@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use cresset_gateway::connector::{Connector, ConnectorFailure, StepProgress, StepTrigger};
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use cresset_tasks::block_in_place;
 
@@ -23,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct ActivityStream {
     config: SiemConfig,
     hub: HubInfo,
-    positions: KeyValueStore,
+    positions: TableRows,
     status: SharedStreamStatus,
     /// The number of the next record. It is kept here too, so that a full disk does not repeat a batch for ever.
     next: Option<u64>,
@@ -39,7 +38,7 @@ impl Connector for ActivityStream {
 
 impl ActivityStream {
     pub(crate) fn new(config: SiemConfig, context: &GatewayContext, status: SharedStreamStatus) -> Self {
-        let positions = context.storage.key_value_store(Dataset::ActivityStreams);
+        let positions = context.storage.open(Table::ActivityStreams);
         Self { config, hub: context.hub.clone(), positions, status, next: None, target: None }
     }
 
@@ -51,7 +50,7 @@ impl ActivityStream {
         if !events.is_empty() {
             sink.send_activity(&events).await?;
             self.next = Some(next);
-            block_in_place(|| self.positions.set(&self.position_name(), next.to_string().as_bytes()))?;
+            block_in_place(|| self.positions.set(self.position_name(), next.to_string().as_bytes()))?;
         }
         self.target = Some((sink, checked_at));
 
@@ -66,7 +65,7 @@ impl ActivityStream {
     fn load_batch(&self) -> Result<(Vec<ActivityEvent>, u64), StoreError> {
         let mut from = match self.next {
             Some(next) => next,
-            None => self.positions.get_json::<u64>(&self.position_name())?.unwrap_or(0),
+            None => self.positions.get_json::<u64>(self.position_name())?.unwrap_or(0),
         };
 
         let mut events = Vec::new();

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
-use cresset_hub::datasets::Dataset;
+use cresset_gateway::storage::GatewayStorage;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde::de::DeserializeOwned;
@@ -19,7 +19,7 @@ const PURGE_DELAY_S: u64 = 90;
 const PURGE_INTERVAL_S: u64 = 3_600;
 
 #[derive(Clone)]
-pub(crate) struct StreamLedger(KeyValueStore);
+pub(crate) struct StreamLedger(TableRows);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -74,7 +74,7 @@ pub(crate) struct PurgeSchedule {
 
 impl StreamLedger {
     pub(crate) fn new(storage: &GatewayStorage, name: &str) -> Self {
-        Self(storage.key_value_store(Dataset::SiemLedgers).with_prefix(&format!("{name}/")))
+        Self(storage.open(Table::SiemLedgers).with_prefix(format!("{name}/")))
     }
 
     pub(crate) fn load_progress(&self) -> Result<StreamProgress, StoreError> {

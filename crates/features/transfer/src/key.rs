@@ -3,9 +3,8 @@
 use cresset_crypto::EncryptionKeyPair;
 use cresset_federation::{ReceiverKeyPair, ReceivingHub};
 use cresset_gateway::GatewayContext;
-use cresset_gateway::storage::KeyValueStore;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
@@ -16,7 +15,7 @@ const START: &str = "start";
 
 pub(crate) struct TransferKey {
     receiver: ReceivingHub,
-    values: KeyValueStore,
+    values: TableRows,
     /// Prevents concurrent first calls from generating different keys.
     generation_lock: Mutex<()>,
     /// A copy of the row [`START`], so that the status needs no database.
@@ -27,7 +26,7 @@ impl TransferKey {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             receiver: ReceivingHub { consortium: context.hub.membership().consortium(), hub: context.hub.id() },
-            values: context.storage.key_value_store(Dataset::TransferKey).to_encrypted(),
+            values: context.storage.open(Table::TransferKey),
             generation_lock: Mutex::new(()),
             start: Mutex::new(None),
         }

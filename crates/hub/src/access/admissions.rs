@@ -4,19 +4,16 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::{Store, StoreError};
 
 use super::reader::Reader;
+use crate::tables::Table;
 
 /// Records that a reviewer admits a version of an object at `time`.
 pub fn record_admission(store: &Store, object: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
-    store.cursors.set_cursor(&admission_row_name(object), &time.0.to_be_bytes())
+    Table::Admissions.open(store).set_number(object.hyphenated(), time.0)
 }
 
 impl Reader<'_> {
     /// When a reviewer last admitted a version of an object.
     pub fn load_admission_time(&self, object: &ObjectUuid) -> Result<Option<UnixSeconds>, StoreError> {
-        Ok(self.access.log.store.cursors.number(&admission_row_name(object))?.map(UnixSeconds))
+        Ok(Table::Admissions.open(&self.access.log.store).get_number(object.hyphenated())?.map(UnixSeconds))
     }
-}
-
-fn admission_row_name(object: &ObjectUuid) -> String {
-    format!("review-admitted/{}", object.hyphenated())
 }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use super::handle::ObjectHandle;
 use super::reader::Reader;
 use super::service::AccessService;
+use crate::tables::Table;
 
 impl AccessService {
     /// Identifies the quarantines in force, in every process alike; `None` if there are none.
@@ -37,7 +38,10 @@ impl AccessService {
         let mut start = since.0;
         for transition in snapshot.quarantine_transitions.iter().filter(|transition| transition.at >= since) {
             // Until the notices are written, or if the store fails, what came back may be of any age.
-            let Ok(Some(oldest)) = self.log.store.cursors.number(&transition.oldest_return_row()) else { return 0 };
+            let Ok(Some(oldest)) = Table::QuarantineReturns.open(&self.log.store).get_number(transition.row_name())
+            else {
+                return 0;
+            };
             start = start.min(oldest);
         }
         start

@@ -8,8 +8,9 @@ use cresset_provenance::{Store, StoreError};
 use super::access_log::AccessRecord;
 use super::account_id::AccountId;
 use super::record::{Activity, ActivityRecord, KeyId};
-use super::rows::{self, LAST_USES, PAGE, RECORDS, RecordIndex};
+use super::rows::{self, PAGE, RecordIndex};
 use super::service::ActivityLog;
+use crate::tables::{Table, TableRows};
 
 /// A stored record with its number. Numbers ascend, with holes.
 pub type NumberedRecord = (u64, ActivityRecord);
@@ -24,7 +25,7 @@ impl ActivityLog {
         visit: &mut dyn FnMut(ActivityRecord) -> ControlFlow<()>,
     ) -> Result<u64, StoreError> {
         let store = self.rows.store()?;
-        let prefix = self.rows.index_prefix(index);
+        let listed = self.rows.open_index(&store, index);
         let (end, unwritten) = self.snapshot_end_and_buffer(&store, index)?;
         let mut visit_if_recent =
             |record: ActivityRecord| if record.last >= since { visit(record) } else { ControlFlow::Continue(()) };
@@ -32,7 +33,7 @@ impl ActivityLog {
         let mut unreadable = 0;
         let mut from = rows::first_number_at(since);
         loop {
-            let mut numbers = load_index_page(&store, &prefix, from)?;
+            let mut numbers = load_index_page(&listed, from)?;
             numbers.retain(|number| *number < end);
             let Some(last) = numbers.last() else { break };
             from = last + 1;
@@ -53,14 +54,14 @@ impl ActivityLog {
         let store = self.rows.store()?;
         let (end, unwritten) = self.snapshot_end_and_buffer(&store, index)?;
 
-        let numbers = rows::load_numbers_below(&store, &self.rows.index_prefix(index), end, limit)?;
+        let numbers = rows::load_numbers_below(&self.rows.open_index(&store, index), end, limit)?;
         let stored = load_readable_records(&store, &numbers)?;
         Ok(stored.into_iter().rev().map(|(_, record)| record).chain(unwritten).collect())
     }
 
     /// One page of all stored records, starting at the number `from`, and the number at which the next page starts.
     pub fn read_page(&self, from: u64) -> Result<(Vec<NumberedRecord>, u64), StoreError> {
-        let page = rows::load_page(&*self.rows.store()?, RECORDS, from)?;
+        let page = rows::load_page(&Table::Activity.open(&*self.rows.store()?), from)?;
         let next = page.last().map_or(from, |(last, _)| last.saturating_add(1));
         Ok((page.iter().filter_map(|(number, row)| Some((*number, rows::decode_row(row)?))).collect(), next))
     }
@@ -73,7 +74,7 @@ impl ActivityLog {
         let unwritten = Vec::from_iter(self.buffer.lock().records().filter(is_use).cloned());
         drop(flushing);
 
-        let stored = store.cursors.cursors_from(LAST_USES, "", usize::MAX)?;
+        let stored = Table::ActivityLastUses.open(&store).read_range("", "", usize::MAX)?;
         for record in stored.iter().filter_map(|(_, row)| rows::decode_row(row)).chain(unwritten) {
             visit(&record);
         }
@@ -82,7 +83,7 @@ impl ActivityLog {
 
     /// The account that once had a key.
     pub fn find_key_owner(&self, key: KeyId) -> Result<Option<AccountId>, StoreError> {
-        let row = self.rows.store()?.cursors.cursor(&self.rows.key_owner_name(key))?;
+        let row = Table::ActivityKeyOwners.open(&*self.rows.store()?).get(self.rows.key_owner_name(key))?;
         Ok(row.and_then(|row| AccountId::parse(str::from_utf8(&row).ok()?)))
     }
 
@@ -93,10 +94,10 @@ impl ActivityLog {
         let earlier = store.policies.accesses(from, limit)?.into_iter();
         let mut entries = Vec::from_iter(earlier.map(|(number, row)| (number, serde_json::from_slice(&row).ok())));
 
-        let prefix = self.rows.index_prefix(RecordIndex::AccessLog);
+        let listed = self.rows.open_index(&store, RecordIndex::AccessLog);
         let mut from = from;
         while entries.len() < limit {
-            let mut numbers = load_index_page(&store, &prefix, from)?;
+            let mut numbers = load_index_page(&listed, from)?;
             numbers.truncate(limit - entries.len());
             let Some(last) = numbers.last() else { break };
             from = last.saturating_add(1);
@@ -110,7 +111,7 @@ impl ActivityLog {
     /// The number from which the access log has `count` entries below `end`, or all of them if there are fewer.
     pub fn find_access_log_page_start(&self, end: u64, count: usize) -> Result<u64, StoreError> {
         let store = self.rows.store()?;
-        let numbers = rows::load_numbers_below(&store, &self.rows.index_prefix(RecordIndex::AccessLog), end, count)?;
+        let numbers = rows::load_numbers_below(&self.rows.open_index(&store, RecordIndex::AccessLog), end, count)?;
         if numbers.len() == count {
             return Ok(numbers.last().copied().unwrap_or(end));
         }
@@ -134,16 +135,16 @@ impl ActivityLog {
     }
 }
 
-fn load_index_page(store: &Store, prefix: &str, from: u64) -> Result<Vec<u64>, StoreError> {
-    Ok(rows::load_page(store, prefix, from)?.into_iter().map(|(number, _)| number).collect())
+fn load_index_page(listed: &TableRows<&Store>, from: u64) -> Result<Vec<u64>, StoreError> {
+    Ok(rows::load_page(listed, from)?.into_iter().map(|(number, _)| number).collect())
 }
 
 fn load_readable_records(store: &Store, numbers: &[u64]) -> Result<Vec<NumberedRecord>, StoreError> {
     let mut records = Vec::new();
     for page in numbers.chunks(PAGE) {
-        let _prefetch = store.prefetch_cursors(page.iter().map(|number| rows::format_name(RECORDS, *number)));
+        let _prefetch = Table::Activity.open(store).prefetch(page.iter().copied().map(rows::format_name));
         for &number in page {
-            let record = rows::load_record(store, &rows::format_name(RECORDS, number))?;
+            let record = rows::load_record(store, number)?;
             records.extend(record.map(|record| (number, record)));
         }
     }

@@ -10,24 +10,13 @@ use cresset_provenance::{Store, StoreError};
 use data_encoding::HEXLOWER;
 
 use super::record::{Activity, ActivityRecord, KeyId, Subject};
-
-/// Each record by its number.
-pub(super) const RECORDS: &str = "private/activity/record/";
-/// A copy of each account's newest accepted use, and of its newest refused one.
-pub(super) const LAST_USES: &str = "private/activity/last-use/";
-/// The number up to which records are sealed.
-pub(super) const SEALED_END: &str = "activity/sealed-end";
-const KEY_OWNERS: &str = "private/activity/key/";
-const INDEXES: &str = "activity/index/";
+use crate::tables::{Table, TableRows};
 
 /// Records that are read at once. One can have 50 KiB.
 pub(super) const PAGE: usize = 64;
 const SALT_BYTES: usize = 16;
 /// Numbers keep up with the clock, so that a query can skip to a time, and a restored hub uses no number twice.
 const NUMBERS_PER_SECOND: u64 = 1_024;
-
-/// A row's name, with its new value or `None` to delete it.
-pub(super) type RowChange = (String, Option<Vec<u8>>);
 
 /// A selection of records that can be read without the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,28 +59,32 @@ impl ActivityRows {
         self.store.upgrade().ok_or(StoreError::Inconsistent { what: "activity record of a stopped hub" })
     }
 
-    pub(super) fn index_prefix(&self, index: RecordIndex) -> String {
+    pub(super) fn open_index<'s>(&self, store: &'s Store, index: RecordIndex) -> TableRows<&'s Store> {
+        Table::ActivityIndexes.open(store).with_prefix(self.index_prefix(index))
+    }
+
+    fn index_prefix(&self, index: RecordIndex) -> String {
         match index {
-            RecordIndex::Subject(subject) => format!("{INDEXES}{}/", self.hash_name(&subject.to_string())),
-            RecordIndex::Orders => format!("{INDEXES}orders/"),
-            RecordIndex::AccessLog => format!("{INDEXES}access/"),
-            RecordIndex::Gaps => format!("{INDEXES}gaps/"),
+            RecordIndex::Subject(subject) => format!("{}/", self.hash_name(&subject.to_string())),
+            RecordIndex::Orders => "orders/".to_owned(),
+            RecordIndex::AccessLog => "access/".to_owned(),
+            RecordIndex::Gaps => "gaps/".to_owned(),
         }
     }
 
     /// The names of the empty rows that list a record in its indexes.
     pub(super) fn index_names(&self, number: u64, record: &ActivityRecord) -> Vec<String> {
-        RecordIndex::list_for(record).into_iter().map(|index| format_name(&self.index_prefix(index), number)).collect()
+        RecordIndex::list_for(record).into_iter().map(|index| self.index_prefix(index) + &format_name(number)).collect()
     }
 
     /// The name of the last use that a record may replace; `None` for other records.
     pub(super) fn last_use_name(&self, record: &ActivityRecord) -> Option<String> {
         let Activity::Use { is_refused } = record.activity else { return None };
-        Some(format!("{LAST_USES}{}", self.hash_name(&format!("{} {is_refused}", record.actor.subject))))
+        Some(self.hash_name(&format!("{} {is_refused}", record.actor.subject)))
     }
 
     pub(super) fn key_owner_name(&self, key: KeyId) -> String {
-        format!("{KEY_OWNERS}{}", self.hash_name(&format!("key {}", key.0)))
+        self.hash_name(&format!("key {}", key.0))
     }
 
     fn hash_name(&self, name: &str) -> String {
@@ -99,8 +92,8 @@ impl ActivityRows {
     }
 }
 
-pub(super) fn format_name(prefix: &str, number: u64) -> String {
-    format!("{prefix}{number:016x}")
+pub(super) fn format_name(number: u64) -> String {
+    format!("{number:016x}")
 }
 
 pub(super) fn parse_number(name: &str) -> Result<u64, StoreError> {
@@ -125,25 +118,28 @@ pub(super) fn decode_row(row: &[u8]) -> Option<ActivityRecord> {
     minicbor::decode(row.get(SALT_BYTES..)?).ok()
 }
 
-pub(super) fn load_record(store: &Store, name: &str) -> Result<Option<ActivityRecord>, StoreError> {
-    Ok(store.cursors.cursor(name)?.and_then(|row| decode_row(&row)))
+pub(super) fn load_record(store: &Store, number: u64) -> Result<Option<ActivityRecord>, StoreError> {
+    Ok(Table::Activity.open(store).get(format_name(number))?.and_then(|row| decode_row(&row)))
 }
 
-/// One page of the numbered rows under `prefix`, starting at `from`.
-pub(super) fn load_page(store: &Store, prefix: &str, from: u64) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-    let rows = store.cursors.cursors_from(prefix, &format_name("", from), PAGE)?;
-    rows.into_iter().map(|(name, value)| Ok((parse_number(&name)?, value))).collect()
+pub(super) fn load_last_use(store: &Store, name: &str) -> Result<Option<ActivityRecord>, StoreError> {
+    Ok(Table::ActivityLastUses.open(store).get(name)?.and_then(|row| decode_row(&row)))
 }
 
-/// The highest numbers under `prefix` that are below `end`, in descending order.
-pub(super) fn load_numbers_below(store: &Store, prefix: &str, end: u64, limit: usize) -> Result<Vec<u64>, StoreError> {
+/// One page of numbered rows, starting at `from`.
+pub(super) fn load_page(rows: &TableRows<&Store>, from: u64) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+    let page = rows.read_range("", &format_name(from), PAGE)?;
+    page.into_iter().map(|(name, value)| Ok((parse_number(&name)?, value))).collect()
+}
+
+/// The highest numbers of rows that are below `end`, in descending order.
+pub(super) fn load_numbers_below(rows: &TableRows<&Store>, end: u64, limit: usize) -> Result<Vec<u64>, StoreError> {
     let Some(last) = end.checked_sub(1) else { return Ok(Vec::new()) };
-    let names = store.cursors.cursor_names_back_from(prefix, &format_name("", last), limit)?;
-    names.iter().map(|name| parse_number(name)).collect()
+    rows.list_names_back_from(&format_name(last), limit)?.iter().map(|name| parse_number(name)).collect()
 }
 
 /// The number after all stored and all sealed records.
 pub(super) fn load_end(store: &Store) -> Result<u64, StoreError> {
-    let stored_end = load_numbers_below(store, RECORDS, u64::MAX, 1)?.first().map_or(0, |last| last + 1);
-    Ok(stored_end.max(store.cursors.number(SEALED_END)?.unwrap_or(0)))
+    let stored_end = load_numbers_below(&Table::Activity.open(store), u64::MAX, 1)?.first().map_or(0, |last| last + 1);
+    Ok(stored_end.max(Table::ActivitySealedEnd.open(store).get_number("")?.unwrap_or(0)))
 }

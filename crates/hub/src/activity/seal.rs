@@ -10,11 +10,9 @@ use cresset_provenance::{Store, StoreError};
 
 use super::access_log::AccessAction;
 use super::record::Activity;
-use super::rows::{self, PAGE, RECORDS, RowChange, SEALED_END};
+use super::rows::{self, PAGE};
 use super::service::ActivityLog;
-
-/// The time of each seal, by the end of its range.
-const SEALS: &str = "activity/seal/";
+use crate::tables::{self, RowChange, Table};
 
 /// What is stored of a range of records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +37,7 @@ impl ActivityLog {
         self.flush()?;
 
         let store = self.rows.store()?;
-        let first = store.cursors.number(SEALED_END)?.unwrap_or(0);
+        let first = Table::ActivitySealedEnd.open(&store).get_number("")?.unwrap_or(0);
         let end = rows::load_end(&store)?;
         if first == end {
             return Ok(());
@@ -49,10 +47,13 @@ impl ActivityLog {
         let actions = actions.into_iter().map(|(kind, count)| ActionCount::new(kind, count)).collect();
         queue(HubEvent::Activity { first, end, digest, actions })?;
 
-        store.cursors.change_cursors([
-            (rows::format_name(SEALS, end), Some(confirmed_now.0.to_be_bytes().to_vec())),
-            (SEALED_END.to_owned(), Some(end.to_be_bytes().to_vec())),
-        ])
+        tables::commit(
+            &store,
+            [
+                Table::ActivitySeals.change(rows::format_name(end), Some(confirmed_now.0.to_be_bytes().to_vec())),
+                Table::ActivitySealedEnd.change("", Some(end.to_be_bytes().to_vec())),
+            ],
+        )
     }
 
     /// Computes the digest of the stored records with these numbers.
@@ -61,7 +62,7 @@ impl ActivityLog {
         let mut range = RangeDigest::default();
         let mut from = numbers.start;
         while from < numbers.end {
-            let mut page = rows::load_page(&store, RECORDS, from)?;
+            let mut page = rows::load_page(&Table::Activity.open(&store), from)?;
             page.retain(|(number, _)| *number < numbers.end);
             let Some((last, _)) = page.last() else { break };
             from = last + 1;
@@ -88,9 +89,10 @@ impl ActivityLog {
             }
         }
 
-        let _prefetch = store.prefetch_cursors(index_names.iter().cloned());
+        let indexes = Table::ActivityIndexes.open(store);
+        let _prefetch = indexes.prefetch(&index_names);
         for name in &index_names {
-            range.has_unlisted_record |= store.cursors.cursor(name)?.is_none();
+            range.has_unlisted_record |= !indexes.contains(name)?;
         }
         Ok(())
     }
@@ -98,39 +100,40 @@ impl ActivityLog {
     /// Deletes one page of the oldest sealed range, if its time is over. Returns whether it was.
     pub(crate) fn delete_expired_page(&self, confirmed_now: UnixSeconds) -> Result<bool, StoreError> {
         let store = self.rows.store()?;
-        let Some((name, time)) = store.cursors.cursors_from(SEALS, "", 1)?.pop() else { return Ok(false) };
+        let Some((name, time)) = Table::ActivitySeals.open(&store).read_range("", "", 1)?.pop() else {
+            return Ok(false);
+        };
         let time: [u8; 8] = time.try_into().map_err(|_| StoreError::Inconsistent { what: "time of a seal" })?;
         if confirmed_now.0 < u64::from_be_bytes(time).saturating_add(self.keep_s()) {
             return Ok(false);
         }
 
         let end = rows::parse_number(&name)?;
-        let numbers = rows::load_numbers_below(&store, RECORDS, end, PAGE)?;
-        let mut deletions: Vec<RowChange> = Vec::new();
+        let numbers = rows::load_numbers_below(&Table::Activity.open(&store), end, PAGE)?;
+        let mut deletions = Vec::new();
         for &number in &numbers {
-            deletions.extend(self.list_rows_of_record(&store, number)?.into_iter().map(|name| (name, None)));
+            deletions.extend(self.build_removals(&store, number)?);
         }
         if numbers.len() < PAGE {
-            deletions.push((rows::format_name(SEALS, end), None));
+            deletions.push(Table::ActivitySeals.removal(rows::format_name(end)));
         }
 
-        store.cursors.change_cursors_unsynced(deletions)?;
+        tables::commit_unsynced(&store, deletions)?;
         Ok(true)
     }
 
-    /// The names of a record's row, of its index rows, and of its copy as a last use.
-    fn list_rows_of_record(&self, store: &Store, number: u64) -> Result<Vec<String>, StoreError> {
-        let name = rows::format_name(RECORDS, number);
-        let Some(record) = rows::load_record(store, &name)? else { return Ok(vec![name]) };
+    /// Deletes a record's row, its index rows, and its copy as a last use.
+    fn build_removals(&self, store: &Store, number: u64) -> Result<Vec<RowChange>, StoreError> {
+        let mut removals = vec![Table::Activity.removal(rows::format_name(number))];
+        let Some(record) = rows::load_record(store, number)? else { return Ok(removals) };
 
-        let mut names = self.rows.index_names(number, &record);
-        names.push(name);
+        removals.extend(self.rows.index_names(number, &record).iter().map(|name| Table::ActivityIndexes.removal(name)));
         if let Some(copy) = self.rows.last_use_name(&record)
-            && rows::load_record(store, &copy)? == Some(record)
+            && rows::load_last_use(store, &copy)? == Some(record)
         {
-            names.push(copy);
+            removals.push(Table::ActivityLastUses.removal(copy));
         }
-        Ok(names)
+        Ok(removals)
     }
 }
 

@@ -21,8 +21,9 @@ use super::buffer::ActivityBuffer;
 use super::offline;
 use super::record::{Activity, ActivityRecord, Actor, KeyId, ObjectRead, Subject, WriteAction};
 use super::requester::Requester;
-use super::rows::{self, ActivityRows, RECORDS, RowChange};
+use super::rows::{self, ActivityRows};
 use crate::config::HubConfig;
+use crate::tables::{self, RowChange, Table};
 
 /// The activity record of one hub.
 pub struct ActivityLog {
@@ -163,9 +164,10 @@ impl ActivityLog {
 
     /// Remembers whose keys these are, so that they can be attributed after their account has forgotten them.
     pub fn store_key_owners(&self, keys: &[(KeyId, AccountId)]) -> Result<(), StoreError> {
-        let rows =
-            keys.iter().map(|(key, owner)| (self.rows.key_owner_name(*key), Some(owner.to_string().into_bytes())));
-        self.rows.store()?.cursors.change_cursors_unsynced(rows.collect())
+        let to_row = |(key, owner): &(KeyId, AccountId)| {
+            Table::ActivityKeyOwners.change(self.rows.key_owner_name(*key), Some(owner.to_string().into_bytes()))
+        };
+        tables::commit_unsynced(&*self.rows.store()?, keys.iter().map(to_row).collect())
     }
 
     /// Writes the records that are queued now. Those that the store refuses stay queued.
@@ -207,17 +209,19 @@ impl ActivityLog {
         let now = self.now();
         for record in records {
             number = number.max(rows::first_number_at(now.max(record.last)));
-            changes.push((rows::format_name(RECORDS, number), Some(rows::encode_row(record)?)));
-            changes.extend(self.rows.index_names(number, record).into_iter().map(|name| (name, Some(Vec::new()))));
+            changes.push(Table::Activity.change(rows::format_name(number), Some(rows::encode_row(record)?)));
+            changes.extend(
+                self.rows.index_names(number, record).iter().map(|name| Table::ActivityIndexes.empty_row(name)),
+            );
             number = number.saturating_add(1);
         }
 
         // A write that fails may still have reached the store, so its numbers are not used again.
         *next_number = Some(number);
         if records.iter().any(must_survive_power_loss) {
-            store.cursors.change_cursors(changes)?;
+            tables::commit(&store, changes)?;
         } else {
-            store.cursors.change_cursors_unsynced(changes)?;
+            tables::commit_unsynced(&store, changes)?;
         }
         self.written.fetch_add(records.len() as u64, Ordering::Relaxed);
         Ok(())
@@ -236,8 +240,8 @@ impl ActivityLog {
         let now = self.now();
         let mut changes = Vec::new();
         for (name, record) in newest {
-            if rows::load_record(store, &name)?.is_none_or(|stored| stored.last <= record.last || stored.last > now) {
-                changes.push((name, Some(rows::encode_row(record)?)));
+            if rows::load_last_use(store, &name)?.is_none_or(|stored| stored.last <= record.last || stored.last > now) {
+                changes.push(Table::ActivityLastUses.change(name, Some(rows::encode_row(record)?)));
             }
         }
         Ok(changes)

@@ -12,11 +12,12 @@ use cresset_tasks::block_in_place;
 
 use super::offline::FILE_SUFFIX;
 use super::record::{ActivityRecord, GapCause};
-use super::rows::{self, RECORDS};
+use super::rows;
 use super::service::ActivityLog;
 use crate::jobs::{Job, Next};
 use crate::state::data_dir::DataDirError;
 use crate::state::folder::StateDirectory;
+use crate::tables::Table;
 
 /// A file that holds [`COMPLETE`] from a stop that wrote every record until the next start.
 const STOP_MARKER: &str = "activity-complete";
@@ -51,8 +52,10 @@ impl ActivityLog {
 
     fn load_newest_record_time(&self) -> Result<Option<UnixSeconds>, StoreError> {
         let store = self.rows.store()?;
-        let Some(number) = rows::load_numbers_below(&store, RECORDS, u64::MAX, 1)?.pop() else { return Ok(None) };
-        let newest = rows::load_record(&store, &rows::format_name(RECORDS, number))?;
+        let Some(number) = rows::load_numbers_below(&Table::Activity.open(&store), u64::MAX, 1)?.pop() else {
+            return Ok(None);
+        };
+        let newest = rows::load_record(&store, number)?;
         Ok(Some(newest.map(|record| record.last).unwrap_or_default()))
     }
 

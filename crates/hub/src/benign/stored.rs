@@ -10,24 +10,13 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 
 use super::entry::{BenignEntry, BenignEntryKind};
-use crate::datasets::Dataset;
 use crate::error::ServiceError;
-
-const ENTRIES: &str = Dataset::BenignEntries.declaration().key;
-/// Refusals of declared sites. Release 0.3.0 does not know their kind, and would lose every entry in the same row.
-const REFUSALS: &str = "benign/entries-refused";
-/// The digest of both rows: a gateway process reads it after every commit of the writer.
-const REVISION: &str = "benign/revision";
-/// Prefix of the files of lists, by their SHA-256.
-const LIST: &str = Dataset::BenignLists.declaration().key;
+use crate::tables::{self, RowChange, Table};
 
 /// Maximum number of entries. More values belong in a warning list.
 const ENTRIES_MAX: usize = 10_000;
 /// Bytes of all imported lists.
 const LISTS_BYTES_MAX: usize = 256 << 20;
-
-/// The name of a row and its new value; `None` deletes it.
-type RowChange = (String, Option<Vec<u8>>);
 
 #[derive(Clone, Default)]
 pub(super) struct StoredBenignEntries {
@@ -42,7 +31,7 @@ impl StoredBenignEntries {
     /// Loads the operators' entries and the imported lists. Lists that `known` has are not parsed again.
     pub(super) fn read(store: &Store, known: &Self) -> Result<Self, StoreError> {
         // Read the revision first, so that a concurrent change leaves it outdated and is picked up next time.
-        let revision = store.cursors.cursor(REVISION)?;
+        let revision = Table::BenignRevision.open(store).get("")?;
         let entries = load_entries(store)?;
 
         // The entry of an imported list names its file by SHA-256.
@@ -64,12 +53,12 @@ impl StoredBenignEntries {
         if let Some(list) = self.lists.get(sha256) {
             return Ok(Some(list.clone()));
         }
-        let Some(json) = store.cursors.cursor(&format!("{LIST}{sha256}"))? else { return Ok(None) };
+        let Some(json) = Table::BenignLists.open(store).get(sha256)? else { return Ok(None) };
         Ok(WarningList::parse(&json).ok().map(|list| (Arc::new(list), json.len())))
     }
 
     pub(super) fn is_current(&self, store: &Store) -> Result<bool, StoreError> {
-        Ok(store.cursors.cursor(REVISION)? == self.revision)
+        Ok(Table::BenignRevision.open(store).get("")? == self.revision)
     }
 
     pub(super) fn lists_in_force(&self, now: u64) -> impl Iterator<Item = Arc<WarningList>> {
@@ -124,19 +113,22 @@ impl StoredBenignEntries {
         self.revision = Some(NATIVE.digest(&[json.as_slice(), refusals_json.as_slice()]).to_vec());
 
         // Write the row of refusals only if there are some, or if an old row must be emptied.
-        if !refusals.is_empty() || store.cursors.cursor(REFUSALS)?.is_some() {
-            rows.push((REFUSALS.to_owned(), Some(refusals_json)));
+        if !refusals.is_empty() || Table::BenignRefusals.open(store).contains("")? {
+            rows.push(Table::BenignRefusals.change("", Some(refusals_json)));
         }
-        rows.extend(file.map(|(sha256, json)| (format!("{LIST}{sha256}"), Some(json))));
-        rows.extend([(ENTRIES.to_owned(), Some(json)), (REVISION.to_owned(), self.revision.clone())]);
-        Ok(store.cursors.change_cursors(rows)?)
+        rows.extend(file.map(|(sha256, json)| Table::BenignLists.change(sha256, Some(json))));
+        rows.extend([
+            Table::BenignEntries.change("", Some(json)),
+            Table::BenignRevision.change("", self.revision.clone()),
+        ]);
+        Ok(tables::commit(store, rows)?)
     }
 
     /// Removes the imported lists that no entry names, and returns the deletions of their rows.
     fn remove_unused_lists(&mut self) -> Vec<RowChange> {
         let named: BTreeSet<&String> = self.entries.iter().filter_map(|entry| entry.sha256.as_ref()).collect();
         let unused = self.lists.keys().filter(|sha256| !named.contains(sha256));
-        let deletions = unused.map(|sha256| (format!("{LIST}{sha256}"), None)).collect();
+        let deletions = unused.map(|sha256| Table::BenignLists.removal(sha256)).collect();
         self.lists.retain(|sha256, _| named.contains(sha256));
         deletions
     }
@@ -156,8 +148,8 @@ impl StoredBenignEntries {
 /// Loads all entries in the order of their keys. A damaged row is logged and skipped, so that the others still apply.
 fn load_entries(store: &Store) -> Result<Vec<BenignEntry>, StoreError> {
     let mut entries = Vec::new();
-    for name in [ENTRIES, REFUSALS] {
-        let Some(row) = store.cursors.cursor(name)? else { continue };
+    for table in [Table::BenignEntries, Table::BenignRefusals] {
+        let Some(row) = table.open(store).get("")? else { continue };
         match serde_json::from_slice::<Vec<BenignEntry>>(&row) {
             Ok(row_entries) => entries.extend(row_entries),
             Err(error) => {

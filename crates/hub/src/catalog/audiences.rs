@@ -9,20 +9,19 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{Store, StoreError};
 
-/// Key prefix for the member lists of audiences that include this hub.
-const MEMBERS: &str = "lineage/members/";
+use crate::tables::Table;
+
 const ENTRIES_PER_READ: u64 = 1_024;
 
 /// Records which hubs share an audience's encryption key, as listed in the log entry that grants the key.
 pub(crate) fn record_key_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
     let Ok(grant) = codec::decode::<KeyGrantShare>(share, KeyGrantShare::BYTES_MAX) else { return Ok(()) };
-    store.cursors.set_cursor(&format!("{MEMBERS}{log}/{}", grant.audience), &codec::encode(&grant.members))
+    Table::AudienceMembers.open(store).set_cbor(format!("{log}/{}", grant.audience), &grant.members)
 }
 
 /// The members of an audience. Empty if its key grant was processed by an earlier release.
 pub(crate) fn load_members(store: &Store, log: &LogId, audience: &AudienceId) -> Result<BTreeSet<HubId>, StoreError> {
-    let Some(row) = store.cursors.cursor(&format!("{MEMBERS}{log}/{audience}"))? else { return Ok(BTreeSet::new()) };
-    minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "audience" })
+    Ok(Table::AudienceMembers.open(store).get_cbor(format!("{log}/{audience}"))?.unwrap_or_default())
 }
 
 /// The hubs that have the key of a recovered view, including this one. Empty if the grant of that key is lost.

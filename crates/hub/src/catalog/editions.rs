@@ -6,6 +6,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::{Catalog, SearchTerm};
+use crate::tables::Table;
 
 impl Catalog {
     /// Whether a version is an edition of a feed. A restore brings back pruned editions without their keys; they count too.
@@ -28,15 +29,11 @@ impl Catalog {
 
     /// The newest edition that was destroyed as outdated. The records of such editions look withdrawn, but nobody withdrew them.
     pub(crate) fn last_pruned_version(&self, feed: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
-        Ok(self.store.cursors.number(&pruned_version_row_key(feed))?.map(ObjectVersion))
+        Ok(Table::PrunedVersions.open(&self.store).get_number(feed.hyphenated())?.map(ObjectVersion))
     }
 
     pub(crate) fn record_pruned_version(&self, feed: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
         let newest = self.last_pruned_version(feed)?.map_or(version, |last| last.max(version));
-        self.store.cursors.set_cursor(&pruned_version_row_key(feed), &newest.0.to_be_bytes())
+        Table::PrunedVersions.open(&self.store).set_number(feed.hyphenated(), newest.0)
     }
-}
-
-fn pruned_version_row_key(feed: &ObjectUuid) -> String {
-    format!("retention/pruned/{}", feed.hyphenated())
 }

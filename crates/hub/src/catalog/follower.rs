@@ -10,6 +10,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use super::{Catalog, Change, ChangeKind, Cursor};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
+use crate::tables::Table;
 
 const PAGE: usize = 1_024;
 /// Lets a burst of changes gather into one page.
@@ -21,7 +22,8 @@ const ERROR_PAUSE: Duration = Duration::from_secs(30);
 /// are handled, so handlers must be idempotent.
 pub struct Follower {
     catalog: Arc<Catalog>,
-    key: String,
+    table: Table,
+    name: String,
     skips_stored: bool,
 }
 
@@ -41,26 +43,27 @@ pub struct RemovedVersion {
 impl Follower {
     /// The follower with this name. A new one starts at the first change.
     pub(crate) fn new(catalog: Arc<Catalog>, name: &str) -> Self {
-        Self::with_key(catalog, &format!("follower/{name}"))
+        Self::in_table(catalog, Table::FollowerPositions, name)
     }
 
-    /// Like [`Self::new`], with the full row key, for positions that earlier releases stored outside `follower/`.
-    pub(crate) fn with_key(catalog: Arc<Catalog>, key: &str) -> Self {
-        Self { catalog, key: key.to_owned(), skips_stored: false }
+    /// Like [`Self::new`], for positions that earlier releases stored in a table of their own.
+    pub(crate) fn in_table(catalog: Arc<Catalog>, table: Table, name: &str) -> Self {
+        Self { catalog, table, name: name.to_owned(), skips_stored: false }
     }
 
     pub(crate) fn load_position(&self) -> Result<Option<Cursor>, StoreError> {
-        let text = self.catalog.store.cursors.cursor(&self.key)?.and_then(|bytes| String::from_utf8(bytes).ok());
+        let text =
+            self.table.open(&self.catalog.store).get(&self.name)?.and_then(|bytes| String::from_utf8(bytes).ok());
         text.map_or(Ok(None), |text| self.catalog.decode_cursor(&text))
     }
 
     pub(crate) fn save_position(&self, position: Cursor) -> Result<(), StoreError> {
-        self.catalog.store.cursors.set_cursor(&self.key, self.catalog.encode_cursor(position)?.as_bytes())
+        self.table.open(&self.catalog.store).set(&self.name, self.catalog.encode_cursor(position)?.as_bytes())
     }
 
     /// Moves a follower that has never run to the end of the feed, so that it skips what happened before.
     pub fn skip_past_if_new(&self) -> Result<(), StoreError> {
-        if self.catalog.store.cursors.cursor(&self.key)?.is_some() {
+        if self.table.open(&self.catalog.store).contains(&self.name)? {
             return Ok(());
         }
         self.save_position(self.catalog.feed_head()?)

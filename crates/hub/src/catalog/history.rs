@@ -13,8 +13,7 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-/// Key prefix for the [`ReceivedHistory`] of each origin.
-const RECEIVED: &str = "history/received/";
+use crate::tables::Table;
 
 /// The idempotency key of a local copy's history release with this number, counted from 0.
 pub(crate) fn history_release_idempotency_key(copy: &ObjectRef, number: usize) -> PublishKey {
@@ -55,7 +54,7 @@ pub(crate) struct ReceivedHistory {
 }
 
 pub(crate) fn load_received_history(store: &Store, origin: &HubId) -> Result<Option<ReceivedHistory>, StoreError> {
-    Ok(store.cursors.cursor(&format!("{RECEIVED}{origin}"))?.and_then(|row| minicbor::decode(&row).ok()))
+    Table::ReceivedHistory.open(store).get_cbor_if_readable(origin)
 }
 
 /// Counts objects that have arrived as history. `arrivals` has the times of their first release, by origin.
@@ -71,7 +70,7 @@ pub(crate) fn update_received_history_totals(
             oldest: times.into_iter().fold(before.map_or(now, |before| before.oldest), UnixSeconds::min),
             last_arrival: now,
         };
-        store.cursors.set_cursor(&format!("{RECEIVED}{origin}"), &codec::encode(&total))?;
+        Table::ReceivedHistory.open(store).set_cbor(origin, &total)?;
     }
     Ok(())
 }

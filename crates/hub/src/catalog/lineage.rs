@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::WithdrawCode;
@@ -16,13 +15,7 @@ use minicbor::{Decode, Encode};
 use super::Catalog;
 use super::ownership::load_own_versions;
 use crate::log::erasures::find_version_at_leaf;
-
-/// Key prefix for the sources of each version of a local derived object.
-const SOURCES: &str = "lineage/sources/";
-/// For each source: a [`DerivedVersion`] for each version that is derived from it.
-pub(crate) const DEPENDENTS: &str = "lineage/dependents/";
-/// Key prefix for fully or partly withdrawn versions. The value is the withdrawal class to apply to derived objects.
-const WITHDRAWN: &str = "lineage/withdrawn/";
+use crate::tables::{self, RowChange, Table, leaf_name};
 
 /// Identifies an input of a derived object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -48,9 +41,9 @@ pub(crate) struct DerivedVersion {
 
 impl DerivedVersion {
     /// The name of the row that lists it among the dependents of its source.
-    fn row_key(&self) -> String {
+    fn row_name(&self) -> String {
         let Self { uuid, version, source } = self;
-        format!("{DEPENDENTS}{}/{uuid}/{:020}", source.row_key(), version.0)
+        format!("{}/{uuid}/{:020}", source.row_name(), version.0)
     }
 }
 
@@ -59,7 +52,7 @@ impl LineageSource {
         Self { uuid: record.object.uuid, version: record.object.version, origin: record.origin }
     }
 
-    fn row_key(&self) -> String {
+    fn row_name(&self) -> String {
         format!("{}/{:020}/{}", self.uuid, self.version.0, self.origin)
     }
 }
@@ -105,11 +98,12 @@ impl Catalog {
 /// Whether this hub has published no derived object.
 pub(crate) fn has_no_derived_objects(store: &Store) -> Result<bool, StoreError> {
     // Check `DEPENDENTS`, because `SOURCES` rows may be large.
-    Ok(store.cursors.cursors_from(DEPENDENTS, "", 1)?.is_empty())
+    Table::Dependents.open(store).is_empty()
 }
 
 pub(crate) fn prefetch_sources_and_dependents(store: &Store, uuids: impl Iterator<Item = ObjectUuid>) -> Prefetch {
-    store.prefetch_cursors(uuids.flat_map(|uuid| [format!("{SOURCES}{uuid}/"), format!("{DEPENDENTS}{uuid}/")]))
+    let prefixes = |uuid| [Table::Sources, Table::Dependents].map(|table| table.key(format!("{uuid}/")));
+    store.prefetch_cursors(uuids.flat_map(prefixes))
 }
 
 /// The sources of a local version; `None` if it is not derived.
@@ -118,7 +112,7 @@ pub(crate) fn load_sources(
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
-    load_decoded_row(store, &lineage_sources_row_key(uuid, version))
+    Table::Sources.open(store).get_cbor(sources_row_name(uuid, version))
 }
 
 /// The default sources of a version: those already recorded for it, or else those of the latest earlier derived version.
@@ -127,7 +121,7 @@ pub(crate) fn load_inherited_sources(
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
-    let names = store.cursors.cursor_names(&format!("{SOURCES}{uuid}/"))?;
+    let names = Table::Sources.open(store).list_names(format!("{uuid}/"))?;
     let last = names.iter().filter_map(|name| name.parse::<u64>().ok()).filter(|last| *last <= version.0).max();
     last.map_or(Ok(None), |last| load_sources(store, uuid, ObjectVersion(last)))
 }
@@ -147,25 +141,24 @@ pub(crate) fn store_sources(
         return Ok(());
     }
 
-    let mut rows = vec![(lineage_sources_row_key(&uuid, version), Some(codec::encode(&all)))];
+    let mut rows = vec![Table::Sources.cbor_row(sources_row_name(&uuid, version), &all)];
     for &source in before.unwrap_or_default().difference(&all) {
-        rows.push((DerivedVersion { uuid, version, source }.row_key(), None));
+        rows.push(Table::Dependents.removal(DerivedVersion { uuid, version, source }.row_name()));
     }
     for source in all {
         let dependent = DerivedVersion { uuid, version, source };
-        rows.push((dependent.row_key(), Some(codec::encode(&dependent))));
+        rows.push(Table::Dependents.cbor_row(dependent.row_name(), &dependent));
     }
-    catalog.store.cursors.change_cursors(rows)
+    tables::commit(&catalog.store, rows)
 }
 
 /// The versions derived from any version of an object. May include versions whose publish is pending or has failed.
 pub(crate) fn load_dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<DerivedVersion>, StoreError> {
-    let rows = store.cursors.cursors_from(&format!("{DEPENDENTS}{uuid}/"), "", usize::MAX)?;
-    rows.iter().map(|(_, bytes)| decode(bytes)).collect()
+    Table::Dependents.open(store).list_cbor(format!("{uuid}/"))
 }
 
-pub(crate) fn build_withdrawal_row(source: &LineageSource, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
-    (format!("{WITHDRAWN}{}", source.row_key()), Some(codec::encode(&WithdrawCode(class))))
+pub(crate) fn build_withdrawal_row(source: &LineageSource, class: WithdrawReason) -> RowChange {
+    Table::WithdrawnSources.cbor_row(source.row_name(), &WithdrawCode(class))
 }
 
 /// If a source's owner has withdrawn it, the reason with which the objects derived from it must be withdrawn.
@@ -173,27 +166,15 @@ pub(crate) fn load_withdrawal_reason(
     store: &Store,
     source: &LineageSource,
 ) -> Result<Option<WithdrawReason>, StoreError> {
-    Ok(load_decoded_row::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.row_key()))?.map(|class| class.0))
+    Ok(Table::WithdrawnSources.open(store).get_cbor::<WithdrawCode>(source.row_name())?.map(|class| class.0))
 }
-
-/// Key prefix of the withdrawal case of each withdrawn leaf.
-pub(crate) const CASE: &str = "withdrawal/case/";
 
 /// Whether the owner has withdrawn a copy. Releases before 0.3.0 recorded that only in its case.
 pub(crate) fn was_withdrawn(store: &Store, record: &ObjectRecord) -> Result<bool, StoreError> {
-    let case = format!("{CASE}{}/{:016x}", record.object.log, record.object.index.0);
     Ok(load_withdrawal_reason(store, &LineageSource::from_record(record))?.is_some()
-        || store.cursors.cursor(&case)?.is_some())
+        || Table::WithdrawalCases.open(store).contains(leaf_name(&record.object.log, record.object.index))?)
 }
 
-fn lineage_sources_row_key(uuid: &ObjectUuid, version: ObjectVersion) -> String {
-    format!("{SOURCES}{uuid}/{:020}", version.0)
-}
-
-fn load_decoded_row<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
-    store.cursors.cursor(name)?.map(|bytes| decode(&bytes)).transpose()
-}
-
-fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, StoreError> {
-    minicbor::decode(bytes).map_err(|_| StoreError::Inconsistent { what: "lineage" })
+fn sources_row_name(uuid: &ObjectUuid, version: ObjectVersion) -> String {
+    format!("{uuid}/{:020}", version.0)
 }

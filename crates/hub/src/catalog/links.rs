@@ -9,11 +9,8 @@ use cresset_provenance::catalog::{CatalogEntry, Term};
 use cresset_provenance::objects::ObjectRecord;
 
 use super::{Catalog, CatalogScan, ObjectIdentity, Query};
+use crate::tables::{self, Table};
 
-/// Key of the time since which links have been indexed. The row is written once older documents have been backfilled.
-const LINKED_SINCE: &str = "catalog/linked-since";
-/// Key of a row that exists once the link variants of all documents are indexed.
-const HAS_VARIANTS: &str = "catalog/link-variants";
 /// Maximum number of documents that one lookup reads from the index. More are read on demand.
 const FEW: usize = 16;
 
@@ -77,17 +74,17 @@ impl Catalog {
             return Ok(since);
         }
 
-        let linked = self.store.cursors.number(LINKED_SINCE)?;
+        let linked = Table::LinkedSince.open(&self.store).get_number("")?;
         let since = linked.map_or(now, UnixSeconds);
-        if linked.is_some() && self.store.cursors.cursor(HAS_VARIANTS)?.is_some() {
+        if linked.is_some() && Table::LinkVariantsIndexed.open(&self.store).contains("")? {
             return Ok(*cached.insert(since));
         }
 
         for record in self.scan(&Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() }) {
             self.reindex(&record?)?;
         }
-        let rows = [(LINKED_SINCE, since.0.to_be_bytes().to_vec()), (HAS_VARIANTS, vec![1])];
-        self.store.cursors.change_cursors(rows.map(|(name, value)| (name.to_owned(), Some(value))))?;
+        let start = Table::LinkedSince.change("", Some(since.0.to_be_bytes().to_vec()));
+        tables::commit(&self.store, [start, Table::LinkVariantsIndexed.change("", Some(vec![1]))])?;
         Ok(*cached.insert(since))
     }
 }

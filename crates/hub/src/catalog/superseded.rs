@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
@@ -12,22 +11,7 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::views::ReleasedView;
-
-/// Key prefix for the copies that are hidden only because they are superseded.
-const HIDDEN: &str = "withdrawal/outdated/";
-/// Key prefix for the [`UnservedSuccessor`] of a received object.
-const SUCCESSOR: &str = "superseded/successor/";
-/// Key prefix for the [`DeliveredSuccessor`] of a received object. The journal covers these rows.
-const DELIVERED: &str = "superseded/delivered/";
-/// Key prefix for the views whose supersession, or own withdrawal, was read in the log.
-const ENDED: &str = "superseded/ended/";
-/// Key prefix for the [`SupersededScope`] of a local object. The journal covers these rows.
-const DECIDED: &str = "superseded/decided/";
-/// Key prefix for the scopes whose leaves are all in the log. These rows are not journaled, so a restore rolls them back.
-const LOGGED: &str = "superseded/logged/";
-
-/// A change to a named row, for a batch.
-type RowChange = (String, Option<Vec<u8>>);
+use crate::tables::{RowChange, Table, leaf_name};
 
 /// Whether a copy is hidden because it is superseded. Its status is `Withdrawn`, but nobody has withdrawn or erased it.
 pub(crate) fn is_hidden(store: &Store, record: &ObjectRecord) -> Result<bool, StoreError> {
@@ -35,21 +19,12 @@ pub(crate) fn is_hidden(store: &Store, record: &ObjectRecord) -> Result<bool, St
         return Ok(false);
     }
 
-    Ok(store.cursors.cursor(&hidden_marker_key(&record.object))?.is_some())
-}
-
-/// The name of the row that exists while [`is_hidden`] holds.
-pub(crate) fn hidden_marker_key(copy: &ObjectRef) -> String {
-    format!("{HIDDEN}{}/{:016x}", copy.log, copy.index.0)
+    Table::HiddenCopies.open(store).contains(leaf_name(&record.object.log, record.object.index))
 }
 
 /// Whether this hub has read in the log that a view is superseded or, for an own view, withdrawn.
 pub(crate) fn is_superseded_or_withdrawn(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
-    Ok(store.cursors.cursor(&format!("{ENDED}{view}"))?.is_some())
-}
-
-pub(crate) fn build_ended_view_row(view: &NodeHash) -> RowChange {
-    (format!("{ENDED}{view}"), Some(Vec::new()))
+    Table::EndedViews.open(store).contains(view)
 }
 
 /// The newest version in a log that arrived here but was held, refused or unreadable.
@@ -68,13 +43,13 @@ pub(crate) struct UnservedSuccessor {
 impl UnservedSuccessor {
     /// The successor of a copy. It must also come later in the log, so that one excessive version number cannot block an object.
     pub(crate) fn find_for_copy(store: &Store, copy: &ObjectRef) -> Result<Option<Self>, StoreError> {
-        let newest: Option<Self> = load_decoded_row(store, &Self::key(copy))?;
+        let newest: Option<Self> = Table::UnservedSuccessors.open(store).get_cbor(Self::row_name(copy))?;
         Ok(newest.filter(|newest| newest.version > copy.version && newest.index > copy.index))
     }
 
     /// The row's name includes the log, so that a hub which claims another's UUID affects only its own copies.
-    pub(crate) fn key(copy: &ObjectRef) -> String {
-        format!("{SUCCESSOR}{}/{}", copy.log, copy.uuid)
+    pub(crate) fn row_name(copy: &ObjectRef) -> String {
+        format!("{}/{}", copy.log, copy.uuid)
     }
 }
 
@@ -99,14 +74,13 @@ impl DeliveredSuccessor {
             return Ok(());
         }
 
-        store.cursors.set_cursor(&format!("{DELIVERED}{log}/{uuid}"), &codec::encode(self))
+        Table::DeliveredSuccessors.open(store).set_cbor(format!("{log}/{uuid}"), self)
     }
 
     /// Those for which the store has neither that version nor a later one.
     pub(crate) fn find_lost(store: &Store) -> Result<Vec<Self>, StoreError> {
         let mut lost = Vec::new();
-        for (_, row) in store.cursors.cursors_from(DELIVERED, "", usize::MAX)? {
-            let successor: Self = decode(&row)?;
+        for successor in Table::DeliveredSuccessors.open(store).list_cbor::<Self>("")? {
             let copies = store.catalog.object_records(&successor.object.uuid)?;
             if copies.iter().all(|copy| copy.object.version < successor.object.version) {
                 lost.push(successor);
@@ -139,29 +113,30 @@ pub(crate) struct SupersededScope {
 impl SupersededScope {
     /// Everything that was decided about an object.
     pub(crate) fn load_decided(store: &Store, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
-        load_decoded_row(store, &format!("{DECIDED}{uuid}"))
+        Table::ScopesDecided.open(store).get_cbor(uuid)
     }
 
     /// The part of it that is known to be logged. A new log generation starts without, since it may have cut those leaves off.
     pub(crate) fn load_logged(store: &Store, log: &LogId, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
-        load_decoded_row(store, &format!("{LOGGED}{log}/{uuid}"))
+        Table::ScopesLogged.open(store).get_cbor(format!("{log}/{uuid}"))
     }
 
     /// The decisions that are not known to be logged.
     pub(crate) fn find_unlogged(store: &Store, log: &LogId) -> Result<Vec<Self>, StoreError> {
-        let logged = BTreeMap::from_iter(store.cursors.cursors_from(&format!("{LOGGED}{log}/"), "", usize::MAX)?);
-        let mut decided = store.cursors.cursors_from(DECIDED, "", usize::MAX)?;
+        let logged =
+            BTreeMap::from_iter(Table::ScopesLogged.open(store).read_range(format!("{log}/"), "", usize::MAX)?);
+        let mut decided = Table::ScopesDecided.open(store).read_range("", "", usize::MAX)?;
         decided.retain(|(name, row)| logged.get(name) != Some(row));
 
-        decided.iter().map(|(_, row)| decode(row)).collect()
+        decided.iter().map(|(_, row)| Table::ScopesDecided.decode_cbor(row)).collect()
     }
 
     pub(crate) fn build_decided_scope_row(&self) -> RowChange {
-        (format!("{DECIDED}{}", self.uuid), Some(codec::encode(self)))
+        Table::ScopesDecided.cbor_row(self.uuid, self)
     }
 
     pub(crate) fn build_logged_scope_row(&self, log: &LogId) -> RowChange {
-        (format!("{LOGGED}{log}/{}", self.uuid), Some(codec::encode(self)))
+        Table::ScopesLogged.cbor_row(format!("{log}/{}", self.uuid), self)
     }
 
     /// Adds an earlier decision. Where both apply this one counts, since a restored hub may continue with lower versions.
@@ -221,12 +196,4 @@ impl SupersededViews {
     pub(crate) fn was_given_to(&self, hub: &HubId) -> bool {
         self.views.iter().any(|view| view.hubs.contains(hub))
     }
-}
-
-fn load_decoded_row<T: for<'b> Decode<'b, ()>>(store: &Store, name: &str) -> Result<Option<T>, StoreError> {
-    store.cursors.cursor(name)?.map(|row| decode(&row)).transpose()
-}
-
-fn decode<T: for<'b> Decode<'b, ()>>(row: &[u8]) -> Result<T, StoreError> {
-    minicbor::decode(row).map_err(|_| StoreError::Inconsistent { what: "superseded version" })
 }

@@ -15,22 +15,17 @@ use tokio::task::yield_now;
 
 use super::Catalog;
 use super::indexing::{PROGRESS_PERIOD, increment_uuid};
+use crate::tables::Table;
 
-/// Holds the UUID at which the pass continues, or [`DONE`]. Raise its number whenever an unchanged object gets new terms
-/// or a new summary.
-const PROGRESS: &str = "catalog/words-5";
 const DONE: [u8; 1] = [1];
 const BATCH: usize = 64;
 
 impl Catalog {
     /// Whether the word index is still being backfilled. Word searches are complete meanwhile, but slow.
     pub fn is_indexing_words(&self) -> bool {
+        let progress = Table::WordIndexProgress.open(&self.store);
         if !self.has_words.load(Ordering::Acquire)
-            && self
-                .store
-                .cursors
-                .cursor(PROGRESS)
-                .is_ok_and(|progress| progress.is_some_and(|progress| progress == DONE))
+            && progress.get("").is_ok_and(|row| row.is_some_and(|row| row == DONE))
         {
             self.has_words.store(true, Ordering::Release);
         }
@@ -39,8 +34,8 @@ impl Catalog {
 
     /// Indexes every stored version again, in UUID order. Resumes where an interrupted pass stopped.
     pub(super) async fn backfill_word_index(&self) -> Result<(), StoreError> {
-        let cursors = &self.store.cursors;
-        let progress = block_in_place(|| cursors.cursor(PROGRESS))?.unwrap_or_default();
+        let row = Table::WordIndexProgress.open(&self.store);
+        let progress = block_in_place(|| row.get(""))?.unwrap_or_default();
         if progress == DONE {
             return Ok(());
         }
@@ -49,7 +44,7 @@ impl Catalog {
         if !self.has_words.load(Ordering::Acquire) {
             self.reindex_versions_from(ObjectUuid(progress.try_into().unwrap_or_default())).await?;
         }
-        block_in_place(|| cursors.set_cursor(PROGRESS, &DONE))
+        block_in_place(|| row.set("", &DONE))
     }
 
     /// Indexes the versions from the UUID `first` to the end, batch by batch, and logs the progress.
@@ -90,7 +85,7 @@ impl Catalog {
         }
 
         if let Some(next) = next_uuid {
-            block_in_place(|| self.store.cursors.set_cursor(PROGRESS, next.as_bytes()))?;
+            block_in_place(|| Table::WordIndexProgress.open(&self.store).set("", next.as_bytes()))?;
         }
         Ok(next_uuid)
     }
@@ -160,13 +155,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn earlier_objects_are_never_missed_and_get_their_words_after_a_start() {
         let hub = TestHub::start(|_| ()).await;
-        let cursors = &hub.services.catalog.store.cursors;
-        until(|| cursors.cursor(PROGRESS).unwrap().is_some()).await;
+        let progress = Table::WordIndexProgress.open(&hub.services.catalog.store);
+        until(|| progress.contains("").unwrap()).await;
         for (n, title) in [(1, "Heron"), (2, "Egret"), (3, "Heron again")] {
             store_without_words(&hub, n, title).await;
         }
         // Simulate a pass that was interrupted after the first object.
-        cursors.set_cursor(PROGRESS, uuid(2).as_bytes()).unwrap();
+        progress.set("", uuid(2).as_bytes()).unwrap();
         let waiting = Catalog::new(
             hub.services.catalog.me,
             hub.services.catalog.store.clone(),
@@ -182,7 +177,7 @@ mod tests {
         assert_eq!(["heron", "egret"].map(|word| candidates(&hub.services.catalog, word)), [[3], [2]]);
 
         // A store from an earlier release has no progress row.
-        hub.services.catalog.store.cursors.remove_cursor(PROGRESS).unwrap();
+        Table::WordIndexProgress.open(&hub.services.catalog.store).remove("").unwrap();
         let hub = hub.restart().await;
         until(|| !hub.services.catalog.is_indexing_words()).await;
         assert_eq!(candidates(&hub.services.catalog, "heron"), [1, 3]);

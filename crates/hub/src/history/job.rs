@@ -3,15 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::release::Approver;
-use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use crate::membership::history::HistoryRequest;
-
-/// Key prefix of the jobs. The rows are encrypted, because they name the members of groups.
-const JOBS: &str = "private/history/job/";
+use crate::tables::Table;
 
 #[derive(Encode, Decode)]
 #[cbor(map)]
@@ -61,8 +58,7 @@ pub(super) struct Counts {
 impl HistoryJob {
     /// The stored job of a grant, or a new one. Later rosters can only narrow it; a wider grant has a job of its own.
     pub(super) fn load_or_create(store: &Store, request: &HistoryRequest) -> Result<Self, StoreError> {
-        let stored =
-            store.cursors.cursor(&history_job_row_key(request))?.and_then(|row| minicbor::decode::<Self>(&row).ok());
+        let stored: Option<Self> = Table::HistoryJobs.open(store).get_cbor_if_readable(row_name(request))?;
         Ok(match stored {
             Some(job) => Self { hubs: &job.hubs & &request.hubs, since: job.since.max(request.since), ..job },
             None => Self { hubs: request.hubs.clone(), since: request.since, approver: None, pass: Pass::default() },
@@ -70,11 +66,11 @@ impl HistoryJob {
     }
 
     pub(super) fn save(&self, store: &Store, request: &HistoryRequest) -> Result<(), StoreError> {
-        store.cursors.change_cursors([(history_job_row_key(request), Some(codec::encode(self)))])
+        Table::HistoryJobs.open(store).commit_cbor(row_name(request), self)
     }
 }
 
-fn history_job_row_key(request: &HistoryRequest) -> String {
+fn row_name(request: &HistoryRequest) -> String {
     let scope = request.group.map_or_else(|| request.since.0.to_string(), |group| group.to_string());
-    format!("{JOBS}{}/{scope}", request.version.0)
+    format!("{}/{scope}", request.version.0)
 }

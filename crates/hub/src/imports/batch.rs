@@ -18,6 +18,7 @@ use crate::order::PublishParameters;
 use crate::publish::plan::imported::{self, ImportOutcome, ImportRejection, ImportSource, has_all_fields_of};
 use crate::publish::{self, ExecutionOutcome, ForeignView, PlannedPublish, PublishError, SubmittedPublish};
 use crate::sightings;
+use crate::tables::Table;
 use crate::withdrawal::Class;
 
 /// Identifies an incoming object, regardless of which units are imported.
@@ -292,7 +293,7 @@ impl ImportService {
         let ImportIdentity { uuid, version, root, origin, .. } = identity;
         let mut update = WithdrawalBatch::default();
         if own.is_empty() {
-            update.cursors.push(ImportRecord { partner, origin: Some(origin), root }.to_row(&uuid));
+            update.cursors.push(Table::Imports.cbor_row(uuid, &ImportRecord { partner, origin: Some(origin), root }));
         }
 
         if own.iter().any(|record| record.object.version == version) {

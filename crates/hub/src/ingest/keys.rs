@@ -11,6 +11,7 @@ use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_provenance::StoreError;
 
 use super::{IngestService, ReceiveError, ReceivedEnvelope};
+use crate::tables::Table;
 
 /// The keys that a batch needs, each unwrapped once.
 pub(super) struct AudienceKeys(BTreeMap<(LogId, AudienceId), Result<Option<AudienceKey>, ReceiveError>>);
@@ -53,7 +54,7 @@ pub(super) fn record_exclusion_from_audience(
     log: &LogId,
     audience: &AudienceId,
 ) -> Result<(), StoreError> {
-    ingest.store.cursors.set_cursor(&exclusion_row_name(log, audience), &[1])
+    Table::AudienceExclusions.open(&ingest.store).set(format!("{log}/{audience}"), &[1])
 }
 
 pub(crate) fn is_outside_audience(
@@ -61,11 +62,7 @@ pub(crate) fn is_outside_audience(
     log: &LogId,
     audience: &AudienceId,
 ) -> Result<bool, StoreError> {
-    Ok(ingest.store.cursors.cursor(&exclusion_row_name(log, audience))?.is_some())
-}
-
-fn exclusion_row_name(log: &LogId, audience: &AudienceId) -> String {
-    format!("outside/{log}/{audience}")
+    Table::AudienceExclusions.open(&ingest.store).contains(format!("{log}/{audience}"))
 }
 
 pub(super) fn find_stanza_roster(

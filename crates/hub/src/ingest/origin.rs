@@ -8,6 +8,7 @@ use cresset_provenance::objects::ObjectRecord;
 use super::IngestService;
 use crate::catalog::OriginVerificationError;
 use crate::catalog::ownership::ImportRecord;
+use crate::tables::Table;
 use crate::withdrawal;
 
 /// Attempts (about two minutes in total) to wait for this consortium's roster to list the partner.
@@ -71,7 +72,7 @@ pub(super) fn restore_import_record(ingest: &IngestService, share: &PublishShare
 
     let verified = ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &ingest.me, share);
     let origin = verified.ok().flatten().map(|(_, origin)| origin.hub);
-    let (name, row) = ImportRecord { partner: proof.consortium(), origin, root: share.object_root }.to_row(&share.uuid);
+    let import = ImportRecord { partner: proof.consortium(), origin, root: share.object_root };
     // Not synced: storing the view syncs it.
-    ingest.store.cursors.set_cursor(&name, &row.unwrap_or_default())
+    Table::Imports.open(&ingest.store).set_cbor(share.uuid, &import)
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::objects::ObjectRef;
@@ -10,9 +9,7 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::IngestService;
-
-/// Names of the rows: this prefix, the log, a slash and the leaf's index.
-const WAITING: &str = "private/patches/";
+use crate::tables::{Table, leaf_name};
 
 /// A version that arrived as a patch.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -46,14 +43,14 @@ pub struct PatchFailure {
 impl WaitingPatch {
     /// Up to `limit` patches of a log in leaf order, from the leaf `first` on.
     pub(crate) fn load_for_log(store: &Store, log: &LogId, first: u64, limit: usize) -> Result<Vec<Self>, StoreError> {
-        Self::load_rows(store, &format!("{WAITING}{log}/"), &format!("{first:016x}"), limit)
+        Self::load_rows(store, &format!("{log}/"), &format!("{first:016x}"), limit)
     }
 
     /// The logs that have any. Reads one row if there is none.
     pub(crate) fn list_logs(store: &Store) -> Result<BTreeSet<LogId>, StoreError> {
         let mut logs = BTreeSet::new();
         let mut from = String::new();
-        while let Some(patch) = Self::load_rows(store, WAITING, &from, 1)?.pop() {
+        while let Some(patch) = Self::load_rows(store, "", &from, 1)?.pop() {
             // This sorts after every index.
             from = format!("{}/~", patch.object.log);
             logs.insert(patch.object.log);
@@ -62,16 +59,16 @@ impl WaitingPatch {
     }
 
     pub(crate) fn save(&self, store: &Store) -> Result<(), StoreError> {
-        store.cursors.set_cursor(&self.row_name(), &codec::encode(self))
+        Table::WaitingPatches.open(store).set_cbor(self.row_name(), self)
     }
 
     pub(crate) fn remove(&self, store: &Store) -> Result<(), StoreError> {
-        store.cursors.remove_cursor(&self.row_name())
+        Table::WaitingPatches.open(store).remove(self.row_name())
     }
 
     /// Stores the row, unless an earlier pass of the inbox has done so.
     pub(super) fn save_and_notify_if_absent(&self, ingest: &IngestService) -> Result<(), StoreError> {
-        if ingest.store.cursors.cursor(&self.row_name())?.is_none() {
+        if !Table::WaitingPatches.open(&ingest.store).contains(self.row_name())? {
             self.save(&ingest.store)?;
             ingest.patch_arrived.notify_one();
         }
@@ -87,20 +84,19 @@ impl WaitingPatch {
     }
 
     fn row_name(&self) -> String {
-        format!("{WAITING}{}/{:016x}", self.object.log, self.object.index.0)
+        leaf_name(&self.object.log, self.object.index)
     }
 
     fn load_rows(store: &Store, prefix: &str, from: &str, limit: usize) -> Result<Vec<Self>, StoreError> {
-        let rows = store.cursors.cursors_from(prefix, from, limit)?;
-        let patches: Result<Vec<Self>, _> = rows.iter().map(|(_, row)| minicbor::decode(row)).collect();
-        patches.map_err(|_| StoreError::Inconsistent { what: "waiting patch" })
+        let rows = Table::WaitingPatches.open(store).read_range(prefix, from, limit)?;
+        rows.iter().map(|(_, row)| Table::WaitingPatches.decode_cbor(row)).collect()
     }
 }
 
 impl IngestService {
     /// Among the first `limit` waiting patches, those whose whole view could be neither built nor fetched so far.
     pub fn stalled_patches(&self, limit: usize) -> Result<Vec<WaitingPatch>, StoreError> {
-        let mut patches = WaitingPatch::load_rows(&self.store, WAITING, "", limit)?;
+        let mut patches = WaitingPatch::load_rows(&self.store, "", "", limit)?;
         patches.retain(|patch| patch.failure.is_some());
         Ok(patches)
     }

@@ -28,11 +28,10 @@ use crate::log::is_append_accepted;
 use crate::state::data_dir::DataDirError;
 use crate::state::orders::LeaveDecision;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
+use crate::tables::Table;
 
 const RETRY: Duration = Duration::from_secs(2);
 const STATEMENTS_PER_READ: usize = 1_024;
-/// Cursor that records that the legal holds were logged.
-const STATED: &str = "leaving/stated";
 
 /// Waits for a request to leave, and carries it out.
 pub async fn await_request_and_leave(lifecycle: Arc<LifecycleService>, mut job: Job<'_>) {
@@ -144,7 +143,7 @@ fn destroy_received_objects(
     leaving: &LeaveDecision,
 ) -> Result<DestructionStatus, LeavingError> {
     let at = lifecycle.log.now();
-    let are_holds_stated = lifecycle.store.cursors.cursor(STATED)?.is_some();
+    let are_holds_stated = Table::LeavingHoldsStated.open(&lifecycle.store).contains("")?;
 
     // The legal reason for each object that must be kept.
     let grounds = collect_hold_grounds(lifecycle, leaving)?;
@@ -167,7 +166,7 @@ fn destroy_received_objects(
     })?;
 
     // Remember for a retry that the kept objects have their statements.
-    lifecycle.store.cursors.set_cursor(STATED, &[])?;
+    Table::LeavingHoldsStated.open(&lifecycle.store).set("", &[])?;
     Ok(destruction)
 }
 

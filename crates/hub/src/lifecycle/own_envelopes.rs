@@ -21,11 +21,8 @@ use crate::jobs::{Job, Next, Wake};
 use crate::log::rebuild_queue;
 use crate::log::status::RecoveredEnvelopeCounts;
 use crate::sync::envelopes::fetch_envelope;
+use crate::tables::Table;
 
-/// Cursor with the range of leaves still to be checked.
-const RANGE: &str = "own-log/envelopes";
-/// Cursor prefix for the size that a log had when its unfinished recovery began.
-const RECOVERY_START: &str = "own-log/recovery-start/";
 const LOOK_PERIOD: Duration = Duration::from_secs(3);
 const ENTRIES_PER_READ: u64 = 256;
 
@@ -35,23 +32,19 @@ pub(super) fn mark_recovery_start(lifecycle: &LifecycleService, log_size: TreeSi
     if load_recovery_start(lifecycle)?.is_some_and(|start| start <= log_size.0) {
         return Ok(());
     }
-    lifecycle.store.cursors.set_cursor(&recovery_start_key(lifecycle), &log_size.0.to_be_bytes())
+    Table::RecoveryStarts.open(&lifecycle.store).set_number(lifecycle.log.id, log_size.0)
 }
 
 /// The first leaf of a recovery whose envelopes are not scheduled yet.
 pub(super) fn load_recovery_start(lifecycle: &LifecycleService) -> Result<Option<u64>, StoreError> {
-    lifecycle.store.cursors.number(&recovery_start_key(lifecycle))
-}
-
-fn recovery_start_key(lifecycle: &LifecycleService) -> String {
-    format!("{RECOVERY_START}{}", lifecycle.log.id)
+    Table::RecoveryStarts.open(&lifecycle.store).get_number(lifecycle.log.id)
 }
 
 /// Schedules the envelopes of all leaves from the start of the recovery up to `log_size`.
 pub(super) fn schedule_lost_envelope_fetch(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
     let start = load_recovery_start(lifecycle)?.unwrap_or(0);
     add_pending_leaves(&lifecycle.store, start..log_size.0)?;
-    lifecycle.store.cursors.remove_cursor(&recovery_start_key(lifecycle))?;
+    Table::RecoveryStarts.open(&lifecycle.store).remove(lifecycle.log.id)?;
 
     lifecycle.log.state.envelopes.notify_one();
     Ok(())
@@ -289,13 +282,13 @@ fn store_fetched_envelope(store: &Store, digest: &HeaderDigest, body: SpooledByt
 }
 
 fn load_pending_range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {
-    let bytes = store.cursors.cursor(RANGE)?;
+    let bytes = Table::LostEnvelopes.open(store).get("")?;
     let halves = bytes.as_deref().and_then(|bytes| Some((bytes.first_chunk::<8>()?, bytes.last_chunk::<8>()?)));
     Ok(halves.map(|(first, end)| (u64::from_be_bytes(*first), u64::from_be_bytes(*end))))
 }
 
 fn save_pending_range(store: &Store, first: u64, end: u64) -> Result<(), StoreError> {
-    store.cursors.set_cursor(RANGE, &[first.to_be_bytes(), end.to_be_bytes()].concat())
+    Table::LostEnvelopes.open(store).set("", &[first.to_be_bytes(), end.to_be_bytes()].concat())
 }
 
 #[cfg(test)]

@@ -41,7 +41,6 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::events::HubEvent;
 use cresset_protocol::log::package::{Package, PackageError};
 use cresset_protocol::log::writer::answers_needed;
-use cresset_provenance::restored::OWN_LOG_LOST as LOST;
 use cresset_provenance::{Store, StoreError};
 use thiserror::Error;
 
@@ -51,6 +50,7 @@ use crate::log::erasures;
 use crate::log::status::LogStatus;
 use crate::policy;
 use crate::sync::gate;
+use crate::tables::Table;
 
 /// After this time the next hub is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
@@ -60,7 +60,7 @@ const CLOCK_SKEW_S: u64 = 5;
 
 /// Records that this disk lost the whole log: it counts as complete only after enough hubs have answered.
 pub(crate) fn mark_whole_log_lost(store: &Store) -> Result<(), StoreError> {
-    store.cursors.set_cursor(LOST, &[1])
+    Table::LogLost.open(store).set("", &[1])
 }
 
 /// Whether the log must be pulled back before anything is signed.
@@ -271,11 +271,11 @@ async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHead
 }
 
 fn clear_lost_mark(store: &Store) -> Result<(), StoreError> {
-    store.cursors.set_cursor(LOST, &[])
+    Table::LogLost.open(store).set("", &[])
 }
 
 fn is_whole_log_lost(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
-    Ok(lifecycle.store.cursors.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
+    Ok(Table::LogLost.open(&lifecycle.store).get("")?.is_some_and(|mark| !mark.is_empty()))
 }
 
 /// What the connected peers hold of this hub's log.

@@ -11,17 +11,14 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
 use super::{LocalLog, opening_journal, read_progress_mark, write_progress_mark};
+use crate::tables::Table;
 
-/// Cursor with the log size up to which this is done.
-const DONE: &str = "own-log/erasures";
-/// Cursor with the size up to which a log's withdrawals are applied; one for each log.
-pub(crate) const FOLLOWED: &str = "withdrawal/followed";
 const ENTRIES_PER_READ: u64 = 1_024;
 
 /// Applies the leaves since the last call.
 pub fn apply_new_erasures(local: &LocalLog) -> Result<(), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
-    let mut at = read_progress_mark(local, DONE)?;
+    let mut at = read_progress_mark(local, Table::ErasurePositions)?;
     while at < size.0 {
         let entries = match local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
             Ok(entries) if !entries.is_empty() => entries,
@@ -35,14 +32,14 @@ pub fn apply_new_erasures(local: &LocalLog) -> Result<(), StoreError> {
             reapply_logged_erasure(local, &entry)?;
         }
     }
-    write_progress_mark(local, DONE, at)
+    write_progress_mark(local, Table::ErasurePositions, at)
 }
 
 /// Rewinds the cursors, because the leaves from `size` on have been replaced.
 pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), StoreError> {
-    for cursor in [DONE, FOLLOWED] {
-        if size.0 < read_progress_mark(local, cursor)? {
-            write_progress_mark(local, cursor, size.0)?;
+    for table in [Table::ErasurePositions, Table::WithdrawalPositions] {
+        if size.0 < read_progress_mark(local, table)? {
+            write_progress_mark(local, table, size.0)?;
         }
     }
     Ok(())

@@ -14,9 +14,7 @@ use parking_lot::Mutex;
 use super::LocalLog;
 use super::event_spool::write_event_file;
 use crate::state::data_dir::DataDirError;
-
-/// The prefix of the queue's cursors, which end in ascending numbers.
-const QUEUE: &str = "slot-events/";
+use crate::tables::Table;
 
 /// Held while an event gets its number.
 static NUMBERING: Mutex<()> = Mutex::new(());
@@ -41,9 +39,9 @@ pub fn queue_event(store: &Store, at: UnixSeconds, event: HubEvent) -> Result<()
     }
 
     let _numbering = NUMBERING.lock();
-    let last: Option<u64> = store.cursors.cursor_names(QUEUE)?.last().and_then(|name| name.parse().ok());
+    let last: Option<u64> = Table::SlotEvents.open(store).list_names("")?.last().and_then(|name| name.parse().ok());
     let number = last.map_or(0, |last| last.saturating_add(1));
-    store.cursors.change_cursors([(format!("{QUEUE}{number:020}"), Some(encoded))])
+    Table::SlotEvents.open(store).commit(format!("{number:020}"), Some(encoded))
 }
 
 /// Records the restore of the backup that was made at `backup`. It goes into a file, because a restore does not open the database.
@@ -77,12 +75,12 @@ impl WaitingEvents {
         let mut waiting = Self { block: EventBlock::default(), rows: Vec::new(), has_more: false };
 
         // No event is smaller than a byte, so this reads more than can fit.
-        for (name, encoded) in store.cursors.cursors_from(QUEUE, "", SLOT_EVENTS_BYTES)? {
+        for (name, encoded) in Table::SlotEvents.open(store).read_range("", "", SLOT_EVENTS_BYTES)? {
             if !waiting.block.try_push(&encoded) {
                 waiting.has_more = true;
                 break;
             }
-            waiting.rows.push((format!("{QUEUE}{name}"), encoded));
+            waiting.rows.push((name, encoded));
         }
         Ok(waiting)
     }
@@ -99,10 +97,11 @@ impl WaitingEvents {
     /// Removes them from the queue, once their leaf is durable.
     pub(crate) fn dequeue(self, store: &Store) -> Result<(), StoreError> {
         let _numbering = NUMBERING.lock();
+        let queue = Table::SlotEvents.open(store);
         for (name, encoded) in self.rows {
             // An export may have logged the same event meanwhile, and a new one may have taken its number.
-            if store.cursors.cursor(&name)? == Some(encoded) {
-                store.cursors.remove_cursor(&name)?;
+            if queue.get(&name)? == Some(encoded) {
+                queue.remove(name)?;
             }
         }
         Ok(())

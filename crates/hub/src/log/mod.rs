@@ -44,6 +44,7 @@ use crate::membership::Membership;
 use crate::state::confirmed_clock::ConfirmedClock;
 use crate::state::data_dir::DataDir;
 use crate::state::disk_reserve::DiskReserve;
+use crate::tables::Table;
 
 /// The local log, and the identity and membership that its leaves are written under.
 pub struct LocalLog {
@@ -111,13 +112,13 @@ impl LocalLog {
 }
 
 /// Reads a progress mark of the current log. It is 0 until it is set, as in a new generation.
-pub fn read_progress_mark(local: &LocalLog, name: &str) -> Result<u64, StoreError> {
-    Ok(local.store.cursors.number(&format!("{name}/{}", local.id))?.unwrap_or(0))
+pub fn read_progress_mark(local: &LocalLog, table: Table) -> Result<u64, StoreError> {
+    Ok(table.open(&local.store).get_number(local.id)?.unwrap_or(0))
 }
 
 /// Sets a progress mark of the current log.
-pub fn write_progress_mark(local: &LocalLog, name: &str, value: u64) -> Result<(), StoreError> {
-    local.store.cursors.set_cursor(&format!("{name}/{}", local.id), &value.to_be_bytes())
+pub fn write_progress_mark(local: &LocalLog, table: Table, value: u64) -> Result<(), StoreError> {
+    table.open(&local.store).set_number(local.id, value)
 }
 
 /// Whether the append is logged, or will be without further action.

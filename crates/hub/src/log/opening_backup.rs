@@ -14,9 +14,8 @@ use thiserror::Error;
 use super::audiences::roster_key_context;
 use super::records::BlindedRecord;
 use super::{LocalLog, read_progress_mark, write_progress_mark};
+use crate::tables::Table;
 
-/// Cursor with the log size up to which openings are backed up.
-const DONE: &str = "own-log/backed-up";
 const ENTRIES_PER_READ: u64 = 1_024;
 /// Bytes reserved in a backup for the time-slot leaf's metadata and for encoding overhead.
 const FRAMING_BYTES: usize = 1 << 10;
@@ -60,12 +59,12 @@ pub fn encrypt_next_backup(local: &LocalLog, slot: &BlindedRecord) -> Result<Nex
 
 /// Records that a backup is durably logged. If the record is lost, the next backup is only longer.
 pub fn mark_backed_up(local: &LocalLog, backup: &NextLogBackup) -> Result<(), StoreError> {
-    write_progress_mark(local, DONE, backup.to.0)
+    write_progress_mark(local, Table::OpeningBackups, backup.to.0)
 }
 
 /// Makes the next backup start at `first` or earlier.
 pub(super) fn rewind_backup_start(local: &LocalLog, first: LeafIndex) -> Result<(), StoreError> {
-    write_progress_mark(local, DONE, read_progress_mark(local, DONE)?.min(first.0))
+    write_progress_mark(local, Table::OpeningBackups, read_progress_mark(local, Table::OpeningBackups)?.min(first.0))
 }
 
 /// Hubs that keep a log's backups under the current roster.
@@ -163,7 +162,7 @@ fn load_private_parts(local: &LocalLog, index: LeafIndex, entry: &Entry) -> Resu
 
 /// Size of the log up to which its commitment openings are backed up.
 pub fn backed_up_size(local: &LocalLog) -> Result<TreeSize, StoreError> {
-    read_progress_mark(local, DONE).map(TreeSize)
+    read_progress_mark(local, Table::OpeningBackups).map(TreeSize)
 }
 
 /// Why a backup of the log's private commitment openings cannot be created.

@@ -13,9 +13,8 @@ use cresset_provenance::{NewLeaf, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::{LocalLog, opening_backup};
+use crate::tables::Table;
 
-/// Key prefix of the numbered rows. Numbers are reused, because the journal keeps an entry for each deleted row.
-const ROWS: &str = "private/own-log/openings/";
 const ROWS_MAX: usize = 1_024;
 /// Small batches share a row up to this size.
 const SHARED_ROW_BYTES_MAX: usize = 64 << 10;
@@ -57,7 +56,7 @@ pub(crate) fn add_openings(local: &LocalLog, mut openings: Vec<JournaledOpening>
     if stored.is_empty() || codec::encode(&stored).len() + bytes <= SHARED_ROW_BYTES_MAX {
         openings.extend(stored);
     } else {
-        let used = BTreeSet::from_iter(local.store.cursors.cursor_names(ROWS)?);
+        let used = BTreeSet::from_iter(Table::Openings.open(&local.store).list_names("")?);
         let Some(free) = (0..ROWS_MAX).find(|free| !used.contains(&free.to_string())) else { return Ok(false) };
         *number = free;
     }
@@ -71,7 +70,7 @@ pub(crate) fn restore_lost_openings(local: &LocalLog) -> Result<(), StoreError> 
     let logs = &local.store.logs;
     let _turn = local.state.opening_row.lock();
 
-    for name in local.store.cursors.cursor_names(ROWS)? {
+    for name in Table::Openings.open(&local.store).list_names("")? {
         let lost = find_lost_openings(local, &name)?;
         if let Some(first) = lost.iter().map(|leaf| leaf.index).min() {
             // A backup since the restore has skipped these leaves.
@@ -99,7 +98,7 @@ fn find_lost_openings(local: &LocalLog, row_name: &str) -> Result<Vec<BackedUpLe
 
 /// Drops the openings whose backup another hub has acknowledged. The backups before the signed leaf `slot` reach up to `covered`.
 pub(crate) fn prune_backed_up_openings(local: &LocalLog, covered: TreeSize, slot: LeafIndex) -> Result<(), StoreError> {
-    if local.store.cursors.cursors_from(ROWS, "", 1)?.is_empty() {
+    if Table::Openings.open(&local.store).is_empty()? {
         return Ok(());
     }
 
@@ -149,7 +148,7 @@ fn remove_matching_openings(
     local: &LocalLog,
     is_obsolete: impl Fn(&JournaledOpening) -> Result<bool, StoreError>,
 ) -> Result<(), StoreError> {
-    for name in local.store.cursors.cursor_names(ROWS)? {
+    for name in Table::Openings.open(&local.store).list_names("")? {
         let _turn = local.state.opening_row.lock();
         let stored = read_row(local, &name)?;
         let count = stored.len();
@@ -168,11 +167,10 @@ fn remove_matching_openings(
 }
 
 fn read_row(local: &LocalLog, name: &str) -> Result<Vec<JournaledOpening>, StoreError> {
-    let Some(row) = local.store.cursors.cursor(&format!("{ROWS}{name}"))? else { return Ok(Vec::new()) };
-    minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "journaled openings" })
+    Ok(Table::Openings.open(&local.store).get_cbor(name)?.unwrap_or_default())
 }
 
 fn write_or_delete_row(local: &LocalLog, name: &str, openings: &[JournaledOpening]) -> Result<(), StoreError> {
     let row = (!openings.is_empty()).then(|| codec::encode(&openings));
-    local.store.cursors.change_cursors([(format!("{ROWS}{name}"), row)])
+    Table::Openings.open(&local.store).commit(name, row)
 }

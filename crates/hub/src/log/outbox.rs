@@ -8,12 +8,11 @@ use cresset_provenance::StoreError;
 use cresset_provenance::queues::{Delivery, QueueNumber};
 
 use super::LocalLog;
+use crate::tables::Table;
 
 /// The next try of a permanently refused delivery. It stays visible, and is retried only when its recipient reconnects.
 pub(crate) const NEVER: UnixSeconds = UnixSeconds(u64::MAX >> 1);
 
-/// Key prefix for the headers of delivered views, by digest. Their leaves do not carry them.
-const DELIVERED: &str = "outbox/delivered/";
 const ENTRIES_PER_PAGE: usize = 64;
 
 /// Which entries for one hub carry objects. An absent hub that keeps our backups gains 144 others a day, which are read only once.
@@ -91,14 +90,14 @@ pub(crate) fn complete_delivery(local: &LocalLog, number: QueueNumber, delivery:
         && let Some(index) = delivery.index
         && let Some((_, _, digest)) = find_leaf_binding_header(local, index, &delivery.body)
     {
-        local.store.cursors.set_cursor(&format!("{DELIVERED}{digest}"), &delivery.body)?;
+        Table::DeliveredHeaders.open(&local.store).set(digest, &delivery.body)?;
     }
     local.store.queues.finish_delivery(&delivery.to, number)
 }
 
 /// The header of a direct view. `None` if a release up to 0.4.0 delivered it, or a restore lost it.
 pub(crate) fn load_delivered_header(local: &LocalLog, digest: &HeaderDigest) -> Result<Option<Vec<u8>>, StoreError> {
-    local.store.cursors.cursor(&format!("{DELIVERED}{digest}"))
+    Table::DeliveredHeaders.open(&local.store).get(digest)
 }
 
 /// The leaf that binds a header: in the log that this hub writes, or in a generation before.

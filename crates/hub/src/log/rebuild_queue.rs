@@ -8,11 +8,8 @@ use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
 use super::LocalLog;
+use crate::tables::Table;
 
-/// Key prefix of the [`QueuedRange`]s.
-const QUEUED: &str = "own-log/rebuild/";
-/// Exists once all logs were queued. Releases up to 0.4.0 recovered without rebuilding, and left no sign of it.
-const IS_BACKFILLED: &str = "own-log/rebuild-backfilled";
 const LEAVES_PER_PAGE: u64 = 1_024;
 
 #[derive(Clone, Copy, Encode, Decode)]
@@ -33,18 +30,18 @@ pub(crate) fn enqueue_own_leaves(local: &LocalLog, log: &LogId, leaves: Range<u6
     }
 
     // The names sort in the order of logging, because the rows of a release depend on those of earlier ones.
-    let name = format!("{QUEUED}{generation:08x}/{:016x}/{:016x}", leaves.start, leaves.end);
+    let name = format!("{generation:08x}/{:016x}/{:016x}", leaves.start, leaves.end);
     let range = QueuedRange { log: *log, next: leaves.start, end: leaves.end };
 
     let _turn = local.state.rebuilding.lock();
-    local.store.cursors.change_cursors([(name, Some(codec::encode(&range)))])?;
+    Table::RebuildQueue.open(&local.store).commit_cbor(name, &range)?;
     local.state.rebuild_queued.notify_one();
     Ok(())
 }
 
 /// Queues all of this hub's logs, unless that was done before.
 pub(crate) fn enqueue_own_logs_once(local: &LocalLog) -> Result<(), StoreError> {
-    if local.store.cursors.cursor(IS_BACKFILLED)?.is_some() {
+    if Table::OwnLogsQueued.open(&local.store).contains("")? {
         return Ok(());
     }
 
@@ -56,16 +53,16 @@ pub(crate) fn enqueue_own_logs_once(local: &LocalLog) -> Result<(), StoreError> 
             Err(error) => return Err(error),
         }
     }
-    local.store.cursors.set_cursor(IS_BACKFILLED, &[1])
+    Table::OwnLogsQueued.open(&local.store).set("", &[1])
 }
 
 /// Makes the next [`enqueue_own_logs_once`] queue all logs again.
 pub(crate) fn reset_backfill_marker(local: &LocalLog) -> Result<(), StoreError> {
-    local.store.cursors.change_cursors([(IS_BACKFILLED.to_owned(), None)])
+    Table::OwnLogsQueued.open(&local.store).commit("", None)
 }
 
 pub(crate) fn is_empty(local: &LocalLog) -> Result<bool, StoreError> {
-    Ok(local.store.cursors.cursors_from(QUEUED, "", 1)?.is_empty())
+    Table::RebuildQueue.open(&local.store).is_empty()
 }
 
 /// Passes the oldest page of leaves to `rebuild`, and dequeues it if that succeeds. Returns whether there was one.
@@ -74,14 +71,16 @@ pub(crate) fn rebuild_and_dequeue_page(
     rebuild: impl FnOnce(&LogId, Range<u64>) -> Result<(), StoreError>,
 ) -> Result<bool, StoreError> {
     let _turn = local.state.rebuilding.lock();
-    let Some((name, row)) = local.store.cursors.cursors_from(QUEUED, "", 1)?.pop() else { return Ok(false) };
-    let range: QueuedRange = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "rebuild queue" })?;
+    let Some((name, row)) = Table::RebuildQueue.open(&local.store).read_range("", "", 1)?.pop() else {
+        return Ok(false);
+    };
+    let range: QueuedRange = Table::RebuildQueue.decode_cbor(&row)?;
 
     let next = range.end.min(range.next.saturating_add(LEAVES_PER_PAGE));
     rebuild(&range.log, range.next..next)?;
 
     let rest = (next < range.end).then(|| codec::encode(&QueuedRange { next, ..range }));
-    local.store.cursors.change_cursors([(format!("{QUEUED}{name}"), rest)])?;
+    Table::RebuildQueue.open(&local.store).commit(name, rest)?;
     Ok(true)
 }
 

@@ -16,23 +16,23 @@ use futures::future::BoxFuture;
 use crate::catalog::{Cursor, Follower};
 use crate::ingest::IngestService;
 use crate::publish::Publisher;
-use crate::publish::revise::resend;
 use crate::sightings::SightingService;
 use crate::suppression::build_pending_rows;
-use crate::withdrawal::{self, Withdrawals};
+use crate::tables::{self, Table};
+use crate::withdrawal::Withdrawals;
 
 /// Add a new repair at the end.
 const MIGRATIONS: [Migration; 5] = [
-    Migration { marker: resend::UPGRADE_ROW, repair: Repair::AtStart(record_log_sizes) },
-    Migration { marker: "suppression/backfilled", repair: Repair::AtStart(suppress_withdrawn_copies) },
-    Migration { marker: withdrawal::CASCADE_REWOUND, repair: Repair::AtStart(rewind_cascade) },
-    Migration { marker: "sightings/values-backfilled", repair: Repair::InBackground(store_false_positive_values) },
-    Migration { marker: refusals::REVISITED, repair: Repair::InBackground(requeue_refusals) },
+    Migration { marker: Table::LogSizesAtUpgrade, repair: Repair::AtStart(record_log_sizes) },
+    Migration { marker: Table::SuppressionsBackfilled, repair: Repair::AtStart(suppress_withdrawn_copies) },
+    Migration { marker: Table::CascadeRewound, repair: Repair::AtStart(rewind_cascade) },
+    Migration { marker: Table::FalsePositivesBackfilled, repair: Repair::InBackground(store_false_positive_values) },
+    Migration { marker: Table::RefusalsRevisited, repair: Repair::InBackground(requeue_refusals) },
 ];
 
 struct Migration {
-    /// The key of the row that exists once the repair is done.
-    marker: &'static str,
+    /// The row that exists once the repair is done.
+    marker: Table,
     repair: Repair,
 }
 
@@ -54,29 +54,29 @@ pub(crate) struct Migrator {
 
 impl Migrator {
     pub(crate) fn run_at_start(&self) -> Result<(), StoreError> {
-        let cursors = &self.store.cursors;
         for Migration { marker, repair } in MIGRATIONS {
             let Repair::AtStart(repair) = repair else { continue };
-            if cursors.cursor(marker)?.is_none() {
-                cursors.set_cursor(marker, &repair(self)?)?;
+            let row = marker.open(&self.store);
+            if !row.contains("")? {
+                row.set("", &repair(self)?)?;
             }
         }
         Ok(())
     }
 
     pub(crate) async fn run_in_background(self: Arc<Self>) {
-        let cursors = &self.store.cursors;
         for Migration { marker, repair } in MIGRATIONS {
             let Repair::InBackground(repair) = repair else { continue };
+            let row = marker.open(&self.store);
             let once = async {
-                if cursors.cursor(marker)?.is_none() {
+                if !row.contains("")? {
                     repair(&self).await?;
-                    cursors.set_cursor(marker, &[1])?;
+                    row.set("", &[1])?;
                 }
                 Ok::<(), StoreError>(())
             };
             if let Err(error) = once.await {
-                tracing::error!(%error, marker, "cannot repair the data of an earlier release; the next start tries again");
+                tracing::error!(%error, marker = marker.prefix(), "cannot repair the data of an earlier release; the next start tries again");
             }
         }
     }
@@ -105,7 +105,7 @@ fn suppress_withdrawn_copies(migrator: &Migrator) -> Result<Vec<u8>, StoreError>
 
     if !copies.is_empty() {
         let rows = build_pending_rows(copies.iter().map(|(record, class)| (record, *class)));
-        migrator.store.cursors.change_cursors(rows)?;
+        tables::commit(&migrator.store, rows)?;
         migrator.publisher.suppressions().flag_pending_withdrawals();
     }
     Ok(vec![1])
@@ -114,7 +114,7 @@ fn suppress_withdrawn_copies(migrator: &Migrator) -> Result<Vec<u8>, StoreError>
 /// Lets the cascade read the change feed from its beginning, to discover the inputs of what earlier releases stored.
 fn rewind_cascade(migrator: &Migrator) -> Result<Vec<u8>, StoreError> {
     let publisher = &migrator.publisher;
-    Follower::with_key(publisher.catalog().clone(), withdrawal::CASCADE_FEED).save_position(Cursor::START)?;
+    Follower::in_table(publisher.catalog().clone(), Table::CascadePosition, "").save_position(Cursor::START)?;
     Ok(codec::encode(&publisher.log().now()))
 }
 

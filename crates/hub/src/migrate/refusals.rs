@@ -16,7 +16,6 @@ use tokio::task::yield_now;
 
 use crate::ingest::{IngestService, is_outside_audience};
 
-pub(crate) const REVISITED: &str = "receive/refusals-revisited";
 const PAGE: usize = 1_024;
 
 /// Searches all logs for objects that an earlier release refused as invalid or never opened, and queues them again.

@@ -66,7 +66,7 @@ impl MissedUpdateService {
             let mut objects = self.list_owed_objects(&hub.id, &unseen)?;
             let mut state = self.determine_sending_state(&hub.id);
             if objects.is_empty() {
-                objects = queue::load_page(publisher.store(), queue::UNSENT, &hub.id, COUNTED_MAX)?;
+                objects = queue::load_page(publisher.store(), Table::MissedUpdatesUnsent, &hub.id, COUNTED_MAX)?;
                 state = MissedUpdatesState::Unsent;
             }
             if objects.is_empty() {
@@ -86,7 +86,7 @@ impl MissedUpdateService {
 
     /// The objects in a hub's queue, corrected by the updates that the queue has not seen.
     fn list_owed_objects(&self, hub: &HubId, unseen: &[OwedUpdate]) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        let mut objects = queue::load_page(self.publisher.store(), queue::QUEUED, hub, COUNTED_MAX)?;
+        let mut objects = queue::load_page(self.publisher.store(), Table::MissedUpdates, hub, COUNTED_MAX)?;
         for update in unseen {
             if update.hubs.contains(hub) {
                 objects.insert(update.uuid);
@@ -163,7 +163,7 @@ impl MissedUpdateService {
     /// Works off the start of a hub's queue, and returns whether there was anything.
     fn send_next_missed_updates(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
-        let objects = queue::load_page(publisher.store(), queue::QUEUED, hub, STEP_OBJECTS)?;
+        let objects = queue::load_page(publisher.store(), Table::MissedUpdates, hub, STEP_OBJECTS)?;
         if objects.is_empty() {
             return Ok(false);
         }

@@ -8,11 +8,7 @@ use cresset_provenance::{Store, StoreError};
 use crate::catalog::Change;
 use crate::publish::supersede::outdated_hubs::HubsBehind;
 use crate::publish::{PublishError, Publisher};
-
-/// Names of the rows: a prefix, the hub, a slash and the object's UUID. This hub sends these by itself.
-pub(super) const QUEUED: &str = "missed/";
-/// Only an operator may send these.
-pub(super) const UNSENT: &str = "missed/unsent/";
+use crate::tables::{self, Table};
 
 /// The hubs that are owed an update of one object.
 pub(super) struct OwedUpdate {
@@ -40,21 +36,21 @@ pub(super) fn find_owed_updates(publisher: &Publisher, changes: &[Change]) -> Re
 /// Brings the rows of one hub in line with `updates`.
 pub(super) fn sync_hub_update_queue(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
     let mut changes = Vec::new();
-    for rows in [QUEUED, UNSENT] {
+    for table in [Table::MissedUpdates, Table::MissedUpdatesUnsent] {
         // Most hubs have no rows, which spares a bulk import one look-up for each object.
-        let has_rows = !updates.is_empty() && !load_page(store, rows, hub, 1)?.is_empty();
+        let has_rows = !updates.is_empty() && !load_page(store, table, hub, 1)?.is_empty();
 
         for update in updates {
-            if rows == QUEUED && update.hubs.contains(hub) {
-                changes.push((row_key(rows, hub, &update.uuid), Some(Vec::new())));
-            } else if has_rows && store.cursors.cursor(&row_key(rows, hub, &update.uuid))?.is_some() {
-                changes.push((row_key(rows, hub, &update.uuid), None));
+            if table == Table::MissedUpdates && update.hubs.contains(hub) {
+                changes.push(table.empty_row(row_name(hub, &update.uuid)));
+            } else if has_rows && table.open(store).contains(row_name(hub, &update.uuid))? {
+                changes.push(table.removal(row_name(hub, &update.uuid)));
             }
         }
     }
 
     if !changes.is_empty() {
-        store.cursors.change_cursors(changes)?;
+        tables::commit(store, changes)?;
     }
     Ok(())
 }
@@ -64,25 +60,25 @@ pub(super) fn finish(publisher: &Publisher, hub: &HubId, objects: &BTreeSet<Obje
     let engine = publisher.policy().current_engine();
     let mut changes = Vec::new();
     for uuid in objects {
-        changes.push((row_key(QUEUED, hub, uuid), None));
+        changes.push(Table::MissedUpdates.removal(row_name(hub, uuid)));
         if HubsBehind::find(publisher, uuid)?.is_some_and(|behind| behind.find_skipped_hubs(&engine).contains(hub)) {
-            changes.push((row_key(UNSENT, hub, uuid), Some(Vec::new())));
+            changes.push(Table::MissedUpdatesUnsent.empty_row(row_name(hub, uuid)));
         }
     }
-    Ok(publisher.store().cursors.change_cursors(changes)?)
+    Ok(tables::commit(publisher.store(), changes)?)
 }
 
 /// The first `limit` objects of a hub's rows.
 pub(super) fn load_page(
     store: &Store,
-    rows: &str,
+    table: Table,
     hub: &HubId,
     limit: usize,
 ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let rows = store.cursors.cursors_from(&format!("{rows}{hub}/"), "", limit)?;
+    let rows = table.open(store).read_range(format!("{hub}/"), "", limit)?;
     Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::parse_hyphenated(name).ok()).collect())
 }
 
-fn row_key(rows: &str, hub: &HubId, uuid: &ObjectUuid) -> String {
-    format!("{rows}{hub}/{}", uuid.hyphenated())
+fn row_name(hub: &HubId, uuid: &ObjectUuid) -> String {
+    format!("{hub}/{}", uuid.hyphenated())
 }

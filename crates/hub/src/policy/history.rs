@@ -12,6 +12,7 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::PolicyService;
+use crate::tables::Table;
 
 const ENTRIES_PER_READ: u64 = 1_024;
 const CHANGES_MAX: usize = 1_024;
@@ -156,12 +157,11 @@ impl LogGenerations {
 
 /// All changes in a log, oldest first. Reads only the leaves added since the last call.
 pub(super) fn load_and_cache_logged_changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
-    let cache_key = format!("policy/history/{log}");
     let size = store.logs.log_size(log)?;
     let tree = store.logs.tree(log)?;
 
     // Continue where the cache ends, or else from the start of the log.
-    let (next_index, mut changes) = match load_valid_cache(store, &cache_key, &tree, size)? {
+    let (next_index, mut changes) = match load_valid_cache(store, log, &tree, size)? {
         Some(cached) => (cached.size.0, cached.changes),
         None => (0, Vec::new()),
     };
@@ -174,7 +174,7 @@ pub(super) fn load_and_cache_logged_changes(store: &Store, log: &LogId) -> Resul
     changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
     let history = CachedPolicyHistory { size, root: tree.frontier_at(size)?.root(), changes };
     if !store.is_read_only() {
-        store.cursors.set_cursor(&cache_key, &codec::encode(&history))?;
+        Table::PolicyHistories.open(store).set_cbor(log, &history)?;
     }
     Ok(history.changes)
 }
@@ -182,11 +182,11 @@ pub(super) fn load_and_cache_logged_changes(store: &Store, log: &LogId) -> Resul
 /// The cached history, if the log still begins with the same leaves. A restore may have replaced them.
 fn load_valid_cache(
     store: &Store,
-    key: &str,
+    log: &LogId,
     tree: &LogTree<'_>,
     size: TreeSize,
 ) -> Result<Option<CachedPolicyHistory>, StoreError> {
-    let Some(row) = store.cursors.cursor(key)? else { return Ok(None) };
+    let Some(row) = Table::PolicyHistories.open(store).get(log)? else { return Ok(None) };
     let Ok(cached) = codec::decode::<CachedPolicyHistory>(&row, HISTORY_BYTES_MAX) else { return Ok(None) };
     let is_prefix =
         cached.size <= size && tree.frontier_at(cached.size).is_ok_and(|frontier| frontier.root() == cached.root);

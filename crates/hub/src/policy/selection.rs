@@ -15,9 +15,7 @@ use crate::log::LocalLog;
 use crate::log::two_person::TwoPersonRule;
 use crate::membership::Membership;
 use crate::policy::error::PolicyError;
-
-/// Copies of the national policy bundles, as rows that the journal covers. The log only names them, and no other hub has them.
-const NATIONAL: &str = "policy/national/";
+use crate::tables::Table;
 
 /// The layers above the baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -139,13 +137,13 @@ pub(super) fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engin
 
 /// Stores a national policy bundle so that it survives a restore.
 pub(super) fn store_national_bundle(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<(), StoreError> {
-    store.cursors.set_cursor(&format!("{NATIONAL}{digest}"), bytes)?;
+    Table::NationalPolicies.open(store).set(digest, bytes)?;
     store.policies.put_policy(digest, bytes)
 }
 
 /// Stores the national policy bundles that were restored from the journal.
 pub(crate) fn restore_national_bundles(store: &Store) -> Result<(), StoreError> {
-    for (_, bytes) in store.cursors.cursors_from(NATIONAL, "", usize::MAX)? {
+    for (_, bytes) in Table::NationalPolicies.open(store).read_range("", "", usize::MAX)? {
         if let Ok(bundle) = PolicyBundle::from_bytes(&bytes) {
             store.policies.put_policy(&bundle.digest(), &bytes)?;
         }

@@ -16,9 +16,8 @@ use crate::catalog::{ChangeKind, CurrentVersion};
 use crate::jobs::{Job, Next};
 use crate::publish::Publisher;
 use crate::state::orders::QuarantineTransition;
+use crate::tables::Table;
 
-/// The row with the last transition whose notices are in the feed.
-const LAST_ANNOUNCED: &str = "quarantine/announced";
 const OBJECTS_PER_WRITE: usize = 1_024;
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
 
@@ -39,8 +38,8 @@ fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
     let snapshot = publisher.log().membership.snapshot();
     let Some(newest) = snapshot.quarantine_transitions.last() else { return Ok(()) };
 
-    let cursors = &publisher.store().cursors;
-    let announced = cursors.cursor(LAST_ANNOUNCED)?.unwrap_or_default();
+    let last_announced = Table::QuarantineAnnounced.open(publisher.store());
+    let announced = last_announced.get("")?.unwrap_or_default();
     let newest_first = snapshot.quarantine_transitions.iter().rev();
     let pending = Vec::from_iter(newest_first.take_while(|transition| codec::encode(*transition) != announced));
     if pending.is_empty() {
@@ -49,9 +48,9 @@ fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
 
     let oldest = append_notices_for_transitions(publisher, &pending)?;
     for transition in pending {
-        cursors.set_cursor(&transition.oldest_return_row(), &oldest.to_be_bytes())?;
+        Table::QuarantineReturns.open(publisher.store()).set_number(transition.row_name(), oldest)?;
     }
-    cursors.set_cursor(LAST_ANNOUNCED, &codec::encode(newest))
+    last_announced.set_cbor("", newest)
 }
 
 /// Returns the earliest storage time of the versions that came back, or `u64::MAX` if none did.

@@ -23,10 +23,9 @@ use crate::publish::Publisher;
 use crate::publish::erasure::UnitEdit;
 use crate::publish::revise::revision;
 use crate::review::{self, ReviewQueueCase};
+use crate::tables::Table;
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest, Withdrawals};
 
-/// Names of the schedule's rows: this prefix, the time in 20 digits, a slash and the UUID.
-const DUE: &str = "retention/due/";
 const BATCH: usize = 256;
 /// Pause before an object is tried again, because of a legal hold or an error.
 const RETRY_S: u64 = 60;
@@ -86,17 +85,21 @@ impl RetentionService {
             self.schedule_expiry(&uuid, UnixSeconds(now.0 + RETRY_S - jitter))?;
         }
 
-        self.publisher.store().cursors.change_cursors(due.iter().map(|name| (format!("{DUE}{name}"), None)))
+        Table::ExpirySchedule.open(self.publisher.store()).commit_removals(due)
     }
 
     /// The names of the due or malformed rows among the first `limit` of the schedule.
     fn load_due_rows(&self, now: UnixSeconds, limit: usize) -> Result<Vec<String>, StoreError> {
-        let names = self.publisher.store().cursors.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
+        let names = Table::ExpirySchedule
+            .open(self.publisher.store())
+            .read_range("", "", limit)?
+            .into_iter()
+            .map(|(name, _)| name);
         Ok(names.filter(|name| parse_schedule_key(name).is_none_or(|(time, _)| time <= now)).collect())
     }
 
     fn schedule_expiry(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
-        self.publisher.store().cursors.set_cursor(&format!("{DUE}{:020}/{}", time.0, uuid.hyphenated()), &[])
+        Table::ExpirySchedule.open(self.publisher.store()).set(format!("{:020}/{}", time.0, uuid.hyphenated()), &[])
     }
 
     fn schedule_record_expiry(&self, record: &ObjectRecord) -> Result<(), StoreError> {

@@ -10,6 +10,7 @@ use crate::publish::hold::queue;
 use crate::publish::request::PublishQuery;
 use crate::publish::versions::history::PublishedVersion;
 use crate::startup::fixture::TestHub;
+use crate::tables::Table;
 use crate::text::format_utc_time;
 
 fn uuid(number: u8) -> ObjectUuid {
@@ -92,7 +93,7 @@ async fn what_expires_is_destroyed_also_after_a_restart_and_the_rest_stays() {
     for event in [event(1, 10, "x"), event(1, 20, &soon), event(2, 10, "cresset:retention=\"1d\""), partly] {
         publish(&hub, &event, PublishQuery::default()).await.unwrap();
     }
-    let scheduled = |hub: &TestHub| hub.services.log.store.cursors.cursor_names(DUE).unwrap().len();
+    let scheduled = |hub: &TestHub| Table::ExpirySchedule.open(&hub.services.log.store).list_names("").unwrap().len();
     until(|| scheduled(&hub) == 3).await;
     assert!(!is_destroyed(&hub, 1));
 
@@ -117,7 +118,7 @@ async fn a_legal_hold_delays_destruction_but_not_the_end_of_serving() {
     cresset_tasks::block_in_place(|| withdrawals.place_hold(uuid(1), "a court order")).unwrap();
     hub.pass(3_600);
     let is_postponed = || {
-        let due = hub.services.log.store.cursors.cursor_names(DUE).unwrap();
+        let due = Table::ExpirySchedule.open(&hub.services.log.store).list_names("").unwrap();
         due.len() == 1 && parse_schedule_key(&due[0]).unwrap().0 > hub.services.log.now()
     };
     until(is_postponed).await;

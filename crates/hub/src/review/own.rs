@@ -16,17 +16,18 @@ use super::{CASES_MAX, ReviewQueue, ReviewQueueCase};
 use crate::catalog::ownership::load_accepted_versions;
 use crate::catalog::{creator_organisation_name, extract_short_title};
 use crate::order::{PublishParameters, describe_misp_distribution};
+use crate::tables::Table;
 
 const PREFETCHED: usize = 1_024;
 
 /// Records that a version has been reviewed, since a feed may deliver it again.
 pub fn mark_reviewed(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
-    queue.store.cursors.set_cursor(&reviewed_row_name(uuid), &version.0.to_be_bytes())
+    Table::ReviewedVersions.open(&queue.store).set_number(uuid.hyphenated(), version.0)
 }
 
 /// Whether a reviewer has closed the case of this version or a later one.
 pub(crate) fn is_reviewed(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
-    Ok(queue.store.cursors.number(&reviewed_row_name(uuid))?.is_some_and(|upto| version.0 <= upto))
+    Ok(Table::ReviewedVersions.open(&queue.store).get_number(uuid.hyphenated())?.is_some_and(|upto| version.0 <= upto))
 }
 
 /// The open review case of an object, if any. The cursor is only a hint and may be stale.
@@ -34,7 +35,9 @@ fn find_open_case(
     queue: &ReviewQueue,
     uuid: &ObjectUuid,
 ) -> Result<Option<(QueueNumber, LocalReviewCase)>, StoreError> {
-    let Some(number) = queue.store.cursors.number(&open_case_row_name(uuid))?.map(QueueNumber) else { return Ok(None) };
+    let Some(number) = Table::OpenReviews.open(&queue.store).get_number(uuid.hyphenated())?.map(QueueNumber) else {
+        return Ok(None);
+    };
     let entry = queue.store.queues.entry(Queue::Review, number)?;
     Ok(match entry.map(|entry| ReviewQueueCase::from_bytes(&entry)) {
         Some(Ok(ReviewQueueCase::Own(case))) if case.uuid == *uuid => Some((number, case)),
@@ -44,14 +47,6 @@ fn find_open_case(
 
 pub(crate) fn find_open_case_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
     Ok(find_open_case(queue, uuid)?.map(|(number, _)| number))
-}
-
-fn reviewed_row_name(uuid: &ObjectUuid) -> String {
-    format!("review-settled/{}", uuid.hyphenated())
-}
-
-fn open_case_row_name(uuid: &ObjectUuid) -> String {
-    format!("review-open/{}", uuid.hyphenated())
 }
 
 /// Cases to close once a publish has succeeded.
@@ -99,7 +94,9 @@ pub fn open_review_cases(
     for batch in candidates.chunks(PREFETCHED) {
         // Read the database rows for this batch in one go. They stay cached while `_prefetch` holds them.
         let uuids = batch.iter().map(|candidate| &candidate.plan.object);
-        let rows = uuids.flat_map(|uuid| [reviewed_row_name(uuid), open_case_row_name(uuid)]);
+        let rows = uuids.flat_map(|uuid| {
+            [Table::ReviewedVersions.key(uuid.hyphenated()), Table::OpenReviews.key(uuid.hyphenated())]
+        });
         _prefetch = queue.store.prefetch_cursors(rows);
 
         for candidate in batch {
@@ -212,7 +209,7 @@ fn store_cases(
 fn enqueue_cases(queue: &ReviewQueue, uuids: &[ObjectUuid], entries: Vec<NewQueueEntry>) -> Result<(), StoreError> {
     let numbers = queue.store.queues.enqueue(Queue::Review, entries)?;
     for (uuid, number) in uuids.iter().zip(numbers) {
-        queue.store.cursors.set_cursor(&open_case_row_name(uuid), &number.0.to_be_bytes())?;
+        Table::OpenReviews.open(&queue.store).set_number(uuid.hyphenated(), number.0)?;
     }
     Ok(())
 }

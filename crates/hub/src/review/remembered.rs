@@ -13,6 +13,7 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::feed_answers::EditionAnswers;
+use crate::tables::Table;
 
 const PREFETCHED: usize = 1_024;
 
@@ -47,13 +48,12 @@ pub(super) struct RememberedAnswer {
 
 impl RememberedAnswers {
     pub(super) fn load(store: &Store, uuid: &ObjectUuid) -> Result<Self, StoreError> {
-        let Some(row) = store.cursors.cursor(&review_answers_row_name(uuid))? else { return Ok(Self::default()) };
-        minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "review answers" })
+        Ok(Table::ReviewAnswers.open(store).get_cbor(uuid.hyphenated())?.unwrap_or_default())
     }
 
     /// Replaces the object's stored answers.
     pub fn save(&self, store: &Store, uuid: &ObjectUuid) -> Result<(), StoreError> {
-        store.cursors.set_cursor(&review_answers_row_name(uuid), &cresset_protocol::codec::encode(self))
+        Table::ReviewAnswers.open(store).set_cbor(uuid.hyphenated(), self)
     }
 
     /// The answers that hold for the next edition of a feed.
@@ -87,7 +87,7 @@ impl RememberedAnswers {
         let mut all = Vec::with_capacity(objects.len());
         for chunk in objects.chunks_mut(PREFETCHED) {
             let _prefetch =
-                store.prefetch_cursors(chunk.iter().map(|parsed| review_answers_row_name(&parsed.object.uuid)));
+                Table::ReviewAnswers.open(store).prefetch(chunk.iter().map(|parsed| parsed.object.uuid.hyphenated()));
             for ParsedObject { object, .. } in chunk {
                 let mut answers = Self::load(store, &object.uuid)?;
                 if let Some(entry) = answers.0.iter().rfind(|entry| entry.stated_version == Some(object.version.0)) {
@@ -126,10 +126,6 @@ impl RememberedAnswers {
             }
         });
     }
-}
-
-fn review_answers_row_name(uuid: &ObjectUuid) -> String {
-    format!("review-answers/{}", uuid.hyphenated())
 }
 
 /// Builds a new marking with the role, because merging could only make the role stricter.

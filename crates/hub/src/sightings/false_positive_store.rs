@@ -14,10 +14,11 @@ use parking_lot::Mutex;
 
 use super::reported::SightingAuthority;
 use crate::catalog::ValueLocator;
+use crate::tables::Table;
 
-const ROWS: &str = "private/false-positives/of/";
+const REPORTS: &str = "of/";
 /// Changes with every row, so that each process knows when its cache is outdated.
-const REVISION: &str = "private/false-positives/revision";
+const REVISION: &str = "revision";
 /// The reported values that are kept for one organisation. Further reports count only while their attribute is served.
 const VALUES_MAX: usize = 20_000;
 
@@ -67,15 +68,16 @@ impl FalsePositiveStore {
     }
 
     pub(super) fn load_index(&self) -> Result<Arc<FalsePositiveIndex>, StoreError> {
-        let revision = self.store.cursors.cursor(REVISION)?;
+        let rows = Table::FalsePositives.open(&self.store);
+        let revision = rows.get(REVISION)?;
         let mut cached = self.cached.lock();
         if cached.revision == revision {
             return Ok(cached.clone());
         }
 
         let mut index = FalsePositiveIndex { revision, by_digest: HashMap::new() };
-        for (_, row) in self.store.cursors.cursors_from(ROWS, "", usize::MAX)? {
-            for report in decode(&row)? {
+        for reports in rows.list_cbor::<Vec<FalsePositive>>(REPORTS)? {
+            for report in reports {
                 index.by_digest.entry(report.digest).or_default().push(report);
             }
         }
@@ -117,10 +119,12 @@ impl FalsePositiveStore {
         edit: impl FnOnce(&mut Vec<FalsePositive>),
     ) -> Result<(), StoreError> {
         let _writing = self.writing.lock();
-        let name = format!("{ROWS}{}", organisation.hyphenated());
-        let before = self.store.cursors.cursor(&name)?;
+        let rows = Table::FalsePositives.open(&self.store);
+        let name = format!("{REPORTS}{}", organisation.hyphenated());
+        let before = rows.get(&name)?;
 
-        let mut reports = before.as_deref().map(decode).transpose()?.unwrap_or_default();
+        let mut reports =
+            before.as_deref().map(|row| Table::FalsePositives.decode_cbor(row)).transpose()?.unwrap_or_default();
         edit(&mut reports);
         let after = (!reports.is_empty()).then(|| codec::encode(&reports));
         if after == before {
@@ -128,10 +132,6 @@ impl FalsePositiveStore {
         }
 
         let revision = uuid::Uuid::new_v4().as_bytes().to_vec();
-        self.store.cursors.change_cursors([(REVISION.to_owned(), Some(revision)), (name, after)])
+        rows.commit_changes([(REVISION.to_owned(), Some(revision)), (name, after)])
     }
-}
-
-fn decode(row: &[u8]) -> Result<Vec<FalsePositive>, StoreError> {
-    minicbor::decode(row).map_err(|_| StoreError::Inconsistent { what: "false positives" })
 }

@@ -40,15 +40,17 @@ use crate::state::clock::system_clock;
 use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key_name};
 use crate::state::shared_keys::StandbyKeySync;
 use crate::supervisor::Supervisor;
-use crate::suppression::RESTORED_VALUES;
 use crate::sync::envelopes::FetchLanes;
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::ReplicationTask;
 use crate::sync::serve::StoreServer;
 use crate::sync::{announce, withdrawals};
 use crate::{ingest, policy};
+use crate::tables::Table;
 use credentials::HubCredentials;
 use wiring::TaskChannels;
+
+
 
 pub use error::StartError;
 pub use services::{HubDependencies, HubServices};
@@ -101,7 +103,7 @@ impl HubServices {
         if was_restored {
             replay::end_holds_and_sessions(&store)?;
             // The restored database may hold values that were erased since.
-            store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
+            Table::RestoredValues.open(&store).set("", &[1])?;
             // The journal may have restored blocks and revocations.
             credentials = HubCredentials::read(data_dir, &*keys, &dependencies.clock)?;
         }

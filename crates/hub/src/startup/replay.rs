@@ -9,7 +9,6 @@ use cresset_token::KeyStore;
 use super::error::StartError;
 use super::services::HubServices;
 use crate::config::HubConfig;
-use crate::datasets::Dataset;
 use crate::jobs::Job;
 use crate::lifecycle::rebuild;
 use crate::log::erasures;
@@ -19,6 +18,7 @@ use crate::state::folder::StateDirectory;
 use crate::state::journal::Journal;
 use crate::state::stamp::RestoreDetector;
 use crate::supervisor::Supervisor;
+use crate::tables::Table;
 
 /// Merges the journal into the database and the state directories. Returns whether they had been restored from a backup.
 pub(super) fn replay_and_attach_journal(
@@ -59,9 +59,8 @@ pub(super) fn reapply_withdrawals_and_erasures(services: &HubServices) -> Result
 pub(super) fn end_holds_and_sessions(store: &Store) -> Result<(), StoreError> {
     queue::stop_restored_holds(store)?;
 
-    let prefix = Dataset::ConsoleSessions.declaration().key;
-    let sessions = store.cursors.cursor_names(prefix)?;
-    store.cursors.change_cursors(sessions.iter().map(|name| (format!("{prefix}{name}"), None)))
+    let sessions = Table::ConsoleSessions.open(store);
+    sessions.commit_removals(sessions.list_names("")?)
 }
 
 pub(super) fn detect_and_handle_restores(

@@ -8,7 +8,6 @@
 mod tests;
 
 use cresset_network::transport::Clock;
-use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::{Store, StoreError};
@@ -16,8 +15,8 @@ use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 
 use super::clock::MonotonicClock;
+use crate::tables::Table;
 
-const ROW: &str = "clock/confirmed";
 /// After this much running time, a jump is accepted without peers, so that a lone hub still destroys.
 const CONFIRMATION_WAIT_S: u64 = SECONDS_PER_DAY;
 
@@ -142,7 +141,7 @@ impl ConfirmedClock {
     /// Stores the time for the next start. A failure can only delay destruction, so it is merely logged.
     pub(crate) fn save(&self, store: &Store) {
         let (state, _) = self.advance();
-        if let Err(error) = store.cursors.set_cursor(ROW, &codec::encode(&state)) {
+        if let Err(error) = Table::ConfirmedClock.open(store).set_cbor("", &state) {
             tracing::debug!(%error, "cannot store the confirmed time");
         }
     }
@@ -166,7 +165,7 @@ pub fn load_confirmed_time(store: &Store) -> Result<Option<UnixSeconds>, StoreEr
 }
 
 fn load_state(store: &Store) -> Result<Option<ClockState>, StoreError> {
-    Ok(store.cursors.cursor(ROW)?.and_then(|row| minicbor::decode(&row).ok()))
+    Table::ConfirmedClock.open(store).get_cbor_if_readable("")
 }
 
 /// Whether two clocks differ by no more than the skew that the protocol allows.

@@ -13,9 +13,7 @@ use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::error::DataDirError;
-
-/// The store encrypts cursors that begin with `private/`.
-const SECRET_ROWS: &str = "private/file/";
+use crate::tables::Table;
 
 type FileWriteObserver = Box<dyn Fn(&str) + Send + Sync>;
 
@@ -101,7 +99,7 @@ impl StateDirectory {
     pub fn read_and_migrate_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         let file = self.read_optional(name, bytes_max)?;
         let Some(store) = &self.store else { return Ok(file) };
-        let row = match store.cursors.cursor(&format!("{SECRET_ROWS}{name}")) {
+        let row = match Table::Secrets.open(store).get(name) {
             Err(_) if file.is_some() => None,
             row => row.map_err(self.make_store_error_mapper(name))?,
         };
@@ -124,8 +122,10 @@ impl StateDirectory {
     /// file, which backups leave out.
     pub fn write_secret(&self, name: &str, secret: &[u8]) -> Result<(), DataDirError> {
         if let Some(store) = &self.store {
-            let row = (format!("{SECRET_ROWS}{name}"), Some(secret.to_vec()));
-            store.cursors.change_cursors([row]).map_err(self.make_store_error_mapper(name))?;
+            Table::Secrets
+                .open(store)
+                .commit(name, Some(secret.to_vec()))
+                .map_err(self.make_store_error_mapper(name))?;
             if self.is_in_postgres() {
                 return self.remove(name);
             }

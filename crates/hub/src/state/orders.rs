@@ -84,9 +84,9 @@ pub(crate) struct QuarantineTransition {
 }
 
 impl QuarantineTransition {
-    /// The name of the row with the earliest storage time of the versions that this brought back.
-    pub(crate) fn oldest_return_row(&self) -> String {
-        format!("quarantine/oldest/{}/{}", self.at.0, self.number)
+    /// Its name in the table of returns from quarantine.
+    pub(crate) fn row_name(&self) -> String {
+        format!("{}/{}", self.at.0, self.number)
     }
 
     /// Whether a leaf in a log of `origin` was set aside or released.

@@ -12,7 +12,7 @@ use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
-use crate::publish::plan::suppressed::OUTDATED;
+use crate::tables::Table;
 use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
 /// How often work that failed, or that a legal hold keeps waiting, is tried again.
@@ -96,7 +96,7 @@ impl DataSubjectService {
     /// Withdraws the served versions of objects whose next version is stricter, but was rejected.
     fn withdraw_versions_with_rejected_successor(&self) -> Result<(), ServiceError> {
         let store = self.publisher.store();
-        for (name, version) in store.cursors.cursors_from(OUTDATED, "", usize::MAX)? {
+        for (name, version) in Table::OutdatedObjects.open(store).read_range("", "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
                 let reason = "a later version has a stricter marking, and cannot be published";
                 let request = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, reason, "a stricter version");
@@ -109,7 +109,7 @@ impl DataSubjectService {
                 }
             }
 
-            store.cursors.remove_cursor(&format!("{OUTDATED}{name}"))?;
+            Table::OutdatedObjects.open(store).remove(name)?;
         }
         Ok(())
     }

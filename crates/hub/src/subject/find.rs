@@ -164,7 +164,7 @@ impl DataSubjectService {
             Ok(false)
         })?;
         findings.unseen = UNSEEN.map(str::to_owned).into();
-        self.report_kept_and_unsearched_datasets(needle, findings)?;
+        self.report_kept_and_unsearched_tables(needle, findings)?;
         findings.unseen.extend(self.describe_unsearched_attachments()?);
         Ok(())
     }

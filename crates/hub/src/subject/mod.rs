@@ -2,7 +2,6 @@
 //!
 //! The value is held in memory for one request, and written nowhere: the suppression list has only its keyed digests.
 
-mod datasets;
 mod enforce;
 mod erase;
 mod find;
@@ -11,6 +10,7 @@ mod ledger_file;
 mod queues;
 mod received;
 mod report;
+mod tables;
 #[cfg(test)]
 mod tests;
 
@@ -28,11 +28,11 @@ pub use report::{
 
 use crate::catalog::Cursor;
 use crate::counted_lock::CountedLock;
-use crate::datasets::Dataset;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::sites::SiteDeclarationService;
 pub use crate::suppression::SubjectValueMatcher;
+use crate::tables::Table;
 use crate::withdrawal::Withdrawals;
 pub(crate) use ledger_file::ErasureLedger;
 
@@ -41,8 +41,8 @@ const SEARCHES_MAX: u64 = 1_024;
 
 /// Searches and erases the data that a gateway stores besides objects. All calls block.
 pub trait GatewayData: Send + Sync {
-    /// The datasets that [`Self::search_and_erase_selected`] covers.
-    fn datasets(&self) -> &'static [Dataset] {
+    /// The tables that [`Self::search_and_erase_selected`] covers.
+    fn tables(&self) -> &'static [Table] {
         &[]
     }
 
@@ -100,6 +100,6 @@ impl DataSubjectService {
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
         queues::search_and_erase_selected(&self.publisher, needle, visit)?;
-        self.search_and_erase_in_datasets(needle, visit)
+        self.search_and_erase_in_tables(needle, visit)
     }
 }

@@ -18,10 +18,13 @@ use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
 use crate::publish::erasure::{RedactedView, contains_matching_value};
+use crate::tables::Table;
 use crate::withdrawal::DestructionOutcome;
 
+
+
 /// The name of the stash that holds a redacted copy's record, share and payload.
-const REST: &str = "subject/rest";
+const REST: &str = Table::StashedCopy.prefix();
 
 pub(super) enum CopyErasureOutcome {
     /// It is served without the value.

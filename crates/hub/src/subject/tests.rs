@@ -28,6 +28,7 @@ use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::state::data_dir::DataDirError;
 use crate::suppression::{copy_to_backups, merge_from_backups};
+use crate::tables::Table;
 use crate::withdrawal::tests::{replicate, two_hubs};
 use crate::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
 
@@ -457,7 +458,7 @@ async fn a_stricter_label_is_obeyed_although_its_version_is_refused() {
     let uuid = publish(owner, "misp", &event(1_780_000_000, "tlp:green", NAME)).await;
     erase(owner, NAME);
     refusal(owner, "misp", &event(1_780_000_100, "tlp:green", NAME)).await;
-    assert!(owner.log.store.cursors.cursor_names(crate::publish::plan::suppressed::OUTDATED).unwrap().is_empty());
+    assert!(Table::OutdatedObjects.open(&owner.log.store).is_empty().unwrap());
     assert!(served(owner, &uuid).contains("kept"));
     refusal(owner, "misp", &event(1_780_000_200, "tlp:red", NAME)).await;
     until(|| served(owner, &uuid).is_empty()).await;

@@ -4,15 +4,15 @@ use std::path::Path;
 
 use cresset_provenance::Store;
 
-use super::ENTRY;
 use super::entry::SuppressionEntry;
 use super::journal::SuppressionFile;
 use crate::error::ServiceError;
 use crate::state::data_dir::DataDirError;
+use crate::tables::Table;
 
 /// Writes the list of a store into a backup directory, unless it is empty.
 pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceError> {
-    let rows = store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
+    let rows = Table::Suppressions.open(store).read_range("", "", usize::MAX)?;
     let entries = rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()).collect();
     merge_entries(&SuppressionFile::new(directory), entries).map_err(ServiceError::internal)
 }

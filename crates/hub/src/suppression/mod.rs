@@ -20,7 +20,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use parking_lot::{Mutex, RwLock};
@@ -32,6 +31,7 @@ use self::list::SuppressionIndex;
 use crate::catalog::{Catalog, Cursor};
 use crate::error::ServiceError;
 use crate::log::LocalLog;
+use crate::tables::{self, RowChange, Table};
 
 pub use backup::{copy_to_backups, count_entries_in_backups, merge_from_backups};
 pub use cause::{SuppressionCause, SuppressionMatch};
@@ -42,10 +42,6 @@ pub use matcher::SubjectValueMatcher;
 pub(crate) use screening::ScreeningContext;
 pub use screening::SuppressionScreener;
 pub(crate) use withdrawn::build_pending_rows;
-
-const ENTRY: &str = "suppression/entry/";
-/// A row that exists while a restored database may have values that were erased after its backup.
-pub(crate) const RESTORED_VALUES: &str = "suppression/restored-values";
 
 /// Remembers what must not be published again. Every method blocks.
 pub struct SuppressionService {
@@ -83,7 +79,7 @@ impl SuppressionService {
         let journal = self.journal.lock();
         let mut list = self.list.write();
 
-        let rows = self.catalog.store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
+        let rows = Table::Suppressions.open(&self.catalog.store).read_range("", "", usize::MAX)?;
         list.extend(rows.into_iter().filter_map(|(_, row)| minicbor::decode(&row).ok()));
 
         let (journal_entries, is_intact) = journal.read();
@@ -112,11 +108,11 @@ impl SuppressionService {
 
         // The restored database may hold values that were erased after its backup.
         if entries.iter().any(|entry| matches!(entry.content, SuppressedContent::Erased(_))) {
-            self.catalog.store.cursors.set_cursor(RESTORED_VALUES, &[1])?;
+            Table::RestoredValues.open(&self.catalog.store).set("", &[1])?;
         }
 
         entries.sort_by_key(|entry| entry.changed);
-        self.catalog.store.cursors.change_cursors(entries.iter().map(encode_row))?;
+        tables::commit(&self.catalog.store, entries.iter().map(encode_row))?;
         list.extend(entries);
         Ok(())
     }
@@ -176,7 +172,7 @@ impl SuppressionService {
         while !changes.is_empty() {
             let entries: Vec<_> =
                 changes.into_iter().map(|(name, content)| self.build_dated_entry(name, content)).collect();
-            self.catalog.store.cursors.change_cursors(entries.iter().map(encode_row))?;
+            tables::commit(&self.catalog.store, entries.iter().map(encode_row))?;
             journal.append(&entries);
 
             let mut list = self.list.write();
@@ -196,6 +192,6 @@ impl SuppressionService {
     }
 }
 
-fn encode_row(entry: &SuppressionEntry) -> (String, Option<Vec<u8>>) {
-    (format!("{ENTRY}{}", entry.name), Some(codec::encode(entry)))
+fn encode_row(entry: &SuppressionEntry) -> RowChange {
+    Table::Suppressions.cbor_row(&entry.name, entry)
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use cresset_interop::fingerprint::{self, Fingerprint};
-use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::WithdrawCode;
@@ -18,15 +17,14 @@ use super::SuppressionService;
 use super::entry::{SuppressedContent, WithdrawnVersionDigests, version_entry_name};
 use super::key::{KeyedDigest, SuppressionKey};
 use crate::catalog::ownership::{has_all_units, load_release_table};
+use crate::tables::{RowChange, Table};
 
-/// Prefix of the rows that name a version without an entry.
-const PENDING: &str = "suppression/pending/";
 const PAGE: usize = 64;
 
 /// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::flag_pending_withdrawals`].
 pub(crate) fn build_pending_rows<'r>(
     withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
-) -> Vec<(String, Option<Vec<u8>>)> {
+) -> Vec<RowChange> {
     // Skip copies that were never served: no client can send them back, and their ids may belong to somebody else.
     let was_served = |record: &ObjectRecord| !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped);
     let mut copies: Vec<_> = withdrawn.filter(|(record, _)| was_served(record)).collect();
@@ -42,7 +40,7 @@ pub(crate) fn build_pending_rows<'r>(
     let row = |(record, class): (&ObjectRecord, WithdrawReason)| {
         let ObjectRef { uuid, version, .. } = record.object;
         let pending = (record.object, WithdrawCode(class), newest.get(&uuid) <= Some(&version));
-        (format!("{PENDING}{uuid}/{}/{}", version.0, class as u8), Some(codec::encode(&pending)))
+        Table::SuppressionsPending.cbor_row(format!("{uuid}/{}/{}", version.0, class as u8), &pending)
     };
     copies.into_iter().map(row).collect()
 }
@@ -75,7 +73,7 @@ impl SuppressionService {
     fn move_pending_into_list(&self) -> Result<(), StoreError> {
         let store = &self.catalog.store;
         loop {
-            let rows = store.cursors.cursors_from(PENDING, "", PAGE)?;
+            let rows = Table::SuppressionsPending.open(store).read_range("", "", PAGE)?;
             if rows.is_empty() {
                 return Ok(());
             }
@@ -89,7 +87,7 @@ impl SuppressionService {
 
             // Delete the queue's rows last, so that a crash loses no entry.
             self.store_entries_and_evict(changes.into_iter().collect())?;
-            store.cursors.change_cursors(rows.into_iter().map(|(name, _)| (format!("{PENDING}{name}"), None)))?;
+            Table::SuppressionsPending.open(store).commit_removals(rows.iter().map(|(name, _)| name))?;
         }
     }
 

@@ -30,9 +30,8 @@ use crate::log::audiences::{AudienceError, encryption_keys_of_hubs, roster_key_c
 use crate::log::is_durable;
 use crate::log::records::{LeafMaker, build_blinded_record};
 use crate::membership::MembershipSnapshot;
+use crate::tables::Table;
 
-/// Cursor that records who was sent which card.
-const SENT: &str = "contacts/sent";
 const SENT_BYTES_MAX: usize = 64 << 10;
 /// Above this many recorded envelopes, those that were never written are pruned. Each failed attempt adds some.
 const ENVELOPES_UNASKED_MAX: usize = 256;
@@ -206,7 +205,7 @@ fn commit_card_leaves(
     let mut replaced = previous.envelopes.clone();
     replaced.retain(|header| !next.envelopes.contains(header));
     let interim = ContactCardDeliveryState { envelopes: [replaced.as_slice(), &next.envelopes].concat(), ..previous };
-    sync.store.cursors.set_cursor(SENT, &codec::encode(&interim))?;
+    Table::ContactCards.open(&sync.store).set_cbor("", &interim)?;
 
     // Appending the log entries also stores their envelopes. Go on only once they are safely on disk.
     if !leaves.is_empty() {
@@ -222,7 +221,7 @@ fn commit_card_leaves(
     }
 
     // Store the final state, and wake the task that delivers the envelopes.
-    sync.store.cursors.set_cursor(SENT, &codec::encode(next))?;
+    Table::ContactCards.open(&sync.store).set_cbor("", next)?;
     sync.log.outbox.notify_one();
     Ok(())
 }
@@ -261,7 +260,7 @@ fn build_card_leaf(
 
 /// The delivery state; an unreadable one counts as nothing sent.
 fn load_delivery_state(sync: &Replicator) -> Result<ContactCardDeliveryState, StoreError> {
-    let bytes = sync.store.cursors.cursor(SENT)?;
+    let bytes = Table::ContactCards.open(&sync.store).get("")?;
     let mut sent: ContactCardDeliveryState =
         bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();
 

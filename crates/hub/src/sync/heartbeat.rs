@@ -32,12 +32,12 @@ use crate::log::is_durable;
 use crate::log::opening_backup::{self, LogBackupError};
 use crate::log::opening_journal;
 use crate::log::records::{BlindedRecord, build_blinded_record};
+use crate::tables::Table;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Random delay of heartbeat leaves. Two nodes with the same keys would otherwise sign the same size in the same
 /// second, before either could learn of the other.
 const SPREAD: Duration = Duration::from_secs(15);
-const LAST_SLOT: &str = "pulse/last-slot";
 /// The most heartbeat leaves that may wait for the writer.
 const OVERDUE_MAX: usize = 16;
 const ENTRIES_PER_READ: u64 = 1_024;
@@ -109,7 +109,7 @@ impl HeartbeatWriter {
     /// other commits to this hub's receipts of a time slot.
     pub async fn run(self, mut noteworthy: mpsc::Receiver<()>) {
         // `heartbeat` is the schedule. It continues from the last time slot written before the restart.
-        let last_slot = self.sync.store.cursors.number(LAST_SLOT).ok().flatten().map(UnixSeconds);
+        let last_slot = Table::LastSlot.open(&self.sync.store).get_number("").ok().flatten().map(UnixSeconds);
         let mut heartbeat = Heartbeat::resume(None, last_slot);
         let mut overdue = VecDeque::new();
         let mut next_write = None;
@@ -304,7 +304,7 @@ impl HeartbeatWriter {
 
         // The slot is complete once the backup has caught up.
         if !backup.more {
-            self.sync.store.cursors.set_cursor(LAST_SLOT, &start.0.to_be_bytes())?;
+            Table::LastSlot.open(&self.sync.store).set_number("", start.0)?;
         }
         Ok(backup.more)
     }

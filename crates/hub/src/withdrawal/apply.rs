@@ -18,6 +18,7 @@ use super::follow::LoggedWithdrawal;
 use super::mass_limit::RecentWithdrawals;
 use super::{Class, WithdrawalCase, Withdrawals};
 use crate::catalog::superseded;
+use crate::tables::{Table, leaf_name};
 use crate::{review, suppression};
 
 /// The withdrawal cases that one batch changes, by the position of the withdrawn leaf.
@@ -223,7 +224,7 @@ impl Withdrawals {
             }
             // The copy was hidden only because it is superseded. Without that mark, it counts as withdrawn.
             ObjectStatus::Withdrawn if superseded::is_hidden(&self.store, record)? => {
-                update.cursors.push((superseded::hidden_marker_key(&record.object), None));
+                update.cursors.push(Table::HiddenCopies.removal(leaf_name(&record.object.log, record.object.index)));
             }
             ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
         }

@@ -13,20 +13,15 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 
-use super::{Class, WithdrawalCase, Withdrawals, class_name, is_withdrawn, rows};
+use super::{Class, WithdrawalCase, Withdrawals, class_name, is_withdrawn};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::{Change, ChangeKind, Follower, superseded};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::publish::derived::ALL_VERSIONS;
 use crate::publish::derived::dependents::{self, Dependent, Parent};
+use crate::tables::{Table, leaf_name};
 
-/// Key prefix for withdrawn objects with unprocessed dependents. The key includes the class, so a stronger one is not lost.
-const QUEUED: &str = "withdrawal/cascade/";
-/// The position in the change feed up to which new versions were examined.
-pub(crate) const CASCADE_FEED: &str = "withdrawal/cascade-feed";
-/// Key prefix for the received copies that name a parent which this hub has not opened yet.
-const EARLY: &str = "withdrawal/cascade-early/";
 /// How many of those are examined in a round for each log, and for how long. After that, only their owner takes them back.
 const EARLY_PER_LOG_MAX: usize = 256;
 const EARLY_WAIT_S: u64 = 7 * SECONDS_PER_DAY;
@@ -47,13 +42,15 @@ pub async fn run_cascade_loop(service: Arc<Withdrawals>, job: Job<'_>) {
 }
 
 pub(super) fn queue_withdrawn_input(source: &LineageSource, class: Class, update: &mut WithdrawalBatch) {
-    let name = format!("{QUEUED}{}/{}/{}", source.uuid, source.version, class_name(class));
-    update.cursors.extend([lineage::build_withdrawal_row(source, class), rows::encode_row(name, &source.uuid)]);
+    let name = format!("{}/{}/{}", source.uuid, source.version, class_name(class));
+    update
+        .cursors
+        .extend([lineage::build_withdrawal_row(source, class), Table::CascadeQueue.cbor_row(name, &source.uuid)]);
 }
 
 /// Queues the dependents of an object that has a later version which the change feed does not report.
 pub(super) fn queue_dependents_check(uuid: &ObjectUuid, update: &mut WithdrawalBatch) {
-    update.cursors.push(rows::encode_row(format!("{QUEUED}{uuid}/superseded"), uuid));
+    update.cursors.push(Table::CascadeQueue.cbor_row(format!("{uuid}/superseded"), uuid));
 }
 
 /// The parents that this hub has not opened. Those of the object's own hub do not count, since that hub takes back both together.
@@ -98,12 +95,13 @@ impl Withdrawals {
     }
 
     fn propagate_queued_input_changes(&self) -> Result<bool, ServiceError> {
-        let names = self.store.cursors.cursor_names(QUEUED)?;
+        let queue = Table::CascadeQueue.open(&self.store);
+        let names = queue.list_names("")?;
         let mut last_error = None;
-        for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
-            let Some(input) = rows::get::<ObjectUuid>(&self.store, &name)? else { continue };
+        for name in &names {
+            let Some(input) = queue.get_cbor::<ObjectUuid>(name)? else { continue };
             match self.propagate_to_direct_dependents(&input, &ALL_VERSIONS) {
-                Ok(()) => self.store.cursors.remove_cursor(&name)?,
+                Ok(()) => queue.remove(name)?,
                 Err(error) => last_error = Some(error),
             }
         }
@@ -117,7 +115,7 @@ impl Withdrawals {
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
     fn propagate_next_change_page(&self) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
-        let follower = Follower::with_key(catalog.clone(), CASCADE_FEED);
+        let follower = Follower::in_table(catalog.clone(), Table::CascadePosition, "");
         follower.process_next_page(|changes| self.propagate_changes_to_derived_objects(changes))
     }
 
@@ -195,8 +193,8 @@ impl Withdrawals {
         if record.standing == ObjectStatus::Admitted
             && unopened_parents_from_other_hubs(record, &parents).next().is_some()
         {
-            let name = rows::key_for_leaf(EARLY, &record.object.log, record.object.index);
-            self.store.cursors.change_cursors(vec![rows::encode_row(name, &record.object)])?;
+            let name = leaf_name(&record.object.log, record.object.index);
+            Table::AwaitingParents.open(&self.store).commit_cbor(name, &record.object)?;
         }
 
         let dependent = |source| Dependent { record: record.clone(), source, is_declared: false };
@@ -205,16 +203,16 @@ impl Withdrawals {
 
     /// Examines the copies that arrived before one of their parents.
     fn recheck_copies_awaiting_parents(&self) -> Result<(), ServiceError> {
-        if self.store.cursors.cursors_from(EARLY, "", 1)?.is_empty() {
+        let awaiting = Table::AwaitingParents.open(&self.store);
+        if awaiting.is_empty()? {
             return Ok(());
         }
 
         for log in self.store.logs.logs()? {
-            for (_, row) in self.store.cursors.cursors_from(&format!("{EARLY}{}/", log.id), "", EARLY_PER_LOG_MAX)? {
-                let copy: ObjectRef =
-                    minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
+            for (_, row) in awaiting.read_range(format!("{}/", log.id), "", EARLY_PER_LOG_MAX)? {
+                let copy: ObjectRef = Table::AwaitingParents.decode_cbor(&row)?;
                 if self.resolve_copy_awaiting_parent(&copy)? {
-                    self.store.cursors.remove_cursor(&rows::key_for_leaf(EARLY, &copy.log, copy.index))?;
+                    awaiting.remove(leaf_name(&copy.log, copy.index))?;
                 }
             }
         }

@@ -8,12 +8,9 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-use super::{Class, Withdrawals, rows};
-use crate::catalog::lineage::CASE;
+use super::{Class, Withdrawals};
 use crate::log::erasures::find_version_at_leaf;
-
-/// Key prefix for the withdrawal cases with data still to be destroyed.
-const OPEN: &str = "withdrawal/open/";
+use crate::tables::{Table, leaf_name};
 
 /// A withdrawn view, or this hub's own copy of a withdrawn version.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -49,7 +46,7 @@ pub struct WithdrawalCase {
 
 impl WithdrawalCase {
     pub(crate) fn get(store: &Store, log: &LogId, index: LeafIndex) -> Result<Option<Self>, StoreError> {
-        rows::get(store, &rows::key_for_leaf(CASE, log, index))
+        Table::WithdrawalCases.open(store).get_cbor(leaf_name(log, index))
     }
 
     /// Whether this hub never had a copy, or has destroyed it.
@@ -67,14 +64,14 @@ impl WithdrawalCase {
 
     /// Stores the case as one with data still to be destroyed.
     pub(super) fn save_as_open(&self, update: &mut WithdrawalBatch) {
-        update.cursors.push(rows::encode_row(rows::key_for_leaf(CASE, &self.log, self.index), self));
-        update.cursors.push((rows::key_for_leaf(OPEN, &self.log, self.index), Some(Vec::new())));
+        update.cursors.push(Table::WithdrawalCases.cbor_row(leaf_name(&self.log, self.index), self));
+        update.cursors.push(Table::OpenCases.empty_row(leaf_name(&self.log, self.index)));
     }
 
     /// Stores the case as one in which nothing is left to do.
     pub(super) fn save_as_closed(&self, update: &mut WithdrawalBatch) {
-        update.cursors.push(rows::encode_row(rows::key_for_leaf(CASE, &self.log, self.index), self));
-        update.cursors.push((rows::key_for_leaf(OPEN, &self.log, self.index), None));
+        update.cursors.push(Table::WithdrawalCases.cbor_row(leaf_name(&self.log, self.index), self));
+        update.cursors.push(Table::OpenCases.removal(leaf_name(&self.log, self.index)));
     }
 
     /// Whether the owner asks for the destruction of a remaining copy or envelope, and nobody here has confirmed that.
@@ -92,18 +89,18 @@ impl WithdrawalCase {
 
 /// Whether the owner has withdrawn a leaf, so that its envelope is neither opened nor relayed.
 pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
-    Ok(store.cursors.cursor(&rows::key_for_leaf(CASE, log, index))?.is_some())
+    Table::WithdrawalCases.open(store).contains(leaf_name(log, index))
 }
 
 impl Withdrawals {
     pub fn list_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
-        rows::load_all(&self.store, CASE)
+        Table::WithdrawalCases.open(&self.store).list_cbor("")
     }
 
     /// The withdrawal cases in which something is still to be destroyed.
     pub fn list_open_cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
-        let names = self.store.cursors.cursor_names(OPEN)?;
-        names.iter().filter_map(|name| rows::get(&self.store, &format!("{CASE}{name}")).transpose()).collect()
+        let names = Table::OpenCases.open(&self.store).list_names("")?;
+        names.iter().filter_map(|name| Table::WithdrawalCases.open(&self.store).get_cbor(name).transpose()).collect()
     }
 
     /// The withdrawal cases of an object's stored versions, oldest version first.

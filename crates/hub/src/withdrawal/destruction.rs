@@ -17,12 +17,11 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{NewLeaf, StoreError};
 
 use super::order::LEAVES_PER_APPEND;
-use super::{Class, WithdrawalCase, Withdrawals, rows};
+use super::{Class, WithdrawalCase, Withdrawals};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
+use crate::tables::{Table, leaf_name};
 
-/// Key prefix for the last logged legal ground of a copy under a legal hold.
-const STATED_GROUND: &str = "private/withdrawal/kept/";
 /// How often deadlines are checked.
 const PERIOD: Duration = Duration::from_secs(60);
 
@@ -222,8 +221,8 @@ impl Withdrawals {
 
     /// Whether this legal ground is the one that was last stated for a copy.
     fn is_legal_ground_recorded(&self, record: &ObjectRecord, ground: &str) -> Result<bool, StoreError> {
-        let key = rows::key_for_leaf(STATED_GROUND, &record.object.log, record.object.index);
-        Ok(rows::get::<String>(&self.store, &key)?.as_deref() == Some(ground))
+        let name = leaf_name(&record.object.log, record.object.index);
+        Ok(Table::LoggedGrounds.open(&self.store).get_cbor::<String>(name)?.as_deref() == Some(ground))
     }
 
     /// Records that a copy is destroyed, or kept on a legal ground. Only a received copy needs a statement in the log.
@@ -235,8 +234,8 @@ impl Withdrawals {
         kept_on: Option<String>,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
-        let key = rows::key_for_leaf(STATED_GROUND, &record.object.log, record.object.index);
-        update.cursors.push((key, kept_on.as_ref().map(codec::encode)));
+        let name = leaf_name(&record.object.log, record.object.index);
+        update.cursors.push(Table::LoggedGrounds.change(name, kept_on.as_ref().map(codec::encode)));
 
         if record.origin != self.log.me {
             let target = self.load_leaf_of_copy(record)?;

@@ -9,20 +9,15 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
-use super::{Class, Withdrawals, rows};
+use super::{Class, Withdrawals};
 use crate::catalog::{ChangeKind, Cursor, Follower};
+use crate::tables::{Table, leaf_name};
 
-/// Key prefix that maps each possible withdrawal binding to its direct view and class.
-const BINDING: &str = "withdrawal/binding/";
-/// Key prefix for received direct views whose bindings are not yet indexed.
-const EXPECTED: &str = "withdrawal/expected/";
-/// The position in the change feed up to which direct views are known.
-const FEED: &str = "withdrawal/direct-feed";
 const FEED_PAGE: usize = 4_096;
 
 /// Registers a direct view before it is stored, because a view held for review never appears in the change feed.
 pub(crate) fn register_direct_view(store: &Store, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
-    store.cursors.set_cursor(&rows::key_for_leaf(EXPECTED, log, index), &codec::encode(&(log, index)))
+    Table::DirectViewsExpected.open(store).set_cbor(leaf_name(log, index), &(log, index))
 }
 
 /// The view that a PRIVATE leaf withdraws, if this hub has it.
@@ -30,15 +25,15 @@ pub(super) fn find_withdrawn_view(
     store: &Store,
     binding: &Binding,
 ) -> Result<Option<(LogId, LeafIndex, WithdrawCode)>, StoreError> {
-    rows::get(store, &format!("{BINDING}{binding}"))
+    Table::DirectBindings.open(store).get_cbor(binding)
 }
 
 impl Withdrawals {
     /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
     pub(super) fn index_direct_views(&self) -> Result<bool, StoreError> {
         let catalog = self.publisher.catalog();
-        let mut views: Vec<(LogId, LeafIndex)> = rows::load_all(&self.store, EXPECTED)?;
-        let follower = Follower::with_key(catalog.clone(), FEED);
+        let mut views: Vec<(LogId, LeafIndex)> = Table::DirectViewsExpected.open(&self.store).list_cbor("")?;
+        let follower = Follower::in_table(catalog.clone(), Table::DirectViewPosition, "");
         let after = follower.load_position()?.unwrap_or(Cursor::START);
         let page = catalog.changes_after(after, FEED_PAGE).next_page()?;
 
@@ -66,10 +61,10 @@ impl Withdrawals {
         for (log, index) in views {
             let Some(opening) = self.store.logs.opening(&log, index)? else { continue };
             for class in Class::ALL {
-                let name = format!("{BINDING}{}", withdrawal_binding(&opening.r, class));
-                update.cursors.push(rows::encode_row(name, &(log, index, WithdrawCode(class))));
+                let binding = withdrawal_binding(&opening.r, class);
+                update.cursors.push(Table::DirectBindings.cbor_row(binding, &(log, index, WithdrawCode(class))));
             }
-            update.cursors.push((rows::key_for_leaf(EXPECTED, &log, index), None));
+            update.cursors.push(Table::DirectViewsExpected.removal(leaf_name(&log, index)));
 
             // Rescan the log, because the withdrawal may have arrived before the delivery.
             self.rewind_scan_to(&log, index)?;

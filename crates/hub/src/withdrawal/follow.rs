@@ -13,9 +13,8 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::{Store, StoreError};
 
 use super::{Class, Withdrawals, direct, unshared};
-use crate::catalog::superseded;
 use crate::counted_lock::CountedLock;
-use crate::log::erasures::FOLLOWED;
+use crate::tables::{self, Table};
 
 const LEAVES_PER_ROUND: u64 = 8_192;
 
@@ -39,7 +38,7 @@ struct FoundLeaf<'l> {
 
 /// The size of a log up to which its withdrawals are applied.
 pub(super) fn load_scan_position(store: &Store, log: &LogId) -> Result<u64, StoreError> {
-    Ok(store.cursors.number(&format!("{FOLLOWED}/{log}"))?.unwrap_or(0))
+    Ok(Table::WithdrawalPositions.open(store).get_number(log)?.unwrap_or(0))
 }
 
 /// Whether any scan has more to do. Fails with the last error, other than a gap in a log.
@@ -228,14 +227,14 @@ impl Withdrawals {
             let audit = self.store.logs.audit_part(log, index)?;
             let reason = audit.map(|part| String::from_utf8_lossy(&part.audit).into_owned());
             with_reasons.push((withdrawal, reason.unwrap_or_default()));
-            ended.push(superseded::build_ended_view_row(&self.load_withdrawn_leaf(&withdrawal)?.leaf));
+            ended.push(Table::EndedViews.empty_row(self.load_withdrawn_leaf(&withdrawal)?.leaf));
         }
         if ended.is_empty() {
             return Ok(());
         }
 
         self.replay_own_withdrawals(with_reasons)?;
-        self.store.cursors.change_cursors(ended)
+        tables::commit(&self.store, ended)
     }
 
     fn load_withdrawn_leaf(&self, withdrawal: &LoggedWithdrawal) -> Result<LeafRef, StoreError> {
@@ -320,6 +319,6 @@ impl Withdrawals {
     }
 
     fn save_scan_position(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
-        self.store.cursors.set_cursor(&format!("{FOLLOWED}/{log}"), &size.to_be_bytes())
+        Table::WithdrawalPositions.open(&self.store).set_number(log, size)
     }
 }

@@ -11,15 +11,14 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::class::is_stronger_class;
-use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, rows};
+use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::publish::derived::dependents::{self, Dependent};
 use crate::publish::derived::{ALL_VERSIONS, RaisedParts, find_missing_restriction, load_container_class};
+use crate::tables::Table;
 
-/// Key of the time at which the feed was rewound, to discover the inputs of what earlier releases stored.
-pub(crate) const CASCADE_REWOUND: &str = "withdrawal/cascade-rewound";
 /// These reasons do not name the input, because their readers may not be allowed to know about it.
 const INPUT_WITHDRAWN: &str = "an input was withdrawn";
 const INPUT_RESTRICTED: &str = "an input has a stricter marking now";
@@ -134,7 +133,8 @@ impl Withdrawals {
 
     /// Whether an earlier release stored a dependent and all versions of its input, so that no plan has shown this effect.
     fn predates_upgrade(&self, dependent: &Dependent) -> Result<bool, StoreError> {
-        let upgraded: UnixSeconds = rows::get(&self.store, CASCADE_REWOUND)?.unwrap_or_else(|| self.log.now());
+        let upgraded: UnixSeconds =
+            Table::CascadeRewound.open(&self.store).get_cbor("")?.unwrap_or_else(|| self.log.now());
         if dependent.record.stored >= upgraded {
             return Ok(false);
         }

@@ -16,15 +16,12 @@ use minicbor::{Decode, Encode};
 
 use super::follow::load_scan_position;
 use super::order::DestructionRule;
-use super::{LocalWithdrawalRequest, Withdrawals, is_withdrawn, rows};
+use super::{LocalWithdrawalRequest, Withdrawals, is_withdrawn};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
+use crate::tables::Table;
 
-/// Key prefix for withdrawal requests. The rows are encrypted, because they contain the reason.
-const ORDER: &str = "private/withdrawal/order/";
-/// Key prefix for requests applied to this database. These rows are not journaled, so a restore rolls them back.
-const APPLIED: &str = "withdrawal/applied/";
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 #[derive(Encode, Decode)]
@@ -93,12 +90,12 @@ impl Withdrawals {
 
         let copies = own.iter().map(|record| record.object).collect();
         let stored = JournaledWithdrawal { uuid, class, reason, by, at: self.log.now(), views: views.to_vec(), copies };
-        self.store.cursors.set_cursor(&format!("{ORDER}{name}"), &codec::encode(&stored))?;
+        Table::WithdrawalRequests.open(&self.store).set_cbor(&name, &stored)?;
         Ok(name)
     }
 
     pub(super) fn mark_applied(&self, name: &str) -> Result<(), StoreError> {
-        self.store.cursors.set_cursor(&format!("{APPLIED}{name}"), &[])
+        Table::AppliedRequests.open(&self.store).set(name, &[])
     }
 
     /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
@@ -112,8 +109,8 @@ impl Withdrawals {
     }
 
     fn list_unapplied_requests(&self) -> Result<Vec<String>, StoreError> {
-        let applied = self.store.cursors.cursor_names(APPLIED)?;
-        let mut names = self.store.cursors.cursor_names(ORDER)?;
+        let applied = Table::AppliedRequests.open(&self.store).list_names("")?;
+        let mut names = Table::WithdrawalRequests.open(&self.store).list_names("")?;
         names.retain(|name| applied.binary_search(name).is_err());
         Ok(names)
     }
@@ -125,8 +122,8 @@ impl Withdrawals {
 
     /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
     pub(super) fn apply_journaled_requests_to(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
-        for name in self.store.cursors.cursor_names(ORDER)? {
-            let stored = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))?;
+        for name in Table::WithdrawalRequests.open(&self.store).list_names("")? {
+            let stored = Table::WithdrawalRequests.open(&self.store).get_cbor::<JournaledWithdrawal>(&name)?;
             if stored.is_some_and(|stored| stored.copies.iter().any(|copy| copies.contains(copy))) {
                 self.load_request_and_hide_copies(&name)?;
             }
@@ -135,7 +132,7 @@ impl Withdrawals {
     }
 
     fn load_request_and_hide_copies(&self, name: &str) -> Result<Option<JournaledWithdrawal>, StoreError> {
-        let Some(stored) = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))? else {
+        let Some(stored) = Table::WithdrawalRequests.open(&self.store).get_cbor::<JournaledWithdrawal>(name)? else {
             return Ok(None);
         };
 

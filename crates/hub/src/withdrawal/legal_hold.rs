@@ -3,13 +3,11 @@
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_provenance::StoreError;
-use cresset_provenance::withdrawal::WithdrawalBatch;
 use minicbor::{Decode, Encode};
 
-use super::{Withdrawals, rows};
+use super::Withdrawals;
 use crate::error::ServiceError;
-
-const HOLD: &str = "private/legal-hold/";
+use crate::tables::Table;
 
 /// A legal hold on every version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -27,11 +25,11 @@ pub struct LegalHold {
 
 impl Withdrawals {
     pub fn find_legal_hold(&self, uuid: &ObjectUuid) -> Result<Option<LegalHold>, StoreError> {
-        rows::get(&self.store, &format!("{HOLD}{uuid}"))
+        Table::LegalHolds.open(&self.store).get_cbor(uuid)
     }
 
     pub fn list_legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
-        rows::load_all(&self.store, HOLD)
+        Table::LegalHolds.open(&self.store).list_cbor("")
     }
 
     /// Places a hold on a stored object, or changes its ground.
@@ -50,8 +48,7 @@ impl Withdrawals {
         }
 
         let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
-        let cursors = vec![rows::encode_row(format!("{HOLD}{uuid}"), &hold)];
-        self.store.update(WithdrawalBatch { cursors, ..WithdrawalBatch::default() })?;
+        Table::LegalHolds.open(&self.store).commit_cbor(uuid, &hold)?;
         self.due.notify_one();
         Ok(hold)
     }
@@ -63,8 +60,7 @@ impl Withdrawals {
                 .with_hint("`cresset object legal-hold list` shows the holds")
         })?;
 
-        self.store
-            .update(WithdrawalBatch { cursors: vec![(format!("{HOLD}{uuid}"), None)], ..WithdrawalBatch::default() })?;
+        Table::LegalHolds.open(&self.store).commit(uuid, None)?;
         self.due.notify_one();
         Ok(hold)
     }

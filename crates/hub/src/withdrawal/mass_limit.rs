@@ -5,9 +5,9 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-use super::{Class, WithdrawalCase, rows};
+use super::{Class, WithdrawalCase};
+use crate::tables::Table;
 
-const RECENT: &str = "withdrawal/recent/";
 const WINDOW_S: u64 = SECONDS_PER_DAY;
 /// The limit is one per cent of the origin's log, within these bounds.
 const LIMIT_MIN: u64 = 10;
@@ -30,7 +30,7 @@ pub(super) struct RecentWithdrawals {
 
 impl RecentWithdrawals {
     pub(super) fn load(store: &Store, origin: &str, now: UnixSeconds) -> Result<Self, StoreError> {
-        let mut recent: Self = rows::get(store, &format!("{RECENT}{origin}"))?.unwrap_or_default();
+        let mut recent: Self = Table::RecentWithdrawals.open(store).get_cbor(origin)?.unwrap_or_default();
         recent.objects.retain(|(at, _)| at.0.saturating_add(WINDOW_S) > now.0);
         recent.envelopes.retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
         recent.corrections.get_or_insert_default().retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
@@ -67,7 +67,7 @@ impl RecentWithdrawals {
     }
 
     pub(super) fn add_to_batch(&self, origin: &str, update: &mut WithdrawalBatch) {
-        update.cursors.push(rows::encode_row(format!("{RECENT}{origin}"), self));
+        update.cursors.push(Table::RecentWithdrawals.cbor_row(origin, self));
     }
 }
 

@@ -28,7 +28,6 @@ mod rebuilt;
 mod rebuilt_inputs;
 mod record;
 mod replay;
-mod rows;
 mod supersessions;
 mod suppress;
 #[cfg(test)]
@@ -49,14 +48,12 @@ use crate::log::LocalLog;
 use crate::publish::Publisher;
 use crate::review::ReviewQueue;
 
-pub(crate) use cascade::CASCADE_FEED;
 pub use cascade::run_cascade_loop;
 pub use case::{WithdrawalCase, is_withdrawn};
 pub use class::{CLASSES, Class, class_name, is_stronger_class, parse_class};
 pub use destruction::{DestructionOutcome, DestructionScope, destroy_when_due};
 pub(crate) use direct::register_direct_view;
 pub(crate) use imported::drop_reimported_copies;
-pub(crate) use input_changes::CASCADE_REWOUND;
 pub(crate) use journaled::finish_unapplied_withdrawals;
 pub use legal_hold::LegalHold;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};

@@ -43,7 +43,7 @@ use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
 use super::follow::LoggedWithdrawal;
 use super::{Class, Withdrawals};
 use crate::activity::WriteAction;
-use crate::catalog::ownership::{load_accepted_versions, load_own_versions, reimport_permission_row};
+use crate::catalog::ownership::{load_accepted_versions, load_own_versions};
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::log::is_append_accepted;
@@ -51,6 +51,7 @@ use crate::log::records::build_blinded_record;
 use crate::log::supersession::withdrawal_idempotency_key;
 use crate::publish::hold::queue;
 use crate::publish::versions::history::missing_release_record_error;
+use crate::tables::{self, Table, leaf_name};
 
 pub(super) const LEAVES_PER_APPEND: usize = 512;
 /// Retry while the writer's queue is full, as in a bulk import, which is when a withdrawal is likely to be needed.
@@ -235,10 +236,13 @@ impl Withdrawals {
         let mut rows = Vec::new();
         for copy in copies.iter().filter(|copy| !may_return || copy.standing == ObjectStatus::Own) {
             if self.publisher.catalog().is_reimport_allowed(&copy.object)? != may_return {
-                rows.push(reimport_permission_row(&copy.object, may_return));
+                rows.push(
+                    Table::Reimportable
+                        .change(leaf_name(&copy.object.log, copy.object.index), may_return.then(Vec::new)),
+                );
             }
         }
-        if rows.is_empty() { Ok(()) } else { self.store.cursors.change_cursors(rows) }
+        if rows.is_empty() { Ok(()) } else { tables::commit(&self.store, rows) }
     }
 
     /// Carries out a withdrawal: announces it in our log, which tells the other hubs, and then stops serving our

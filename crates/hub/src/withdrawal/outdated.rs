@@ -2,7 +2,6 @@
 //!
 //! Unlike a withdrawal, this opens no case: nothing is destroyed or suppressed.
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
@@ -12,6 +11,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use super::{Class, Withdrawals, cascade};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::superseded::{self, SupersededScope, UnservedSuccessor};
+use crate::tables::{Table, leaf_name};
 
 impl Withdrawals {
     /// Hides the predecessors of a received version that is refused or unreadable, including those that arrive later.
@@ -43,7 +43,7 @@ impl Withdrawals {
 
         if UnservedSuccessor::find_for_copy(&self.store, successor)?.is_none() {
             let row = UnservedSuccessor { version, index, marking: marking.clone() };
-            self.store.cursors.set_cursor(&UnservedSuccessor::key(successor), &codec::encode(&row))?;
+            Table::UnservedSuccessors.open(&self.store).set_cbor(UnservedSuccessor::row_name(successor), &row)?;
         }
 
         let mut update = WithdrawalBatch::default();
@@ -201,7 +201,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        self.store.cursors.set_cursor(&superseded::hidden_marker_key(&copy), &[])?;
+        Table::HiddenCopies.open(&self.store).set(leaf_name(&copy.log, copy.index), &[])?;
         arrival.standing = ObjectStatus::Withdrawn;
         Ok(true)
     }
@@ -220,5 +220,5 @@ impl Withdrawals {
 
 fn queue_hiding_of_copy(copy: &ObjectRef, update: &mut WithdrawalBatch) {
     update.standings.push((*copy, ObjectStatus::Withdrawn));
-    update.cursors.push((superseded::hidden_marker_key(copy), Some(Vec::new())));
+    update.cursors.push(Table::HiddenCopies.empty_row(leaf_name(&copy.log, copy.index)));
 }

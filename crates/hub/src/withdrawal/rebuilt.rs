@@ -6,11 +6,11 @@ use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
 use super::follow::load_scan_position;
-use super::{Class, LocalWithdrawalRequest, Withdrawals, rows};
+use super::{Class, LocalWithdrawalRequest, Withdrawals};
 use crate::catalog::ownership::load_own_versions;
 use crate::counted_lock::CountedLock;
 use crate::error::ServiceError;
-use crate::publish::rebuild::pending::COPIES;
+use crate::tables::Table;
 
 /// For a withdrawal whose own reason was lost.
 const REASON: &str = "the object was withdrawn before this version was recovered";
@@ -25,11 +25,11 @@ impl Withdrawals {
 
         // While the log is closed nothing can be logged, so the work is done only if no copy waits.
         if !self.log.writer.status().gate_open {
-            return Ok(self.store.cursors.cursors_from(COPIES, "", 1)?.is_empty());
+            return Ok(Table::RebuiltCopies.open(&self.store).is_empty()?);
         }
 
-        let names = self.store.cursors.cursor_names(COPIES)?;
-        let copies = BTreeSet::from_iter(rows::load_all::<ObjectRef>(&self.store, COPIES)?);
+        let names = Table::RebuiltCopies.open(&self.store).list_names("")?;
+        let copies = BTreeSet::from_iter(Table::RebuiltCopies.open(&self.store).list_cbor::<ObjectRef>("")?);
 
         // Find where to reread our log: from the earliest copy, or from the start if one is in a predecessor of
         // this log.
@@ -47,7 +47,7 @@ impl Withdrawals {
         self.log_missing_withdrawals(&copies)?;
 
         // Take the copies off the list last, so that a crash repeats the work.
-        self.store.cursors.change_cursors(names.iter().map(|name| (format!("{COPIES}{name}"), None)))?;
+        Table::RebuiltCopies.open(&self.store).commit_removals(names)?;
         Ok(true)
     }
 

@@ -8,11 +8,12 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::withdrawal::WithdrawalBatch;
 
-use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, cascade, is_stronger_class, rows};
+use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, cascade, is_stronger_class};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::error::ServiceError;
 use crate::log::erasures::find_version_at_leaf;
-use crate::publish::rebuild::pending::{INPUTS, PendingInput};
+use crate::publish::rebuild::pending::PendingInput;
+use crate::tables::Table;
 
 struct PendingRow {
     name: String,
@@ -23,9 +24,9 @@ impl Withdrawals {
     /// Records the inputs that have arrived, and follows the withdrawals of the others. Returns whether any has arrived.
     pub(super) fn resolve_pending_inputs(&self) -> Result<bool, ServiceError> {
         let mut pending = Vec::new();
-        for name in self.store.cursors.cursor_names(INPUTS)? {
-            let name = format!("{INPUTS}{name}");
-            pending.extend(rows::get(&self.store, &name)?.map(|input| PendingRow { name, input }));
+        let rows = Table::RebuiltInputs.open(&self.store);
+        for name in rows.list_names("")? {
+            pending.extend(rows.get_cbor(&name)?.map(|input| PendingRow { name, input }));
         }
 
         let mut has_arrivals = false;
@@ -43,11 +44,11 @@ impl Withdrawals {
         let mut sources = BTreeSet::new();
         let mut resolved = Vec::new();
 
-        // Find the inputs that have arrived. Writing `None` to a pending row deletes it.
+        // Find the inputs that have arrived.
         for PendingRow { name, input } in pending {
             if let Some(source) = self.resolve_input_or_withdraw_derived(&derived, input)? {
                 sources.insert(source);
-                resolved.push((name.clone(), None));
+                resolved.push(Table::RebuiltInputs.removal(name));
             }
         }
         if resolved.is_empty() {

@@ -12,13 +12,9 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use minicbor::{Decode, Encode};
 
 use super::class::is_stronger_class;
-use super::{Class, LocalWithdrawalRequest, Withdrawals, rows};
+use super::{Class, LocalWithdrawalRequest, Withdrawals};
 use crate::catalog::views::ReleasedView;
-
-/// Key prefix for the register. The rows are encrypted, because they contain the reason.
-const RECALL: &str = "private/withdrawal/recall/";
-/// Key prefix for withdrawals that still lack a final receipt from some hub.
-const PENDING: &str = "withdrawal/pending/";
+use crate::tables::Table;
 
 /// Deadline for a hub to comply with a withdrawal or state a legal ground: 72 hours, plus one for its receipt to arrive.
 const DESTRUCTION_DEADLINE_S: u64 = 73 * 3_600;
@@ -139,18 +135,18 @@ impl WithdrawalRecord {
 impl Withdrawals {
     /// The withdrawal record of a local object, if any.
     pub fn find_record(&self, uuid: &ObjectUuid) -> Result<Option<WithdrawalRecord>, StoreError> {
-        rows::get(&self.store, &format!("{RECALL}{uuid}"))
+        Table::WithdrawalRecords.open(&self.store).get_cbor(uuid)
     }
 
     /// All withdrawal records of local objects.
     pub fn list_records(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
-        rows::load_all(&self.store, RECALL)
+        Table::WithdrawalRecords.open(&self.store).list_cbor("")
     }
 
     /// The withdrawals that still lack a final receipt from an active or suspended hub.
     pub fn list_pending_records(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
-        let names = self.store.cursors.cursor_names(PENDING)?;
-        names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
+        let names = Table::PendingReceipts.open(&self.store).list_names("")?;
+        names.iter().filter_map(|name| Table::WithdrawalRecords.open(&self.store).get_cbor(name).transpose()).collect()
     }
 
     /// Enters a logged withdrawal in the register, where this hub collects the other hubs' receipts for it. `views`
@@ -221,8 +217,8 @@ impl Withdrawals {
 
         for recall in recalls {
             let is_pending = others.iter().any(|hub| !recall.needs_no_further_receipt_from(hub));
-            update.cursors.push(rows::encode_row(format!("{RECALL}{}", recall.uuid), recall));
-            update.cursors.push((format!("{PENDING}{}", recall.uuid), is_pending.then(Vec::new)));
+            update.cursors.push(Table::WithdrawalRecords.cbor_row(recall.uuid, recall));
+            update.cursors.push(Table::PendingReceipts.change(recall.uuid, is_pending.then(Vec::new)));
         }
         self.store.update(update)
     }

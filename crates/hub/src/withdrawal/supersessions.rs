@@ -14,6 +14,7 @@ use crate::catalog::superseded;
 use crate::log::erasures::find_version_at_leaf;
 use crate::log::records::LeafMaker;
 use crate::log::supersession;
+use crate::tables::Table;
 
 impl Withdrawals {
     /// Whether a withdrawal of `target`, found in `log`, only supersedes it. A hub that never opened the target cannot tell.
@@ -71,7 +72,7 @@ impl Withdrawals {
         view: &LeafRef,
         update: &mut WithdrawalBatch,
     ) -> Result<HeaderDigest, StoreError> {
-        update.cursors.push(superseded::build_ended_view_row(&view.leaf));
+        update.cursors.push(Table::EndedViews.empty_row(view.leaf));
         let envelope = HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0);
         self.store.queues.remove_inbox(&view.log, view.index)?;
         Ok(envelope)

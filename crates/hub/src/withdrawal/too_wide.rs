@@ -17,9 +17,8 @@ use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::publish::release::unconfirmed::UnconfirmedWithdrawal;
 use crate::publish::versions::narrowing;
+use crate::tables::Table;
 
-/// The position in the change feed up to which new versions were examined.
-const FEED: &str = "withdrawal/stricter-feed";
 /// Lets changes gather, so that a bulk import is examined in pages.
 const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(10);
@@ -45,7 +44,7 @@ impl Withdrawals {
     /// Processes one page of the change feed, and returns whether more remain.
     pub(crate) fn withdraw_overshared_in_next_page(&self) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
-        let follower = Follower::with_key(catalog.clone(), FEED);
+        let follower = Follower::in_table(catalog.clone(), Table::StricterPosition, "");
         // Versions published before the upgrade must not be withdrawn without the operator's knowledge.
         if follower.load_position()?.is_none() {
             follower.save_position(catalog.feed_head()?)?;

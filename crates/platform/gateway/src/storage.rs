@@ -2,24 +2,16 @@
 
 use std::sync::Arc;
 
-use cresset_hub::datasets::Dataset;
 use cresset_hub::startup::HubServices;
+use cresset_hub::tables::{Location, Table, TableRows};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
-use cresset_provenance::{Prefetch, Store, StoreError};
-use serde::de::DeserializeOwned;
+use cresset_provenance::{Store, StoreError};
 use zeroize::Zeroizing;
 
-/// Creates storage handles, each limited to one declared [`Dataset`].
+/// Creates storage handles, each limited to one declared [`Table`].
 #[derive(Clone)]
 pub struct GatewayStorage(Arc<Store>);
-
-/// Small values by name, under one prefix. They are not encrypted: keep content of objects in [`KeyValueStore::to_encrypted`].
-#[derive(Clone)]
-pub struct KeyValueStore {
-    store: Arc<Store>,
-    prefix: String,
-}
 
 /// Numbered entries, each with an optional document that is encrypted under a key of its own.
 pub struct DocumentQueue {
@@ -51,21 +43,20 @@ impl GatewayStorage {
         self.0.is_read_only()
     }
 
-    /// The key-value store of a dataset. Panics if the dataset declares no prefix, which would expose other datasets' rows.
-    pub fn key_value_store(&self, dataset: Dataset) -> KeyValueStore {
-        let prefix = dataset.declaration().key;
-        assert!(prefix.ends_with('/'), "{dataset:?} declares no prefix");
-        KeyValueStore { store: self.0.clone(), prefix: prefix.into() }
+    /// The rows of a table. Panics unless it is declared as a feature's, so that no feature reaches the hub's own rows.
+    pub fn open(&self, table: Table) -> TableRows {
+        assert!(matches!(table.declaration().location, Location::Feature(_)), "{table:?} has no rows of a feature");
+        TableRows::new(self.0.clone(), table)
     }
 
-    /// The queue of what accounts draft and submit: [`Dataset::MispContributions`].
+    /// The queue of what accounts draft and submit: [`Table::MispContributions`].
     pub fn contribution_queue(&self) -> DocumentQueue {
         DocumentQueue { store: self.0.clone(), queue: Queue::Contribution, prefix: Vec::new() }
     }
 
-    /// The queue of a dataset. No two entries have the same number, whichever queue they are in.
-    pub fn queue(&self, dataset: Dataset) -> DocumentQueue {
-        let name = dataset.declaration().key;
+    /// The queue of a table, which must be declared as one. No two entries have the same number, whichever queue they are in.
+    pub fn queue(&self, table: Table) -> DocumentQueue {
+        let Location::Queue(name) = table.declaration().location else { unreachable!("{table:?} is not a queue") };
         DocumentQueue { prefix: [&[NAMED], name.as_bytes(), &[NAMED]].concat(), ..self.contribution_queue() }
     }
 
@@ -74,66 +65,9 @@ impl GatewayStorage {
         self.0.keys.purge_deleted_rows()
     }
 
-    /// The hub's numeric ids: [`Dataset::MispIds`].
+    /// The hub's numeric ids: [`Table::MispIds`].
     pub fn id_registry(&self) -> IdRegistry {
         IdRegistry(self.0.clone())
-    }
-}
-
-impl KeyValueStore {
-    /// The values whose names begin with `prefix`.
-    pub fn with_prefix(&self, prefix: &str) -> Self {
-        Self { store: self.store.clone(), prefix: format!("{}{prefix}", self.prefix) }
-    }
-
-    /// A separate set of values that is encrypted on disk. They read as absent if the data keys are lost.
-    pub fn to_encrypted(&self) -> Self {
-        Self { store: self.store.clone(), prefix: format!("private/{}", self.prefix) }
-    }
-
-    /// Whether writes are rejected, as in a read-only gateway process.
-    pub fn is_read_only(&self) -> bool {
-        self.store.is_read_only()
-    }
-
-    /// Reads a value.
-    pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        self.store.cursors.cursor(&format!("{}{name}", self.prefix))
-    }
-
-    /// Reads a JSON value. A value that cannot be parsed counts as absent.
-    pub fn get_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
-        Ok(self.get(name)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
-    }
-
-    /// A hint that these values are about to be read.
-    pub fn prefetch(&self, names: impl IntoIterator<Item = String>) -> Prefetch {
-        self.store.prefetch_cursors(names.into_iter().map(|name| format!("{}{name}", self.prefix)))
-    }
-
-    /// The names that begin with `prefix`, without it.
-    pub fn list_names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
-        self.store.cursors.cursor_names(&format!("{}{prefix}", self.prefix))
-    }
-
-    /// Up to `limit` values whose names begin with `prefix`, in order, starting at the name `from`. Names are without the prefix.
-    pub fn read_range(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
-        self.store.cursors.cursors_from(&format!("{}{prefix}", self.prefix), from, limit)
-    }
-
-    /// Applies the changes atomically and durably. A value of `None` deletes the name.
-    pub fn commit_changes(
-        &self,
-        changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
-    ) -> Result<(), StoreError> {
-        self.store
-            .cursors
-            .change_cursors(changes.into_iter().map(|(name, value)| (format!("{}{name}", self.prefix), value)))
-    }
-
-    /// Writes a value.
-    pub fn set(&self, name: &str, value: &[u8]) -> Result<(), StoreError> {
-        self.store.cursors.set_cursor(&format!("{}{name}", self.prefix), value)
     }
 }
 

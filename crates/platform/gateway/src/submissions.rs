@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, Follower, RemovedVersion};
 use cresset_hub::activity::WriteAction;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::request::PublishQuery;
@@ -19,6 +18,7 @@ use cresset_hub::startup::HubServices;
 use cresset_hub::subject::{
     GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, redact_queued_document,
 };
+use cresset_hub::tables::Table;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -109,7 +109,7 @@ impl SubmissionQueue {
         Self {
             hub: HubInfo::new(&hub.log),
             publisher: hub.publisher.clone(),
-            stored: storage.queue(Dataset::Submissions),
+            stored: storage.queue(Table::Submissions),
             storage,
             index: parking_lot::Mutex::default(),
             deciding: tokio::sync::Mutex::default(),
@@ -345,8 +345,8 @@ impl SubmissionQueue {
 }
 
 impl GatewayData for SubmissionQueue {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::Submissions]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::Submissions]
     }
 
     /// Shows `visit` each submission that contains a data subject's value, and erases the value if `visit` says so.

@@ -9,8 +9,8 @@ use axum::http::StatusCode;
 use axum::{Json, Router};
 use cresset_api::error::{ApiErrorBody, ErrorCode};
 use cresset_hub::config::HubConfig;
-use cresset_hub::datasets;
 use cresset_hub::state::backend::StorageBackend;
+use cresset_hub::tables;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::postgres::Postgres;
 use tokio::net::UnixListener;
@@ -122,7 +122,7 @@ fn log_standby_and_invalidate_journal(config: &HubConfig, fault: Option<&Problem
     if let Err(error) = cresset_hub::state::journal::mark_outdated(&config.fence_dir()) {
         tracing::warn!(%error, "cannot mark this machine's journal as outdated");
     }
-    for note in datasets::standby_notes() {
+    for note in tables::standby_notes() {
         tracing::info!(note, "some data is not in the database");
     }
 }

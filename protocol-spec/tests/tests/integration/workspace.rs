@@ -212,6 +212,18 @@ fn no_feature_names_the_store_or_the_catalog() {
     );
 }
 
+/// Otherwise a row could lack a declaration, and with it the journal or the search for personal data.
+#[test]
+fn rows_are_reached_only_through_tables() {
+    let pattern = r"(\bcursors|^ +)\.(cursor[(_]|cursors_from|number\(|(set|remove|change)_cursor)";
+    // Besides the store and the table type: what works through all declared tables by their keys.
+    let exempt = ["provenance", "hub/src/tables", "hub/src/state/journal/mod.rs", "hub/src/subject/tables.rs"];
+    let mut grep = Command::new("git");
+    grep.args(["grep", "-nE", pattern, "--", "crates/*.rs", "node/src/*.rs", ":!*tests*", ":!*fixture*"]);
+    let output = grep.args(exempt.map(|path| format!(":!crates/{path}"))).current_dir(workspace()).output().unwrap();
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), "", "declare a `Table` in crates/hub/src/tables/list.rs");
+}
+
 /// A test that looks for the data by itself would skip without being counted, or fail where there is none.
 #[test]
 fn tests_find_third_party_data_in_one_way() {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::AffectedObject;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::view::VerifiedView;
@@ -128,8 +128,8 @@ impl PendingPlans {
 }
 
 impl GatewayData for PendingPlans {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::ConsolePlans]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::ConsolePlans]
     }
 
     fn search_and_erase_selected(

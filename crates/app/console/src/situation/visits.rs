@@ -2,7 +2,7 @@
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::Table;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
@@ -23,15 +23,13 @@ pub(super) fn record_visit_and_get_previous(
     context: &GatewayContext,
     account: &AccountId,
 ) -> Result<Option<u64>, StoreError> {
-    let rows = context.storage.key_value_store(Dataset::ConsoleVisits);
-    let name = account.to_string();
+    let rows = context.storage.open(Table::ConsoleVisits);
     let now = context.hub.now().0;
-    let known: VisitTimes = rows.get(&name)?.and_then(|row| serde_json::from_slice(&row).ok()).unwrap_or_default();
+    let known: VisitTimes = rows.get_json(account)?.unwrap_or_default();
     let pause = known.latest.map_or(u64::MAX, |latest| now.abs_diff(latest));
     let previous = if pause > VISIT_GAP_S { known.latest } else { known.previous };
     if pause >= RESOLUTION_S
-        && let Ok(row) = serde_json::to_vec(&VisitTimes { previous, latest: Some(now) })
-        && let Err(error) = rows.set(&name, &row)
+        && let Err(error) = rows.set_json(account, &VisitTimes { previous, latest: Some(now) })
     {
         // A full disk must not break the home page.
         tracing::debug!(%error, "cannot store the visit time; the next list of new items will start earlier");

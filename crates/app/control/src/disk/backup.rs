@@ -14,19 +14,18 @@ use cresset_hub::suppression::{copy_to_backups, count_entries_in_backups};
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LogId, UnixSeconds};
-use cresset_provenance::backup::{
-    BackupCheck, BackupManifest, BackupOutcome, RestoreOutcome, discard_unfinished_backups, latest, other_key_copies,
-    prune_backups, verify_backup,
-};
+use cresset_hub::tables::Table;
+use cresset_provenance::backup::{BackupCheck, BackupManifest, BackupOutcome, RestoreOutcome, discard_unfinished_backups, latest, other_key_copies, prune_backups, verify_backup};
 use cresset_provenance::{Store, StoreError};
 
 use super::types::{BackupResponse, PrunedBackups};
 
+
+
 /// Directories next to the database that are also backed up: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 
-/// Name under which the time of the last complete backup is stored for monitoring: a file next to the database, or on PostgreSQL a
-/// cursor, which survives a failover.
+/// The file next to the database with the time of the last complete backup, for monitoring. PostgreSQL has a row instead.
 const LAST_BACKUP: &str = "last-backup";
 
 /// A file in a backup's folder that says what was already damaged when it was made.
@@ -35,7 +34,7 @@ const SOURCE_DAMAGE: &str = "source-damage.txt";
 /// When the last good backup was made.
 pub fn read_last_backup_time(store: &Store) -> Option<u64> {
     if store.is_postgres() {
-        return parse_backup_time(&store.cursors.cursor(LAST_BACKUP).ok()??);
+        return parse_backup_time(&Table::LastBackup.open(store).get("").ok()??);
     }
     read_last_backup_time_beside(store.path())
 }
@@ -52,7 +51,7 @@ fn parse_backup_time(text: &[u8]) -> Option<u64> {
 fn set_last_backup_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
     let text = format!("{}\n", time.0);
     match store.is_postgres() {
-        true => store.cursors.set_cursor(LAST_BACKUP, text.as_bytes()).map_err(std::io::Error::other),
+        true => Table::LastBackup.open(store).set("", text.as_bytes()).map_err(std::io::Error::other),
         false => std::fs::write(store.path().with_file_name(LAST_BACKUP), text),
     }
 }

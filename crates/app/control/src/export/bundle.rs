@@ -412,7 +412,7 @@ pub fn add_to_bundle(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(),
     let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
     for (log, size) in logs {
         for path in list_timestamp_paths(store, &log, size)? {
-            if let Some(response) = store.cursors.cursor(&path)? {
+            if let Some(response) = Table::Timestamps.open(store).get(row_name(&path))? {
                 bundle.add_unlisted(&path, &response)?;
             }
         }
@@ -420,10 +420,15 @@ pub fn add_to_bundle(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(),
     Ok(())
 }
 
-/// Lists the time stamps of a log's first `size` leaves, oldest first. Each name is both the store key and the path in a bundle.
+/// The name of the row that has the time stamp with this path in a bundle.
+pub fn row_name(path: &str) -> &str {
+    path.strip_prefix(Table::Timestamps.prefix()).unwrap_or(path)
+}
+
+/// Lists the paths in a bundle of the time stamps of a log's first `size` leaves, oldest first.
 pub fn list_timestamp_paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
-    let prefix = format!("{DIRECTORY}/{log}/");
-    let paths = store.cursors.cursor_names(&prefix)?.into_iter().map(|name| format!("{prefix}{name}"));
+    let names = Table::Timestamps.open(store).list_names(format!("{log}/"))?;
+    let paths = names.iter().map(|name| format!("{DIRECTORY}/{log}/{name}"));
     Ok(paths
         .filter(|path| cresset_timestamp::parse_response_path(path).is_some_and(|(_, stamped)| stamped <= size))
         .collect())

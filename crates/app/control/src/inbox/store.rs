@@ -1,12 +1,11 @@
 //! Owners, notes and read marks of work items. They are stored encrypted, and never leave the hub.
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::work::UNREAD_AGE_MAX_S;
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::{Table, TableRows};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -36,19 +35,19 @@ struct ReadMark {
     at: u64,
 }
 
-/// The rows of [`Dataset::WorkNotes`]. All calls block.
+/// The rows of [`Table::WorkNotes`]. All calls block.
 pub struct HandoverStore {
     /// By item.
-    handovers: KeyValueStore,
+    handovers: TableRows,
     /// By `account/item`.
-    marks: KeyValueStore,
+    marks: TableRows,
     /// Held between reading and writing a handover, so that neither a note nor an erasure is lost.
     writing: Mutex<()>,
 }
 
 impl HandoverStore {
     pub(super) fn new(context: &GatewayContext) -> Self {
-        let rows = context.storage.key_value_store(Dataset::WorkNotes).to_encrypted();
+        let rows = context.storage.open(Table::WorkNotes);
         Self { handovers: rows.with_prefix("item/"), marks: rows.with_prefix("read/"), writing: Mutex::default() }
     }
 
@@ -72,18 +71,17 @@ impl HandoverStore {
             return Ok(());
         }
         let row = if is_empty { None } else { Some(serde_json::to_vec(&after).map_err(ServiceError::internal)?) };
-        Ok(self.handovers.commit_changes([(id.to_owned(), row)])?)
+        Ok(self.handovers.commit(id, row)?)
     }
 
     /// Whether the account has read this revision of the item, or a later one.
     pub(super) fn has_read(&self, account: &AccountId, id: &str, revision: u64) -> Result<bool, ServiceError> {
-        let mark: Option<ReadMark> = self.marks.get_json(&format!("{account}/{id}"))?;
+        let mark: Option<ReadMark> = self.marks.get_json(format!("{account}/{id}"))?;
         Ok(mark.is_some_and(|mark| mark.revision >= revision))
     }
 
     pub(super) fn mark_read(&self, account: &AccountId, id: &str, revision: u64, at: u64) -> Result<(), ServiceError> {
-        let row = serde_json::to_vec(&ReadMark { revision, at }).map_err(ServiceError::internal)?;
-        Ok(self.marks.commit_changes([(format!("{account}/{id}"), Some(row))])?)
+        Ok(self.marks.commit_json(format!("{account}/{id}"), &ReadMark { revision, at })?)
     }
 
     /// Deletes the marks of news that are too old to be listed anyway.
@@ -92,20 +90,16 @@ impl HandoverStore {
         for name in self.marks.list_names("")? {
             let mark: Option<ReadMark> = self.marks.get_json(&name)?;
             if mark.is_none_or(|mark| now.saturating_sub(mark.at) > UNREAD_AGE_MAX_S) {
-                old.push((name, None));
+                old.push(name);
             }
         }
-
-        if old.is_empty() {
-            return Ok(());
-        }
-        Ok(self.marks.commit_changes(old)?)
+        Ok(self.marks.commit_removals(old)?)
     }
 }
 
 impl GatewayData for HandoverStore {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::WorkNotes]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::WorkNotes]
     }
 
     fn search_and_erase_selected(

@@ -3,10 +3,9 @@
 use std::io::Read;
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::tables::{Table, TableRows};
 use cresset_interop::topic::Topic;
 use cresset_protocol::diagnostic::Problem;
 use cresset_provenance::StoreError;
@@ -41,13 +40,13 @@ static WRITING: Mutex<()> = Mutex::new(());
 #[derive(Clone)]
 pub struct ReferenceStore {
     hub: HubInfo,
-    rows: KeyValueStore,
+    rows: TableRows,
 }
 
 impl ReferenceStore {
     /// Creates the store. Catalogues are loaded on first use.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { hub: context.hub.clone(), rows: context.storage.key_value_store(Dataset::Reference) }
+        Self { hub: context.hub.clone(), rows: context.storage.open(Table::Reference) }
     }
 
     /// Returns the current catalogue. Even a cache hit reads one row, so call this once per request.
@@ -184,7 +183,7 @@ impl ReferenceStore {
 
     /// Reads a catalogue. An undecodable row is treated as a missing catalogue, which pages then report.
     fn load_source(&self, name: &str) -> Result<Option<ReferenceSource>, StoreError> {
-        let Some(row) = self.rows.get(&format!("{SOURCES}{name}"))? else { return Ok(None) };
+        let Some(row) = self.rows.get(format!("{SOURCES}{name}"))? else { return Ok(None) };
         let source = serde_json::from_slice::<ReferenceSource>(&row);
         Ok(source
             .inspect_err(|error| tracing::warn!(name, %error, "cannot read a stored catalogue; load it again"))

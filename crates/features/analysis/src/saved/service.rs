@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AccountId, Reader, TimePosition, TimelineQuery};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 use cresset_interop::words::beginning;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
@@ -163,8 +163,8 @@ impl SavedSearches {
 }
 
 impl GatewayData for SavedSearches {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::SavedSearches]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::SavedSearches]
     }
 
     fn search_and_erase_selected(

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::{AccountId, TimePosition};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 use parking_lot::{Mutex, MutexGuard};
@@ -23,11 +22,11 @@ pub(super) const READ_HITS_MAX: usize = 100;
 /// Keeps a change from bringing back a row that is being deleted or erased.
 static CHANGES: Mutex<()> = Mutex::new(());
 
-pub(super) struct SavedSearchStore(KeyValueStore);
+pub(super) struct SavedSearchStore(TableRows);
 
 /// The right to change rows.
 pub(super) struct RowWriter<'s> {
-    rows: &'s KeyValueStore,
+    rows: &'s TableRows,
     _lock: MutexGuard<'static, ()>,
 }
 
@@ -65,12 +64,12 @@ impl StoredSearch {
 
 impl SavedSearchStore {
     pub(super) fn new(context: &GatewayContext) -> Self {
-        Self(context.storage.key_value_store(Dataset::SavedSearches).to_encrypted())
+        Self(context.storage.open(Table::SavedSearches))
     }
 
     /// An account's searches, the oldest first.
     pub(super) fn load_all(&self, account: &AccountId) -> Result<Vec<StoredSearch>, StoreError> {
-        let rows = self.0.read_range(&format!("{account}/"), "", SAVED_MAX)?;
+        let rows = self.0.read_range(format!("{account}/"), "", SAVED_MAX)?;
         let mut all =
             Vec::from_iter(rows.iter().filter_map(|(_, row)| serde_json::from_slice::<StoredSearch>(row).ok()));
         all.sort_by_key(|stored| stored.saved_at);
@@ -95,7 +94,7 @@ impl SavedSearchStore {
         for name in self.0.list_names("")? {
             let has_value = self.0.get(&name)?.is_some_and(|row| needle.is_in_document(&row));
             if has_value && visit(SubjectDataItem::new("saved search", &name, None))? {
-                writer.rows.commit_changes([(name, None)])?;
+                writer.rows.commit(name, None)?;
             }
         }
         Ok(())
@@ -104,11 +103,10 @@ impl SavedSearchStore {
 
 impl RowWriter<'_> {
     pub(super) fn put(&self, account: &AccountId, stored: &StoredSearch) -> Result<(), StoreError> {
-        let row = serde_json::to_vec(stored).map_err(|_| StoreError::Inconsistent { what: "saved search" })?;
-        self.rows.commit_changes([(format!("{account}/{}", stored.id), Some(row))])
+        self.rows.commit_json(format!("{account}/{}", stored.id), stored)
     }
 
     pub(super) fn delete(&self, account: &AccountId, stored: &StoredSearch) -> Result<(), StoreError> {
-        self.rows.commit_changes([(format!("{account}/{}", stored.id), None)])
+        self.rows.commit(format!("{account}/{}", stored.id), None)
     }
 }

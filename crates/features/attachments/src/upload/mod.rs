@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use cresset_crypto::random_bytes;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::tables::Table;
 use cresset_interop::attachment::ContentKey;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_tasks::block_in_place;
@@ -59,7 +59,7 @@ pub struct UploadService {
 
 impl UploadService {
     pub(crate) fn new(context: Arc<AttachmentContext>) -> Self {
-        let register = UploadRegistry::new(context.storage.queue(Dataset::AttachmentUploads));
+        let register = UploadRegistry::new(context.storage.queue(Table::AttachmentUploads));
         let (changing, stop) = Default::default();
         Self { context, register, changing, receiving: Semaphore::new(RECEIVING_MAX), stop }
     }

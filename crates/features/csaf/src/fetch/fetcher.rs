@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
 use cresset_gateway::connector::ConnectorHandle;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::publish::Publisher;
+use cresset_hub::tables::TableRows;
 use cresset_hub::withdrawal::Withdrawals;
 
 use crate::config::SourceConfig;
@@ -16,9 +16,9 @@ pub(crate) struct CsafFetcher {
     pub(super) hub: HubInfo,
     pub(super) publisher: Arc<Publisher>,
     pub(super) withdrawals: Arc<Withdrawals>,
-    pub(super) state: KeyValueStore,
+    pub(super) state: TableRows,
     /// Where the provider has each published advisory, by UUID. Encrypted, because a URL may hold a key.
-    pub(super) locations: KeyValueStore,
+    pub(super) locations: TableRows,
     /// The backlog counts the files that failed in the last complete run.
     pub(crate) handle: ConnectorHandle,
 }

@@ -18,7 +18,7 @@ use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, KeyFile, StepProgress, StepTrigger,
 };
 use cresset_gateway::{ConnectorDirection, GatewayContext};
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::Table;
 use cresset_provenance::StoreError;
 use futures::StreamExt;
 
@@ -55,15 +55,15 @@ impl Connector for CsafFetcher {
 
 impl CsafFetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
-        let state = context.storage.key_value_store(Dataset::CsafSources).with_prefix(&format!("{}/", config.name));
+        let state = context.storage.open(Table::CsafSources).with_prefix(format!("{}/", config.name));
         let schedule = ConnectorSchedule::from_interval_s(config.every);
         let handle = ConnectorHandle::new(&context.hub, "csaf", &config.name, ConnectorDirection::Pull, schedule);
         Self {
-            config,
             hub: context.hub.clone(),
             publisher: context.publisher.clone(),
             withdrawals: context.withdrawals.clone(),
-            locations: state.with_prefix("location/").to_encrypted(),
+            locations: context.storage.open(Table::CsafLocations).with_prefix(format!("{}/location/", config.name)),
+            config,
             state,
             handle,
         }
@@ -134,7 +134,7 @@ impl CsafFetcher {
         let mut unprocessed = Vec::new();
         for file in files {
             let (row, mark) = build_processed_record(&file);
-            if self.state.get(&row)? == Some(mark) {
+            if self.state.get(row)? == Some(mark) {
                 report.skipped += 1;
             } else {
                 unprocessed.push(file);
@@ -146,7 +146,7 @@ impl CsafFetcher {
     /// Marks a file as processed, so that it is skipped until the provider changes it.
     fn mark_processed(&self, file: &ListedAdvisory) -> Result<(), StoreError> {
         let (row, mark) = build_processed_record(file);
-        self.state.set(&row, &mark)
+        self.state.set(row, &mark)
     }
 }
 

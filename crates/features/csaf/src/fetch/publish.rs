@@ -191,7 +191,7 @@ impl CsafFetcher {
         let organisation = derive_source_organisation_id(&format!("csaf/{}", self.config.name));
 
         // Release 0.2.0 recorded ownership in the fetcher's state.
-        if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
+        if self.state.contains(format!("object/{}", object.hyphenated()))? {
             self.publisher.assign_to_organisation(&object, &organisation)?;
         }
         let claim =
@@ -204,7 +204,7 @@ impl CsafFetcher {
         if let Some(newest) = self.publisher.list_known_versions(&object)?.pop() {
             // Never republish an advisory that the operator has withdrawn.
             let is_live = newest.is_live_local();
-            let may_return = !is_live && self.state.get(&removal_row(&object, newest.version()))?.is_some();
+            let may_return = !is_live && self.state.contains(removal_row(&object, newest.version()))?;
             if newest.version() > advisory.version || !(is_live || may_return) {
                 return Ok(RevisionStatus::Other);
             }
@@ -307,8 +307,7 @@ impl CsafFetcher {
     }
 
     fn store_location(&self, uuid: &ObjectUuid, location: &Location) -> Result<()> {
-        let row = serde_json::to_vec(location).map_err(|error| FetchError::Invalid(error.to_string()))?;
-        Ok(self.locations.set(&uuid.hyphenated(), &row)?)
+        Ok(self.locations.set_json(uuid.hyphenated(), location)?)
     }
 
     /// Withdraws what the provider has removed, or reports it if that is too much.
@@ -362,7 +361,7 @@ impl CsafFetcher {
 
             // One on hold is found again once it is released. An operator's own revision is not the provider's to remove.
             let Some(newest) = self.publisher.list_known_versions(&uuid)?.pop() else { continue };
-            if newest.is_live_local() && self.state.get(&revision_row(&uuid, newest.version()))?.is_some() {
+            if newest.is_live_local() && self.state.contains(revision_row(&uuid, newest.version()))? {
                 unlisted.push(UnlistedAdvisory { uuid, version: newest.version(), file, list });
             }
             if unlisted.len() == CHECKS_MAX {

@@ -1,9 +1,8 @@
 //! The provider's OpenPGP key. It is made at first use and kept encrypted in the database.
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
@@ -24,7 +23,7 @@ pub(super) fn to_backdated_timestamp(seconds: u64) -> u32 {
 /// The stored key. It is read for each request, so that a gateway process stops using one that the writer has replaced.
 pub struct ProviderKey {
     hub: HubInfo,
-    secrets: KeyValueStore,
+    secrets: TableRows,
     /// Prevents concurrent first calls from generating different keys, and a read from recording a former key's start.
     row_lock: Mutex<()>,
     /// When the key that was last read or written was made, so that the status needs no database.
@@ -35,7 +34,7 @@ impl ProviderKey {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             hub: context.hub.clone(),
-            secrets: context.storage.key_value_store(Dataset::CsafKey).to_encrypted(),
+            secrets: context.storage.open(Table::CsafKey),
             row_lock: Mutex::new(()),
             start: Mutex::new(None),
         }

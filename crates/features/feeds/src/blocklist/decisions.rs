@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::TableRows;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -61,14 +61,14 @@ impl SourceDecisions {
 }
 
 pub(super) struct GrowthDecisionStore {
-    values: KeyValueStore,
+    values: TableRows,
     /// The last value that was read, as stored and parsed.
     cached: Mutex<(Vec<u8>, Arc<GrowthDecisions>)>,
     write_lock: Mutex<()>,
 }
 
 impl GrowthDecisionStore {
-    pub(super) fn new(values: KeyValueStore) -> Self {
+    pub(super) fn new(values: TableRows) -> Self {
         Self { values, cached: Mutex::default(), write_lock: Mutex::default() }
     }
 
@@ -90,7 +90,6 @@ impl GrowthDecisionStore {
         let mut decisions = Arc::unwrap_or_clone(self.read()?);
         change(&mut decisions);
         decisions.revision += 1;
-        let stored = serde_json::to_vec(&decisions).map_err(ServiceError::internal)?;
-        Ok(self.values.commit_changes([(KEY.to_owned(), Some(stored))])?)
+        Ok(self.values.commit_json(KEY, &decisions)?)
     }
 }

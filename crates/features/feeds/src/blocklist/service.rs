@@ -9,8 +9,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use cresset_gateway::{GatewayContext, HttpError};
 use cresset_hub::access::{OutputTarget, Principal, Reader};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::Table;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::benign::Guard;
 use cresset_interop::observable::Observable;
@@ -48,7 +48,7 @@ impl BlockLists {
         Self {
             context: context.clone(),
             cache: BlockListCache::default(),
-            decisions: GrowthDecisionStore::new(context.storage.key_value_store(Dataset::BlockListDecisions)),
+            decisions: GrowthDecisionStore::new(context.storage.open(Table::BlockListDecisions)),
             own_view: Mutex::default(),
             waiting: Mutex::default(),
             tables: ValueTableRegistry::default(),

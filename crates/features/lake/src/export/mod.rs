@@ -19,8 +19,8 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::connector::{AccountPin, AccountPinError};
 use cresset_hub::access::{CarriedMarkings, OutputTarget, ReadCheckpoint, ReadLane, Reader};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::log::read_only::ReadOnlyLogs;
+use cresset_hub::tables::Table;
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::catalog::Cursor;
@@ -186,7 +186,7 @@ impl LakeExporter<'_> {
             return Ok(pin.resolve_and_pin(&accounts, self.account));
         };
 
-        let pins = self.context.storage.key_value_store(Dataset::LakeAccounts);
+        let pins = self.context.storage.open(Table::LakeAccounts);
         let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
         if let Some((id, setting)) = stored.split_once(' ').filter(|(_, setting)| *setting == self.account) {
             pin = AccountPin { setting: setting.to_owned(), id: Some(id.to_owned()) };

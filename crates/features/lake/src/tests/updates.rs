@@ -1,7 +1,7 @@
 //! Tests that the files track changes at the hub.
 
-use cresset_hub::datasets::Dataset;
 use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES};
+use cresset_hub::tables::Table;
 use cresset_hub::text::format_utc_time;
 
 use super::*;
@@ -63,7 +63,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
 
     // The same applies after the first account is removed: the new account must be configured by id.
     let pin = format!("removed {ACCOUNT}");
-    context.storage.key_value_store(Dataset::LakeAccounts).set("test", pin.as_bytes()).unwrap();
+    context.storage.open(Table::LakeAccounts).set("test", pin.as_bytes()).unwrap();
     assert!(
         matches!(try_update(&job), Err(LakeError::Account(AccountPinError::Removed(_)))) && fixture.values().is_empty()
     );

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::AccountId;
+use cresset_hub::tables::TableRows;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_provenance::StoreError;
 use moka::policy::EvictionPolicy;
@@ -26,7 +26,7 @@ const ATTRIBUTE_CACHE_BYTES_MAX: u64 = 64 << 20;
 const CACHE_ENTRY_BYTES: usize = 512;
 
 pub(crate) struct ArrivalStore {
-    rows: KeyValueStore,
+    rows: TableRows,
     timelines: Cache<String, Arc<Mutex<Timeline>>>,
     attributes: Cache<String, Arc<AttributeTimes>>,
     revision: AtomicU64,
@@ -37,13 +37,13 @@ impl ArrivalStore {
     /// How far arrival times may run ahead of the clock before a poll waits.
     pub(crate) const LEAD_MAX_S: u64 = 1;
 
-    pub(crate) fn new(rows: &KeyValueStore, started: UnixSeconds) -> Self {
+    pub(crate) fn new(rows: TableRows, started: UnixSeconds) -> Self {
         let weigh = |_: &String, times: &Arc<AttributeTimes>| {
             u32::try_from(CACHE_ENTRY_BYTES + times.heap_bytes()).unwrap_or(u32::MAX)
         };
         let attributes = Cache::builder().max_capacity(ATTRIBUTE_CACHE_BYTES_MAX).weigher(weigh);
         Self {
-            rows: rows.to_encrypted(),
+            rows,
             timelines: Cache::builder().time_to_idle(Duration::from_secs(SECONDS_PER_DAY)).build(),
             attributes: attributes.eviction_policy(EvictionPolicy::lru()).build(),
             revision: AtomicU64::new(1),
@@ -54,7 +54,7 @@ impl ArrivalStore {
     /// A timeline, which may not be loaded yet. Fails in a gateway process, whose refused write sends the request to the writer.
     pub(crate) fn open_timeline(&self, name: &str) -> Result<Arc<Mutex<Timeline>>, StoreError> {
         if self.rows.is_read_only() {
-            self.rows.set(&timeline_key(name), &self.started.0.to_be_bytes())?;
+            self.rows.set_number(timeline_key(name), self.started.0)?;
         }
         Ok(self.timelines.get_with_by_ref(name, Arc::default))
     }
@@ -67,7 +67,7 @@ impl ArrivalStore {
         let revision = self.next_revision();
         let mut timeline = Timeline { loaded: Some(now), ..Timeline::default() };
         timeline.arrivals.revision = revision;
-        let Some([latest]) = self.rows.get(&timeline_key(name))?.as_deref().and_then(decode) else {
+        let Some([latest]) = self.rows.get(timeline_key(name))?.as_deref().and_then(decode) else {
             return Ok(timeline);
         };
 
@@ -78,7 +78,7 @@ impl ArrivalStore {
 
         let mut from = String::new();
         loop {
-            let rows = self.rows.read_range(&event_prefix(name), &from, ROWS_PAGE)?;
+            let rows = self.rows.read_range(event_prefix(name), &from, ROWS_PAGE)?;
             let Some((last, _)) = rows.last() else { return Ok(timeline) };
             from = format!("{last}-");
 
@@ -143,14 +143,14 @@ impl ArrivalStore {
 
     /// Deletes the digests of one version or of all, which could confirm a guess. At worst, clients get the next one whole.
     pub(crate) fn erase_digests(&self, event: &ObjectUuid, version: Option<ObjectVersion>) -> Result<(), StoreError> {
-        for name in self.rows.list_names(&attributes_key(event, ""))? {
+        for name in self.rows.list_names(attributes_key(event, ""))? {
             let key = attributes_key(event, &name);
             let stored = self.rows.get(&key)?.as_deref().and_then(decode);
             if version.is_none() {
                 self.attributes.invalidate(&key);
             }
             if version.is_none_or(|version| stored == Some([version.0])) {
-                self.rows.commit_changes([(key, None)])?;
+                self.rows.commit(key, None)?;
             }
         }
         Ok(())
@@ -164,11 +164,11 @@ impl ArrivalStore {
             }
 
             let mut keys = vec![timeline_key(&name)];
-            for event in self.rows.list_names(&event_prefix(&name))? {
+            for event in self.rows.list_names(event_prefix(&name))? {
                 keys.extend(ObjectUuid::parse_hyphenated(&event).map(|event| attributes_key(&event, &name)));
                 keys.push(event_prefix(&name) + &event);
             }
-            self.rows.commit_changes(keys.into_iter().map(|key| (key, None)))?;
+            self.rows.commit_removals(keys)?;
         }
         Ok(())
     }

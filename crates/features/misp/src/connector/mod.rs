@@ -29,7 +29,7 @@ use std::sync::Arc;
 use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::Account;
 use cresset_gateway::connector::ConnectorHandle;
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::access::Follower;
 use cresset_hub::publish::Publisher;
 use cresset_protocol::diagnostic::Diagnostic;
@@ -54,7 +54,7 @@ pub struct MispConnector {
     /// Used to store proposals and to share the API's upload limit.
     api: Arc<ApiState>,
     storage: GatewayStorage,
-    state_store: KeyValueStore,
+    state_store: sync_state::SyncRows,
     follower: Follower,
     handle: ConnectorHandle,
     /// The account under which policy filters pushed events: a system of the hub's own organisation.

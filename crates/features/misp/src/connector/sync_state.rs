@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
 
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::access::ReadCheckpoint;
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -153,9 +153,16 @@ pub(super) struct PullCursor {
 
 type Shard = BTreeMap<ObjectUuid, SyncEntry>;
 
+/// The rows of one connector. Details may quote an event, so they are encrypted.
+#[derive(Clone)]
+pub struct SyncRows {
+    entries: TableRows,
+    details: TableRows,
+}
+
 /// The sync state of one connector.
 pub struct SyncState {
-    stored: KeyValueStore,
+    stored: SyncRows,
     /// Indexed by the last byte of the UUID.
     shards: Vec<Shard>,
     cursor: PullCursor,
@@ -171,17 +178,18 @@ pub struct SyncState {
 
 impl SyncState {
     /// Where the state of the connector with this id is stored.
-    pub fn open_connector_store(storage: &GatewayStorage, id: &str) -> KeyValueStore {
-        storage.key_value_store(Dataset::MispConnectors).with_prefix(id)
+    pub fn open_connector_store(storage: &GatewayStorage, id: &str) -> SyncRows {
+        let open = |table| storage.open(table).with_prefix(id);
+        SyncRows { entries: open(Table::MispConnectors), details: open(Table::MispConnectorDetails) }
     }
 
     /// Loads the record of which events have been synchronised with a MISP server, so that syncing resumes after a
     /// restart. Its entries are spread over a fixed number of stored rows (shards), so that one event costs one
     /// small write. A damaged shard starts empty, and its events are compared again. `server` is only used in log
     /// messages.
-    pub fn open(stored: KeyValueStore, server: &str) -> Result<Self, StoreError> {
+    pub fn open(stored: SyncRows, server: &str) -> Result<Self, StoreError> {
         // The row with the empty name says where the last pull stopped. If it is missing or damaged, start afresh.
-        let cursor = stored.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
+        let cursor = stored.entries.get("")?.and_then(|bytes| codec::decode(&bytes, MARK_BYTES_MAX).ok());
 
         let mut shards = Vec::with_capacity(SHARDS);
         let mut unencrypted_shards = BTreeSet::new();
@@ -216,7 +224,7 @@ impl SyncState {
 
     pub(super) fn set_cursor(&mut self, mark: PullCursor) -> Result<(), StoreError> {
         if mark != self.cursor {
-            self.stored.set("", &codec::encode(&mark))?;
+            self.stored.entries.set_cbor("", &mark)?;
             self.cursor = mark;
         }
         Ok(())
@@ -277,8 +285,8 @@ impl SyncState {
     }
 
     /// One event without its details, and without loading the other shards.
-    pub(super) fn load_entry(stored: &KeyValueStore, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
-        let shard = stored.get(&shard_name(shard_index(event)))?.unwrap_or_default();
+    pub(super) fn load_entry(stored: &SyncRows, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
+        let shard = stored.entries.get(shard_name(shard_index(event)))?.unwrap_or_default();
         let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
         Ok(entries.into_iter().find(|(uuid, _)| uuid == event).map(|(_, entry)| entry))
     }
@@ -289,10 +297,10 @@ impl SyncState {
             let Some(shard) = self.shards.get(*number) else { continue };
             let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
             let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
-            self.stored.to_encrypted().set(&shard_name(*number), &codec::encode(&details))?;
+            self.stored.details.set_cbor(shard_name(*number), &details)?;
             let entries: Vec<_> =
                 shard.iter().map(|(event, entry)| (event, SyncEntry { detail: String::new(), ..*entry })).collect();
-            self.stored.set(&shard_name(*number), &codec::encode(&entries))?;
+            self.stored.entries.set_cbor(shard_name(*number), &entries)?;
         }
         Ok(())
     }
@@ -328,8 +336,8 @@ impl SyncState {
 }
 
 /// Loads one shard. Also returns whether it was stored with unencrypted details.
-fn load_shard(stored: &KeyValueStore, number: usize, server: &str) -> Result<(Shard, bool), StoreError> {
-    let Some(bytes) = stored.get(&shard_name(number))? else { return Ok((Shard::new(), false)) };
+fn load_shard(stored: &SyncRows, number: usize, server: &str) -> Result<(Shard, bool), StoreError> {
+    let Some(bytes) = stored.entries.get(shard_name(number))? else { return Ok((Shard::new(), false)) };
     let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_else(|error| {
         tracing::error!(server, %error, "a shard of the sync state is damaged: its events will be compared again");
         Vec::new()
@@ -342,8 +350,8 @@ fn load_shard(stored: &KeyValueStore, number: usize, server: &str) -> Result<(Sh
 }
 
 /// Fills in the details of a shard's entries, which are stored separately and encrypted.
-fn load_details(stored: &KeyValueStore, number: usize, shard: &mut Shard) -> Result<(), StoreError> {
-    let Some(bytes) = stored.to_encrypted().get(&shard_name(number))? else { return Ok(()) };
+fn load_details(stored: &SyncRows, number: usize, shard: &mut Shard) -> Result<(), StoreError> {
+    let Some(bytes) = stored.details.get(shard_name(number))? else { return Ok(()) };
     let details: Vec<(ObjectUuid, String)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_default();
     for (event, detail) in details {
         shard.entry(event).and_modify(|entry| entry.detail = detail);
@@ -504,12 +512,12 @@ mod tests {
         let stored = SyncState::open_connector_store(&storage, "national");
         let shard = shard_name(shard_index(&event));
         // As earlier releases stored it.
-        stored.set(&shard, &codec::encode(&vec![(event, entry(SyncOutcome::Pushed, "canary"))])).unwrap();
+        stored.entries.set_cbor(&shard, &vec![(event, entry(SyncOutcome::Pushed, "canary"))]).unwrap();
         drop(open(&storage, "national"));
-        assert!(!stored.get(&shard).unwrap().unwrap().windows(6).any(|bytes| bytes == b"canary"));
+        assert!(!stored.entries.get(&shard).unwrap().unwrap().windows(6).any(|bytes| bytes == b"canary"));
         assert_eq!(open(&storage, "national").get(&event).unwrap().detail, "canary");
 
-        stored.to_encrypted().set(&shard, b"").unwrap();
+        stored.details.set(&shard, b"").unwrap();
         assert!(open(&storage, "national").get(&event).unwrap().progress().was_pushed);
     }
 

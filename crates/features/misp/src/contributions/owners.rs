@@ -2,9 +2,9 @@
 
 use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::catalog::ownership::Owner;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::OwnershipClaim;
+use cresset_hub::tables::Table;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
@@ -58,7 +58,7 @@ impl Contributions {
 
     /// Migrates event owners from this queue, where releases up to 0.2.0 stored them, to the register.
     pub fn migrate_legacy_owners(&self, storage: &GatewayStorage) -> Result<(), ServiceError> {
-        let flags = storage.key_value_store(Dataset::MispConnectors);
+        let flags = storage.open(Table::MispConnectors);
         if flags.get(REGISTERED)?.is_some() {
             return Ok(());
         }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::{AccountId, ObjectHandle, ReadCheckpoint};
+use cresset_hub::tables::TableRows;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
@@ -56,13 +56,13 @@ pub(super) type ServedCopyId = (u64, u64);
 /// Stores outlines (the element UUIDs of served copies). `EVENT/account/ACCOUNT` lists the copies that an account may hold, and
 /// `EVENT/copy/VERSION-DIGEST` is one copy's outline.
 pub(super) struct OutlineStore {
-    pub(super) stored: KeyValueStore,
+    pub(super) stored: TableRows,
     /// Held while outlines are added or removed.
     pub(super) write_lock: parking_lot::Mutex<()>,
 }
 
 impl OutlineStore {
-    pub(super) fn new(stored: KeyValueStore) -> Self {
+    pub(super) fn new(stored: TableRows) -> Self {
         Self { stored, write_lock: parking_lot::Mutex::default() }
     }
 
@@ -84,7 +84,7 @@ impl OutlineStore {
                 unused.remove(&copy);
             }
         }
-        self.stored.commit_changes(unused.iter().map(|copy| (outline_key(event, copy), None)))
+        self.stored.commit_removals(unused.iter().map(|copy| outline_key(event, copy)))
     }
 }
 

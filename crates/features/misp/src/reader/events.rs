@@ -5,12 +5,11 @@ use std::sync::{Arc, Weak};
 use cresset_gateway::accounts::{Account, Accounts};
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::endings::EndingLedger;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
 use cresset_hub::access::{AccessAction, AccessService, OutputTarget, Reader, SearchTerm};
 use cresset_hub::benign::BenignValueService;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::sightings::SightingService;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::served::{PORTABLE_PREFIX_BYTES, is_annotation_event, portable_uuid};
@@ -38,9 +37,9 @@ pub struct MispEventService {
     pub(crate) ids: NumericIds,
     pub(crate) clusters: PushedClusters,
     /// The versions that each account has pulled.
-    pub(super) pulled_versions: KeyValueStore,
+    pub(super) pulled_versions: TableRows,
     /// What each account got with its last fetch of each event.
-    pub(super) last_fetches: KeyValueStore,
+    pub(super) last_fetches: TableRows,
     /// The other formats that are served as events to pulling servers.
     pub(crate) pull_formats: parking_lot::RwLock<Arc<[EventFormat]>>,
     pub(super) outlines: OutlineStore,
@@ -88,15 +87,15 @@ impl MispEventService {
             local_tags,
             ids: NumericIds::new(storage.id_registry()),
             clusters: PushedClusters::default(),
-            pulled_versions: storage.key_value_store(Dataset::MispPulls),
-            last_fetches: storage.key_value_store(Dataset::MispTimestamps),
+            pulled_versions: storage.open(Table::MispPulls),
+            last_fetches: storage.open(Table::MispTimestamps),
             pull_formats: parking_lot::RwLock::default(),
-            outlines: OutlineStore::new(storage.key_value_store(Dataset::MispOutlines)),
+            outlines: OutlineStore::new(storage.open(Table::MispOutlines)),
             withdrawals,
             retired: HiddenAfterPullCache::default(),
             etags: EtagCache::default(),
             searches: SearchCache::default(),
-            arrivals: ArrivalStore::new(&storage.key_value_store(Dataset::MispArrivals), context.hub.now()),
+            arrivals: ArrivalStore::new(storage.open(Table::MispArrivals), context.hub.now()),
             endings: context.endings.clone(),
         }
     }

@@ -20,7 +20,7 @@ impl EventReader<'_> {
     /// Lists every event that the account has ever fetched.
     pub(super) fn list_fetched_events(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let account = self.account.id;
-        let fetched = self.events.pulled_versions.list_names(&format!("{account}/"))?;
+        let fetched = self.events.pulled_versions.list_names(format!("{account}/"))?;
         Ok(fetched.iter().filter_map(|event| ObjectUuid::parse_hyphenated(event).ok()).collect())
     }
 
@@ -30,11 +30,8 @@ impl EventReader<'_> {
     }
 
     pub(super) fn load_fetched_versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
-        let bytes = self
-            .events
-            .pulled_versions
-            .get(&fetched_versions_storage_key(&self.account.id, event))?
-            .unwrap_or_default();
+        let bytes =
+            self.events.pulled_versions.get(fetched_versions_storage_key(&self.account.id, event))?.unwrap_or_default();
         Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
     }
 
@@ -46,7 +43,7 @@ impl EventReader<'_> {
         let kept = fetched.iter().skip(fetched.len().saturating_sub(FETCHED_MAX));
         let bytes: Vec<u8> = kept.flat_map(|version| version.0.to_be_bytes()).collect();
         if let Err(error) =
-            self.events.pulled_versions.set(&fetched_versions_storage_key(&self.account.id, &object.uuid), &bytes)
+            self.events.pulled_versions.set(fetched_versions_storage_key(&self.account.id, &object.uuid), &bytes)
             && !self.events.pulled_versions.is_read_only()
         {
             // A full disk must not stop reads.
@@ -67,7 +64,7 @@ impl MispEventService {
             if let Some(account) = AccountId::parse(id).and_then(|id| accounts.get(&id)) {
                 names.extend(
                     self.pulled_versions
-                        .get(&fetched_versions_storage_key(&account.id, event))?
+                        .get(fetched_versions_storage_key(&account.id, event))?
                         .map(|_| account.name.clone()),
                 );
             }

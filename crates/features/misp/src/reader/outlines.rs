@@ -36,7 +36,7 @@ impl MispEventService {
         &self,
         event: &ObjectUuid,
     ) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
-        let ids = BTreeSet::from_iter(self.outlines.stored.list_names(&format!("{}/account/", event.hyphenated()))?);
+        let ids = BTreeSet::from_iter(self.outlines.stored.list_names(format!("{}/account/", event.hyphenated()))?);
         let accounts = self.accounts.snapshot();
         let mut holders = Vec::new();
         for account in ids.iter().filter_map(|id| accounts.get(&AccountId::parse(id)?)) {
@@ -83,14 +83,14 @@ impl EventReader<'_> {
         }
 
         // Accounts that see the same content share one outline. Build it, if needed, before taking the lock.
-        let is_stored = outlines.stored.get(&outline_key(event, &copy))?.is_some();
+        let is_stored = outlines.stored.contains(outline_key(event, &copy))?;
         let new_outline = if is_stored { None } else { Some(outline()) };
 
         let retention = self.decide_outline_retention(event, copy)?;
 
         let _writing = outlines.write_lock.lock();
         if let Some(outline) = new_outline {
-            outlines.stored.set(&outline_key(event, &copy), outline.as_bytes())?;
+            outlines.stored.set(outline_key(event, &copy), outline.as_bytes())?;
         }
 
         // Read the row again under the lock, add this copy, and drop those that are not needed.
@@ -122,7 +122,7 @@ impl EventReader<'_> {
         let outlines = &self.events.outlines;
         let numbers = needed.into_iter().flat_map(|(version, digest)| [version, digest]);
         let bytes: Vec<u8> = numbers.flat_map(u64::to_be_bytes).collect();
-        outlines.stored.set(&self.account_copies_key(event), &bytes)?;
+        outlines.stored.set(self.account_copies_key(event), &bytes)?;
 
         if unused.is_empty() { Ok(()) } else { outlines.remove_unused(event, unused) }
     }
@@ -142,7 +142,7 @@ impl EventReader<'_> {
         let outlines = &self.events.outlines;
         let mut found = Vec::<(ObjectVersion, Vec<u8>)>::new();
         for copy in outlines.load_copy_ids(&self.account_copies_key(event))? {
-            let Some(bytes) = outlines.stored.get(&outline_key(event, &copy))? else { continue };
+            let Some(bytes) = outlines.stored.get(outline_key(event, &copy))? else { continue };
             match found.last_mut().filter(|(version, _)| version.0 == copy.0) {
                 Some((_, same_version)) => same_version.extend(bytes),
                 None => found.push((ObjectVersion(copy.0), bytes)),

@@ -6,9 +6,9 @@
 
 use std::collections::HashMap;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant};
 use cresset_interop::in_seconds;
+use cresset_hub::tables::TableRows;
 use cresset_policy::ExportSurface;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -16,6 +16,8 @@ use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
 use super::{EventReader, MispEventService};
+
+
 
 const PAGE: usize = 4_096;
 const ROW_BYTES_MAX: usize = 128;
@@ -138,12 +140,7 @@ type LastFetchDecoder = fn(&[u8]) -> Option<LastFetch>;
 
 impl LastFetches {
     /// Adds the rows under `prefix`, which are keyed by event. Skips rows that cannot be decoded.
-    fn load_rows(
-        &mut self,
-        table: &KeyValueStore,
-        prefix: &str,
-        decode_row: LastFetchDecoder,
-    ) -> Result<(), StoreError> {
+    fn load_rows(&mut self, table: &TableRows, prefix: &str, decode_row: LastFetchDecoder) -> Result<(), StoreError> {
         let mut from = String::new();
         loop {
             let rows = table.read_range(prefix, &from, PAGE)?;
@@ -196,7 +193,7 @@ impl EventReader<'_> {
 
     /// A token that changes whenever a fetch changes the timestamps in the account's event lists.
     pub(super) fn load_last_fetch_token(&self) -> Result<Vec<u8>, StoreError> {
-        Ok(self.events.last_fetches.get(&self.account_key_prefix())?.unwrap_or_default())
+        Ok(self.events.last_fetches.get(self.account_key_prefix())?.unwrap_or_default())
     }
 
     pub(super) fn compute_served_state(
@@ -230,7 +227,7 @@ impl EventReader<'_> {
         event: &ObjectUuid,
         fetched: &[ObjectVersion],
     ) -> Result<Option<LastFetch>, StoreError> {
-        let row = self.events.last_fetches.get(&(self.account_key_prefix() + &event.hyphenated()))?;
+        let row = self.events.last_fetches.get(self.account_key_prefix() + &event.hyphenated())?;
         Ok(row.as_deref().and_then(decode_last_fetch).or_else(|| Some(LastFetch::from_version(fetched.last()?.0))))
     }
 
@@ -264,7 +261,7 @@ impl MispEventService {
     ) -> Result<Vec<LastFetch>, StoreError> {
         let mut found = Vec::new();
         for surface in [ExportSurface::Misp, ExportSurface::Feed] {
-            let row = self.last_fetches.get(&(last_fetch_key_prefix(account, surface) + &event.hyphenated()))?;
+            let row = self.last_fetches.get(last_fetch_key_prefix(account, surface) + &event.hyphenated())?;
             found.extend(row.as_deref().and_then(decode_last_fetch));
         }
         Ok(found)

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use cresset_api::reading::internal_principal;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, VersionStatus};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::DerivationInput;
 use cresset_hub::subject::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
@@ -47,8 +47,7 @@ impl DraftStore {
         *needs_purge |= self.remove_choices_on_withdrawn_objects(&mut draft)?;
         change(&mut draft)?;
         if draft != stored {
-            let row = serde_json::to_vec(&draft).map_err(ServiceError::internal)?;
-            self.context.storage.key_value_store(Dataset::ReportDraft).to_encrypted().set(ROW, &row)?;
+            self.context.storage.open(Table::ReportDraft).set_json(ROW, &draft)?;
         }
         Ok(())
     }
@@ -78,7 +77,7 @@ impl DraftStore {
     }
 
     fn read_stored(&self) -> Result<Draft, ServiceError> {
-        Ok(self.context.storage.key_value_store(Dataset::ReportDraft).to_encrypted().get_json(ROW)?.unwrap_or_default())
+        Ok(self.context.storage.open(Table::ReportDraft).get_json(ROW)?.unwrap_or_default())
     }
 
     fn inherit_markings(&self, draft: &mut Draft) -> Result<(), ServiceError> {

@@ -1,10 +1,10 @@
 //! The stored draft: what it changes in a report, and what it must neither keep nor reveal.
 
 use cresset_gateway::accounts::AccountKind;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
+use cresset_hub::tables::Table;
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
@@ -38,7 +38,7 @@ async fn key_points(bench: &Bench) -> Vec<String> {
 }
 
 fn stored(bench: &Bench) -> String {
-    let row = bench.hub.context.storage.key_value_store(Dataset::ReportDraft).to_encrypted().get("draft").unwrap();
+    let row = bench.hub.context.storage.open(Table::ReportDraft).get("draft").unwrap();
     String::from_utf8(row.unwrap()).unwrap()
 }
 

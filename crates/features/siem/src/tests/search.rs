@@ -1,10 +1,10 @@
 use cresset_gateway::HubFeature;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES};
 use cresset_hub::subject::GatewayData;
+use cresset_hub::tables::Table;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::object::marking::Tlp;
@@ -82,7 +82,7 @@ async fn an_unconfirmed_delivery_is_withdrawn_and_purged_too() {
     publish(&hub, event(1, 1, &["erased.example"], &OPEN)).await;
     driven.settle().await.unwrap_err();
     assert_eq!(server.values(), ["erased.example"]);
-    let rows = || hub.context.storage.key_value_store(Dataset::SiemLedgers).read_range("", "", 10).unwrap();
+    let rows = || hub.context.storage.open(Table::SiemLedgers).read_range("", "", 10).unwrap();
     assert!(rows().len() == 2 && rows().iter().all(|(_, row)| !String::from_utf8_lossy(row).contains("erased")));
 
     withdraw(&hub, 1, Class::PersonalData);

@@ -17,12 +17,11 @@ use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::catalog::ownership::derive_source_organisation_id;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::Publisher;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::diagnostic::Problem;
 use cresset_provenance::StoreError;
 use jiff::{SignedDuration, Timestamp};
@@ -117,7 +116,7 @@ pub struct Poller {
     hub: HubInfo,
     writer: Arc<TaxiiWriter>,
     /// Stored poll states. Encrypted, because rejection reasons may quote objects.
-    states: KeyValueStore,
+    states: TableRows,
     publisher: Arc<Publisher>,
     pub(crate) handle: ConnectorHandle,
     /// Pages read before the last poll failed. Needed to make progress if a server's rate limit is lower than one batch requires.
@@ -143,7 +142,7 @@ impl Poller {
             config,
             hub: context.hub.clone(),
             writer,
-            states: context.storage.key_value_store(Dataset::TaxiiSources).to_encrypted(),
+            states: context.storage.open(Table::TaxiiSources),
             publisher: context.publisher.clone(),
             interrupted: Mutex::default(),
         };
@@ -357,7 +356,7 @@ impl Poller {
     }
 
     fn save_state(&self, state: &PollState) -> Result<(), StoreError> {
-        self.states.set(&self.config.name, &serde_json::to_vec(state).unwrap_or_default())
+        self.states.set_json(&self.config.name, state)
     }
 }
 

@@ -7,10 +7,9 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{AccessService, LiveVersion};
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
@@ -109,7 +108,7 @@ type TimelineWrites = Vec<(String, Option<Vec<u8>>)>;
 pub(crate) struct Timeline {
     hub: HubInfo,
     access: Arc<AccessService>,
-    rows: KeyValueStore,
+    rows: TableRows,
     writing: Mutex<()>,
     random: RandomState,
 }
@@ -119,7 +118,7 @@ impl Timeline {
         Self {
             hub: context.hub.clone(),
             access: context.access.clone(),
-            rows: context.storage.key_value_store(Dataset::TaxiiTimeline),
+            rows: context.storage.open(Table::TaxiiTimeline),
             writing: Mutex::default(),
             random: RandomState::new(),
         }
@@ -307,7 +306,7 @@ impl Timeline {
         let mut position: TimelinePosition = self.load_row(POSITION)?.unwrap_or_default();
         if count > 0 {
             position.end = position.end.max(UnixMicros::now()).saturating_add(count).round_up_to_millisecond();
-            self.rows.commit_changes([(POSITION.to_owned(), Some(codec::encode(&position)))])?;
+            self.rows.commit_cbor(POSITION, &position)?;
         }
         Ok(position.end)
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cresset_hub::datasets::Dataset;
 use cresset_hub::startup::breach_fixture::{BreachedHub, FORGED_VALUES, GENUINE_VALUES, find_breach_values};
 use cresset_hub::subject::{RemainderAction, SubjectEraseRequest};
+use cresset_hub::tables::Table;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
@@ -89,7 +89,7 @@ fn withdraw(bench: &Bench, uuid: &str) {
 }
 
 fn load_ledger_rows(bench: &Bench) -> Vec<(String, Vec<u8>)> {
-    let rows = bench.hub.context.storage.key_value_store(Dataset::ClientCopies).to_encrypted();
+    let rows = bench.hub.context.storage.open(Table::ClientCopies);
     rows.read_range("", "", usize::MAX).unwrap()
 }
 

@@ -302,7 +302,7 @@ impl TaxiiWriter {
         let mut all = HashSet::new();
         for case in self.withdrawals.list_cases()?.into_iter().filter(|case| case.destroyed.is_some()) {
             let Some(object) = case.object else { continue };
-            let row = self.contents.get(&object.uuid.hyphenated())?;
+            let row = self.contents.get(object.uuid.hyphenated())?;
             all.extend(row.unwrap_or_default().as_chunks().0.iter().copied::<StixVersionHash>());
         }
         Ok(self.destroyed.get_or_init(|| all))

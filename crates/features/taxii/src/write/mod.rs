@@ -10,15 +10,14 @@ use std::sync::{Arc, OnceLock};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::submissions::{NewSubmission, SubmissionQueue, build_unattended_release_request};
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::intake::{IntakeOptions, prepare_document, prepare_validated_bundle};
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{OwnershipClaim, Publisher};
+use cresset_hub::tables::{Table, TableRows};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::Warning;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -93,9 +92,9 @@ pub(crate) struct TaxiiWriter {
     publisher: Arc<Publisher>,
     submissions: Arc<SubmissionQueue>,
     withdrawals: Arc<Withdrawals>,
-    owners: KeyValueStore,
+    owners: TableRows,
     /// Object fingerprints by document, as recorded by release 0.2.0. `destroyed` caches those of destroyed documents.
-    contents: KeyValueStore,
+    contents: TableRows,
     destroyed: OnceLock<HashSet<StixVersionHash>>,
     /// Serialises deletions. Two concurrent ones in a document would each republish the object that the other deletes.
     deleting: Mutex<()>,
@@ -108,15 +107,15 @@ impl TaxiiWriter {
             publisher: context.publisher.clone(),
             submissions: context.submissions.clone(),
             withdrawals: context.withdrawals.clone(),
-            owners: context.storage.key_value_store(Dataset::TaxiiOwners),
-            contents: context.storage.key_value_store(Dataset::TaxiiContents).to_encrypted(),
+            owners: context.storage.open(Table::TaxiiOwners),
+            contents: context.storage.open(Table::TaxiiContents),
             destroyed: OnceLock::new(),
             deleting: Mutex::default(),
         }
     }
 
     fn load_owner(&self, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
-        Ok(self.owners.get(&document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
+        Ok(self.owners.get(document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
     }
 
     /// The document's owner, if it is the account's organisation. If a restore lost the record, a UUID that this hub derived for
@@ -194,7 +193,7 @@ impl TaxiiWriter {
         release: BundleReleaseMode,
     ) -> Result<Option<String>> {
         // Record the owner first, so that a crash cannot leave a document without one.
-        self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
+        self.owners.set_cbor(draft.uuid.hyphenated(), &owner)?;
         self.claim_ownership(owner.organisation, draft)?;
 
         if release != BundleReleaseMode::AfterReview {

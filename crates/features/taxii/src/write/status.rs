@@ -1,10 +1,9 @@
 //! TAXII status resources. They are stored encrypted, and reflect the document's current state when read.
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 use serde::Serialize;
@@ -59,12 +58,12 @@ enum DocumentState {
 /// The statuses of recent requests. Only the account that made a request can read its status.
 pub(crate) struct TaxiiStatusStore {
     context: GatewayContext,
-    rows: KeyValueStore,
+    rows: TableRows,
 }
 
 impl TaxiiStatusStore {
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), rows: context.storage.key_value_store(Dataset::TaxiiStatuses).to_encrypted() }
+        Self { context: context.clone(), rows: context.storage.open(Table::TaxiiStatuses) }
     }
 
     pub(crate) fn store_receipt_and_build_status(
@@ -85,7 +84,7 @@ impl TaxiiStatusStore {
 
     pub(crate) fn load_current_status(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>> {
         self.rows
-            .get_json(&format!("{RECEIPTS}{account}/{id}"))?
+            .get_json(format!("{RECEIPTS}{account}/{id}"))?
             .map(|receipt| self.build_status(id, receipt))
             .transpose()
     }

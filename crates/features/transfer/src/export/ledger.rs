@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use cresset_federation::limits::{LOG_EARLIER_MAX, REPEAT_SECONDS};
 use cresset_federation::{FileNumberRange, ReceivingHub, Withdrawal};
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::access::{DeliveredVersions, TransferBoundary, TransferDisclosure};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::withdrawal::{Class, is_stronger_class};
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, ObjectVersion, RosterVersion, TreeSize, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
@@ -166,7 +166,7 @@ impl ExportState {
 
 /// The stored state for one receiver, plus uncommitted changes, which are discarded on drop.
 pub(super) struct ExportLedger {
-    rows: KeyValueStore,
+    rows: TableRows,
     pub(super) state: ExportState,
     stored: ExportState,
     changes: BTreeMap<String, Option<Vec<u8>>>,
@@ -175,10 +175,9 @@ pub(super) struct ExportLedger {
 impl ExportLedger {
     /// The ledger is keyed by receiver, so renaming a section does not reset the file numbers that the receiver tracks.
     pub(super) fn open(storage: &GatewayStorage, receiver: &ReceivingHub) -> Result<Self, StoreError> {
-        let rows = storage
-            .key_value_store(Dataset::TransferExports)
-            .with_prefix(&format!("{}/{}/", receiver.consortium, receiver.hub));
-        let state: ExportState = rows.get(STATE)?.as_deref().map(decode).transpose()?.unwrap_or_default();
+        let rows =
+            storage.open(Table::TransferExports).with_prefix(format!("{}/{}/", receiver.consortium, receiver.hub));
+        let state: ExportState = rows.get_cbor(STATE)?.unwrap_or_default();
         Ok(Self { rows, stored: state.clone(), state, changes: BTreeMap::new() })
     }
 
@@ -199,7 +198,7 @@ impl ExportLedger {
     pub(super) fn load_entry(&self, uuid: &ObjectUuid) -> Result<ExportEntry, StoreError> {
         let name = format!("{OBJECT}{uuid}");
         let bytes = self.changes.get(&name).cloned().map_or_else(|| self.rows.get(&name), Ok)?;
-        Ok(bytes.as_deref().map(decode).transpose()?.unwrap_or_default())
+        Ok(bytes.map(|row| Table::TransferExports.decode_cbor(&row)).transpose()?.unwrap_or_default())
     }
 
     pub(super) fn replace_entry(&mut self, uuid: &ObjectUuid, old: &ExportEntry, new: &ExportEntry) {
@@ -258,7 +257,7 @@ impl ExportLedger {
             if has_expired {
                 self.changes.insert(name, None);
             } else if !self.changes.contains_key(&name) {
-                repeats.push(decode(&value)?);
+                repeats.push(Table::TransferExports.decode_cbor(&value)?);
             }
         }
         Ok(repeats)
@@ -297,10 +296,6 @@ fn build_index_rows(uuid: &ObjectUuid, entry: &ExportEntry) -> BTreeMap<String, 
 fn parse_index_key(name: &str) -> Option<(u64, ObjectUuid)> {
     let mut parts = name.split('/');
     Some((u64::from_str_radix(parts.next()?, 16).ok()?, ObjectUuid::from_hex(parts.next()?).ok()?))
-}
-
-fn decode<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T, StoreError> {
-    minicbor::decode(bytes).map_err(|_| StoreError::Inconsistent { what: "ledger of a transfer" })
 }
 
 /// The content and withdrawals that were sent for one object, and any pending work.

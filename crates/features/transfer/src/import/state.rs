@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_crypto::Verifier;
 use cresset_federation::{PartnerLogHeads, PublicationDigest};
-use cresset_gateway::storage::{GatewayStorage, KeyValueStore};
-use cresset_hub::datasets::Dataset;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::HubBlockReason;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::SUSPENSION_INTERVAL_SECONDS;
@@ -23,6 +23,8 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{FileNumbering, ObjectImportHistory, PublicationState};
 use super::status::{ImportTotals, PartnerLogFork, RejectedFile, SkippedObject};
+
+
 
 const STATE: &str = "state";
 const HEADS: &str = "heads";
@@ -73,17 +75,17 @@ pub(super) struct ImportChanges<'a> {
 
 pub(super) struct PartnerStore {
     pub(super) partner: ConsortiumId,
-    pub(super) values: KeyValueStore,
+    pub(super) values: TableRows,
     /// Each partner's excluded hubs, under a separate key prefix because they survive a restore.
-    members: KeyValueStore,
+    members: TableRows,
 }
 
 impl PartnerStore {
     pub(super) fn new(storage: &GatewayStorage, partner: ConsortiumId) -> Self {
         Self {
             partner,
-            values: storage.key_value_store(Dataset::TransferImports).with_prefix(&format!("{partner}/")),
-            members: storage.key_value_store(Dataset::TransferMembers),
+            values: storage.open(Table::TransferImports).with_prefix(format!("{partner}/")),
+            members: storage.open(Table::TransferMembers),
         }
     }
 
@@ -105,11 +107,11 @@ impl PartnerStore {
     }
 
     pub(super) fn load_members(&self) -> Result<PartnerMembers, ServiceError> {
-        decode_or_default(self.members.get(&self.partner.to_string())?, |bytes| minicbor::decode(bytes))
+        decode_or_default(self.members.get(self.partner)?, |bytes| minicbor::decode(bytes))
     }
 
     pub(super) fn set_members(&self, members: &PartnerMembers) -> Result<(), ServiceError> {
-        Ok(self.members.set(&self.partner.to_string(), &codec::encode(members))?)
+        Ok(self.members.set_cbor(self.partner, members)?)
     }
 
     pub(super) fn load_publication(
@@ -117,13 +119,13 @@ impl PartnerStore {
         digest: &PublicationDigest,
     ) -> Result<Option<PublicationState>, ServiceError> {
         self.values
-            .get(&publication_row_key(digest))?
+            .get(publication_row_key(digest))?
             .map(|bytes| minicbor::decode(&bytes).map_err(damaged_state_error))
             .transpose()
     }
 
     pub(super) fn load_history(&self, uuid: &ObjectUuid) -> Result<ObjectImportHistory, ServiceError> {
-        decode_or_default(self.values.get(&history_row_key(uuid))?, |bytes| codec::decode(bytes, HISTORY_BYTES_MAX))
+        decode_or_default(self.values.get(history_row_key(uuid))?, |bytes| codec::decode(bytes, HISTORY_BYTES_MAX))
     }
 
     pub(super) fn save_state_and_changes(

@@ -9,7 +9,7 @@ use cresset_interop::attachment::without_key;
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
-use cresset_provenance::catalog::{EXTRACT_CURSORS, ExtractBytes, ExtractId};
+use cresset_provenance::catalog::{ExtractBytes, ExtractId};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_tasks::block_in_place;
 
@@ -22,6 +22,7 @@ use crate::access::service::AccessService;
 use crate::catalog::{CatalogSummary, Change, ChangeKind, CurrentVersion, Cursor, Follower};
 use crate::jobs::{Job, Next};
 use crate::parallel;
+use crate::tables::Table;
 
 /// One step takes this many changes, or fewer if their objects have more than [`STEP_UNITS`]. A hub stops between steps.
 const STEP_CHANGES: usize = 256;
@@ -135,7 +136,7 @@ impl AccessService {
             extractors.iter().map(|extractor| format!("{}.{}", extractor.kind as u8, extractor.revision)),
         )
         .join("-");
-        Follower::with_key(self.catalog.clone(), &format!("{EXTRACT_CURSORS}{name}"))
+        Follower::in_table(self.catalog.clone(), Table::ExtractPositions, &name)
     }
 
     /// Stores the extracts for the next page of the change feed, and returns whether there are more changes.

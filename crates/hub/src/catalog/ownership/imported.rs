@@ -1,20 +1,12 @@
 //! Tracks objects imported from a partner consortium. This hub publishes them but is not their author.
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, HubId, ObjectRoot, ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use minicbor::{Decode, Encode};
 
 use crate::catalog::Catalog;
-
-/// An [`ImportRecord`] for each UUID.
-const IMPORTS: &str = "import/object/";
-/// Key prefix for withdrawn copies whose version the partner may send again.
-const RETURNABLE: &str = "import/returnable/";
-
-/// A row to write, or to delete.
-type RowUpdate = (String, Option<Vec<u8>>);
+use crate::tables::{Table, leaf_name};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -29,21 +21,6 @@ pub(crate) struct ImportRecord {
     pub(crate) root: ObjectRoot,
 }
 
-impl ImportRecord {
-    pub(crate) fn to_row(self, uuid: &ObjectUuid) -> RowUpdate {
-        (format!("{IMPORTS}{uuid}"), Some(codec::encode(&self)))
-    }
-}
-
-/// The row that allows or forbids importing a withdrawn copy's version again.
-pub(crate) fn reimport_permission_row(copy: &ObjectRef, is_returnable: bool) -> RowUpdate {
-    (reimport_permission_key(copy), is_returnable.then(Vec::new))
-}
-
-fn reimport_permission_key(copy: &ObjectRef) -> String {
-    format!("{RETURNABLE}{}/{:016x}", copy.log, copy.index.0)
-}
-
 impl Catalog {
     /// Whether this hub has imported an object, withdrawn or not. `false` for objects that another hub imported.
     pub fn is_imported(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
@@ -51,8 +28,7 @@ impl Catalog {
     }
 
     pub(crate) fn load_import_record(&self, uuid: &ObjectUuid) -> Result<Option<ImportRecord>, StoreError> {
-        let Some(row) = self.store.cursors.cursor(&format!("{IMPORTS}{uuid}"))? else { return Ok(None) };
-        let import: ImportRecord = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "import" })?;
+        let Some(import) = Table::Imports.open(&self.store).get_cbor::<ImportRecord>(uuid)? else { return Ok(None) };
         Ok(self.load_own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
     }
 
@@ -74,7 +50,7 @@ impl Catalog {
     }
 
     pub(crate) fn is_reimport_allowed(&self, copy: &ObjectRef) -> Result<bool, StoreError> {
-        Ok(self.store.cursors.cursor(&reimport_permission_key(copy))?.is_some())
+        Table::Reimportable.open(&self.store).contains(leaf_name(&copy.log, copy.index))
     }
 
     /// Whether a version was withdrawn here, and every such withdrawal allows the partner to send it again.

@@ -6,9 +6,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::load_accepted_versions;
 use crate::catalog::Catalog;
-
-/// Key prefix for claims, by hyphenated UUID. A row holds the organisation and an optional version, which release 0.2.0 omitted.
-const CLAIMS: &str = "submission-owner/";
+use crate::tables::Table;
 
 /// Who owns an object, or who asks to change one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,7 +83,7 @@ impl Catalog {
     }
 
     pub(crate) fn load_claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
-        Ok(self.store.cursors.cursor(&ownership_claim_row_key(object))?.and_then(|row| {
+        Ok(Table::OwnershipClaims.open(&self.store).get(object.hyphenated())?.and_then(|row| {
             let (organisation, version) = row.split_first_chunk()?;
             let version = version.try_into().ok().map(|bytes| ObjectVersion(u64::from_be_bytes(bytes)));
             Some(Claimant { organisation: ObjectUuid(*organisation), version })
@@ -99,14 +97,10 @@ impl Catalog {
         claimant: Option<Claimant>,
     ) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
-            return self.store.cursors.remove_cursor(&ownership_claim_row_key(object));
+            return Table::OwnershipClaims.open(&self.store).remove(object.hyphenated());
         };
         let mut row = organisation.0.to_vec();
         row.extend(version.into_iter().flat_map(|version| version.0.to_be_bytes()));
-        self.store.cursors.set_cursor(&ownership_claim_row_key(object), &row)
+        Table::OwnershipClaims.open(&self.store).set(object.hyphenated(), &row)
     }
-}
-
-fn ownership_claim_row_key(object: &ObjectUuid) -> String {
-    format!("{CLAIMS}{}", object.hyphenated())
 }

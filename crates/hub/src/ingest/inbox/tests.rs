@@ -18,8 +18,9 @@ use minicbor::Decoder;
 use super::*;
 use crate::ingest::tests::published_with;
 use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedBody, ReceivedEnvelope, receive_envelope};
-use crate::migrate::refusals::{REVISITED, requeue_unread_objects};
+use crate::migrate::refusals::requeue_unread_objects;
 use crate::startup::fixture::TestHub;
+use crate::tables::Table;
 
 /// Adds key 99 to the map that begins at `at`.
 fn add_field(bytes: &mut Vec<u8>, at: usize) {
@@ -123,7 +124,7 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
 async fn a_deferred_object_is_admitted_by_the_first_start_that_can_read_it() {
     let hub = TestHub::start(|_| ()).await;
     let ingest = &hub.services.ingest;
-    until(|| ingest.store.cursors.cursor(REVISITED).unwrap().is_some()).await;
+    until(|| Table::RefusalsRevisited.open(&ingest.store).get("").unwrap().is_some()).await;
     let log = left_behind(ingest, 0, None);
     defer_until_upgrade(ingest, &log, LeafIndex(0), DeferredRetry::Inbox, "test").unwrap();
     let delivered =
@@ -142,7 +143,7 @@ async fn a_deferred_object_is_admitted_by_the_first_start_that_can_read_it() {
 async fn what_an_earlier_version_could_not_read_is_tried_again_and_what_policy_refused_is_not() {
     let hub = TestHub::start(|_| ()).await;
     let ingest = &hub.services.ingest;
-    until(|| ingest.store.cursors.cursor(REVISITED).unwrap().is_some()).await;
+    until(|| Table::RefusalsRevisited.open(&ingest.store).get("").unwrap().is_some()).await;
     left_behind(ingest, 0, Some(ReceiptOutcome::RefusedByPolicy));
     left_behind(ingest, 1, Some(ReceiptOutcome::RefusedInvalid));
     // One refusal is in a slot leaf by now, the next is still queued.

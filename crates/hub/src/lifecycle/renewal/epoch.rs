@@ -14,11 +14,7 @@ use super::{RenewalError, listing};
 use crate::lifecycle::LifecycleService;
 use crate::log::{is_append_accepted, read_progress_mark, write_progress_mark};
 use crate::membership::MembershipSnapshot;
-
-/// Stores the number of the log-key period in use. GENESIS records the first period.
-const LOG_KEYS: &str = "key-epoch/log";
-/// Stores the number of the encryption-key period in use.
-const ENCRYPTION_KEY: &str = "key-epoch/encryption";
+use crate::tables::Table;
 
 /// Keys that have come into use.
 enum NewKeys {
@@ -28,10 +24,10 @@ enum NewKeys {
 
 impl NewKeys {
     /// The cursor that holds the last logged period of this kind of key.
-    fn cursor_name(&self) -> &'static str {
+    fn table(&self) -> Table {
         match self {
-            Self::Log { .. } => LOG_KEYS,
-            Self::Encryption(_) => ENCRYPTION_KEY,
+            Self::Log { .. } => Table::LogKeyPeriods,
+            Self::Encryption(_) => Table::EncryptionKeyPeriods,
         }
     }
 
@@ -93,9 +89,9 @@ fn append_key_epoch(
     at: UnixSeconds,
     new_keys: NewKeys,
 ) -> Result<(), RenewalError> {
-    let name = new_keys.cursor_name();
+    let table = new_keys.table();
     let number = new_keys.period_number();
-    let last_logged = read_progress_mark(&lifecycle.log, name)?;
+    let last_logged = read_progress_mark(&lifecycle.log, table)?;
     if last_logged >= number {
         return Ok(());
     }
@@ -112,6 +108,8 @@ fn append_key_epoch(
 
     // Append the leaf, and only then move the mark. The writer recognises a repeated `key`, so a crash between the
     // two does not log the change twice.
+    // The name is part of the stored idempotency key.
+    let name = table.prefix().trim_end_matches('/');
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
     let outcome = lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent);
     if !is_append_accepted(&outcome) {
@@ -119,5 +117,5 @@ fn append_key_epoch(
     }
 
     tracing::info!(name, number, "new keys are in use");
-    Ok(write_progress_mark(&lifecycle.log, name, number)?)
+    Ok(write_progress_mark(&lifecycle.log, table, number)?)
 }

@@ -16,9 +16,7 @@ use super::replaced_keys::ReplacedKeyCleaner;
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
-
-/// Prefix of the cursors that record when all logs were first replicated past the start of a key's successor.
-const FOLLOWED: &str = "renewal/followed";
+use crate::tables::Table;
 
 /// What this run has destroyed, to avoid repeated calls to the HSM token.
 #[derive(Default)]
@@ -94,9 +92,9 @@ fn destroy_expired_encryption_keys(
     let replicated_time = find_oldest_replication_time(lifecycle, snapshot)?;
     for period in held.into_keys().filter(|period| has_active_successor(hub, *period, replicated_time)) {
         // Grants and deliveries encrypted to this key may still be in transit.
-        let name = format!("{FOLLOWED}/{period}");
-        match lifecycle.store.cursors.number(&name)? {
-            None => lifecycle.store.cursors.set_cursor(&name, &replicated_time.0.to_be_bytes())?,
+        let replaced = Table::ReplacedKeys.open(&lifecycle.store);
+        match replaced.get_number(period)? {
+            None => replaced.set_number(period, replicated_time.0)?,
             Some(since) if replicated_time.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
             Some(_) => destroy_encryption_key(lifecycle, snapshot, period)?,
         }

@@ -17,9 +17,7 @@ use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::load_own_versions;
 use crate::log::erasures::find_version_at_leaf;
 use crate::publish::Publisher;
-
-/// Key prefix for a [`DiscoveredDependent`] under the UUID of each of its inputs.
-const DISCOVERED: &str = "lineage/discovered/";
+use crate::tables::{self, Table};
 
 /// A stored version, and one of its inputs.
 pub(crate) struct Dependent {
@@ -87,8 +85,8 @@ pub(crate) fn find_transitive_dependents(
 /// The objects from which any stored version is derived, as their UUIDs appear in the names of rows.
 pub(crate) fn list_known_inputs(store: &Store) -> Result<BTreeSet<String>, StoreError> {
     let mut inputs = BTreeSet::new();
-    for prefix in [lineage::DEPENDENTS, DISCOVERED] {
-        let names = store.cursors.cursor_names(prefix)?;
+    for table in [Table::Dependents, Table::DiscoveredDependents] {
+        let names = table.open(store).list_names("")?;
         inputs.extend(names.iter().filter_map(|name| name.split('/').next()).map(str::to_owned));
     }
     Ok(inputs)
@@ -123,9 +121,7 @@ fn find_declared_dependents(service: &Publisher, input: &ObjectUuid) -> Result<V
 /// The versions for which the input was discovered when they were stored.
 fn find_discovered_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
     let mut dependents = Vec::new();
-    for (_, bytes) in service.store.cursors.cursors_from(&format!("{DISCOVERED}{input}/"), "", usize::MAX)? {
-        let row: DiscoveredDependent =
-            minicbor::decode(&bytes).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
+    for row in Table::DiscoveredDependents.open(&service.store).list_cbor::<DiscoveredDependent>(format!("{input}/"))? {
         let copies = service.store.catalog.object_records(&row.object.uuid)?;
         let Some(record) = copies.into_iter().find(|copy| copy.object == row.object) else { continue };
 
@@ -175,8 +171,11 @@ fn store_discovered_dependent(
 
     let object = dependent.object;
     let value = codec::encode(dependent);
-    let to_row = |input| (format!("{DISCOVERED}{input}/{}/{:020}", object.log, object.index.0), Some(value.clone()));
-    store.cursors.change_cursors(Vec::from_iter(inputs.iter().map(to_row)))
+    let to_row = |input| {
+        Table::DiscoveredDependents
+            .change(format!("{input}/{}/{:020}", object.log, object.index.0), Some(value.clone()))
+    };
+    tables::commit(store, Vec::from_iter(inputs.iter().map(to_row)))
 }
 
 /// The version of `subject` that was served when an annotation was stored.
@@ -232,9 +231,9 @@ fn resolve_parent(store: &Store, log: LogId, leaf: NodeHash, origin: HubId) -> R
 
 /// Whether no derived object is known.
 pub(crate) fn has_no_derived_objects(store: &Store) -> Result<bool, StoreError> {
-    Ok(lineage::has_no_derived_objects(store)? && store.cursors.cursors_from(DISCOVERED, "", 1)?.is_empty())
+    Ok(lineage::has_no_derived_objects(store)? && Table::DiscoveredDependents.open(store).is_empty()?)
 }
 
 pub(crate) fn prefetch_discovered_dependents(store: &Store, inputs: impl Iterator<Item = ObjectUuid>) -> Prefetch {
-    store.prefetch_cursors(inputs.map(|input| format!("{DISCOVERED}{input}/")))
+    Table::DiscoveredDependents.open(store).prefetch(inputs.map(|input| format!("{input}/")))
 }

@@ -26,6 +26,7 @@ use crate::publish::limits::HOLDS_MAX;
 use crate::publish::plan::saved_plan::replan_after_hold;
 use crate::publish::plan::suppressed;
 use crate::publish::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute_plans};
+use crate::tables::Table;
 
 /// Size limit for a queue entry, which is always smaller than its plan.
 const ENTRY_BYTES_MAX: usize = 32 << 20;
@@ -127,9 +128,6 @@ pub fn load_plan_and_document(
     Ok(packed.and_then(|packed| unpack_plan_and_document(&packed).map(|(plan, document)| (plan, document.to_vec()))))
 }
 
-/// Row written on each cancellation. It is journaled, so the hub detects a restore that undid one and calls [`stop_restored_holds`].
-const LAST_CANCELLED: &str = "hold/last-cancelled";
-
 /// Cancels a publish before it is released.
 pub fn cancel(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
     let Some(_release_lock) = service.holds.release_lock.try_lock() else { return Err(HoldError::GoingOut) };
@@ -143,7 +141,7 @@ pub fn cancel(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, H
     }
 
     service.store.queues.remove(Queue::Hold, &[number])?;
-    service.store.cursors.set_cursor(LAST_CANCELLED, &codec::encode(&(number.0, held.due)))?;
+    Table::CancelledHold.open(&service.store).set_cbor("", &(number.0, held.due))?;
     Ok(held)
 }
 

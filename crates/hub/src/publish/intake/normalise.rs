@@ -19,20 +19,20 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::numbering::{assigned_version_key, load_assigned_version};
+use super::numbering::load_assigned_version;
 use super::{destroy_by, related};
 use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{VERSION_STEP, has_purpose};
 use crate::order::{EventAmendment, EventAmendments, allows_private_matching};
 use crate::publish::{PublishError, Publisher};
 use crate::review::RememberedAnswers;
+use crate::tables::Table;
 
 /// Maximum document size after decompression.
 pub const DOCUMENT_BYTES_MAX: usize = OBJECT_BYTES_MAX as usize;
 /// The age at which an unchanged edition of a feed gets a new version. Its values age from the version, and must stay in a block
 /// list of the last day.
 pub const EDITION_RENEWAL_S: u64 = 12 * 3_600;
-const SECRET_KEY: &str = "intake/secret";
 
 /// The options that change a document or its version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -305,7 +305,9 @@ fn assign_version_by_content(
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
 
     // Remember the choice: the version as 8 bytes, followed by the fingerprint.
-    service.store.cursors.set_cursor(&assigned_version_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
+    Table::AssignedVersions
+        .open(&service.store)
+        .set(uuid.hyphenated(), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
 }
 
@@ -350,20 +352,15 @@ fn is_feed_edition_stale(service: &Publisher, record: &ObjectRecord) -> Result<b
     let age = service.log.now().0.saturating_sub(record.stored.0.min(record.object.version.0));
     // An expired edition has no tags left, so go by the row.
     Ok(age >= EDITION_RENEWAL_S.min(period / 4)
-        && service.store.cursors.cursor(&feed_metadata_row_key(&record.object.uuid))?.is_some())
-}
-
-/// The row that every feed of this hub has. It describes the file of the last edition.
-pub(in crate::publish) fn feed_metadata_row_key(feed: &ObjectUuid) -> String {
-    format!("intake/feed/{}", feed.hyphenated())
+        && Table::Feeds.open(&service.store).contains(record.object.uuid.hyphenated())?)
 }
 
 /// The secret that UUIDs are derived with. Releases up to 0.4.0 stored a random one, which stays in use.
 pub(in crate::publish) fn load_or_create_uuid_secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
-    if let Some(secret) = service.store.cursors.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
+    if let Some(secret) = Table::UuidSecret.open(&service.store).get("")?.and_then(|row| row.try_into().ok()) {
         return Ok(secret);
     }
     let secret = service.secrets.derive_uuid_secret();
-    service.store.cursors.set_cursor(SECRET_KEY, &secret)?;
+    Table::UuidSecret.open(&service.store).set("", &secret)?;
     Ok(secret)
 }

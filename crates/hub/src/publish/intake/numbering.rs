@@ -4,6 +4,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
 use crate::publish::Publisher;
+use crate::tables::Table;
 
 /// Whether this hub gave an object its version, because the document had none.
 pub(in crate::publish) fn was_version_assigned_locally(
@@ -19,7 +20,7 @@ pub(in crate::publish) fn load_assigned_version(
     service: &Publisher,
     uuid: &ObjectUuid,
 ) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
-    Ok(service.store.cursors.cursor(&assigned_version_key(uuid))?.and_then(|row| {
+    Ok(Table::AssignedVersions.open(&service.store).get(uuid.hyphenated())?.and_then(|row| {
         let (version, digest) = row.split_first_chunk()?;
         Some((u64::from_be_bytes(*version), digest.to_vec()))
     }))
@@ -31,9 +32,5 @@ pub(in crate::publish) fn forget_content_digest(
     uuid: &ObjectUuid,
     last: ObjectVersion,
 ) -> Result<(), StoreError> {
-    service.store.cursors.set_cursor(&assigned_version_key(uuid), &last.0.to_be_bytes())
-}
-
-pub(in crate::publish) fn assigned_version_key(uuid: &ObjectUuid) -> String {
-    format!("intake/version/{}", uuid.hyphenated())
+    Table::AssignedVersions.open(&service.store).set_number(uuid.hyphenated(), last.0)
 }

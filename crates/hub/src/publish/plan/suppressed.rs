@@ -14,9 +14,7 @@ use crate::publish::intake::numbering;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 use crate::review::{self, ReviewCandidate};
 use crate::suppression::{ScreeningContext, SuppressionMatch};
-
-/// Key prefix for local objects whose served version is less restricted than a rejected newer one.
-pub(crate) const OUTDATED: &str = "suppression/outdated/";
+use crate::tables::Table;
 
 /// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
 pub(in crate::publish) fn flag_suppressed_plans(
@@ -97,8 +95,7 @@ pub(in crate::publish) fn schedule_outdated_withdrawal(
     uuid: &ObjectUuid,
     served: u64,
 ) -> Result<(), StoreError> {
-    let name = format!("{OUTDATED}{}", uuid.hyphenated());
-    service.store.cursors.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
+    Table::OutdatedObjects.open(&service.store).commit(uuid.hyphenated(), Some(served.to_be_bytes().to_vec()))?;
     service.suppressions.outdated.notify_one();
     Ok(())
 }

@@ -1,17 +1,11 @@
 //! What remains to be done for rebuilt copies. Withdrawals work these rows off, because that may need the log writer or other hubs.
 
-use cresset_protocol::codec;
 use cresset_protocol::object::publish_share::ParentRef;
 use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
-/// Key prefix for copies whose rebuilding has begun, so that it is repeated after a crash.
-const BEGUN: &str = "rebuilt/begun/";
-/// Key prefix for the [`ObjectRef`] of each rebuilt copy to which later restrictions have yet to be applied. Sorted by object.
-pub(crate) const COPIES: &str = "rebuilt/copy/";
-/// Key prefix for each [`PendingInput`].
-pub(crate) const INPUTS: &str = "rebuilt/input/";
+use crate::tables::{self, Table, leaf_name};
 
 /// An input that is known only by its leaf, until this hub has received it again.
 #[derive(Encode, Decode)]
@@ -24,11 +18,11 @@ pub(crate) struct PendingInput {
 
 /// Not synced: the first write of the copy syncs it.
 pub(super) fn mark_rebuild_started(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
-    store.cursors.set_cursor(&row_key(BEGUN, copy), &[])
+    Table::RebuildsBegun.open(store).set(row_name(copy), &[])
 }
 
 pub(super) fn is_rebuild_started(store: &Store, copy: &ObjectRef) -> Result<bool, StoreError> {
-    Ok(store.cursors.cursor(&row_key(BEGUN, copy))?.is_some())
+    Table::RebuildsBegun.open(store).contains(row_name(copy))
 }
 
 /// Hands a copy on to withdrawals, if its rebuilding was begun.
@@ -37,18 +31,21 @@ pub(super) fn mark_finished(store: &Store, copy: &ObjectRef) -> Result<(), Store
         return Ok(());
     }
 
-    store.cursors.set_cursor(&row_key(COPIES, copy), &codec::encode(copy))?;
-    store.cursors.remove_cursor(&row_key(BEGUN, copy))
+    Table::RebuiltCopies.open(store).set_cbor(row_name(copy), copy)?;
+    Table::RebuildsBegun.open(store).remove(row_name(copy))
 }
 
 pub(super) fn add_inputs(store: &Store, derived: &ObjectRef, leaves: &[ParentRef]) -> Result<(), StoreError> {
-    let prefix = row_key(INPUTS, derived);
-    store.cursors.change_cursors(leaves.iter().map(|leaf| {
-        let input = PendingInput { derived: *derived, leaf: *leaf };
-        (format!("{prefix}/{}", leaf.leaf), Some(codec::encode(&input)))
-    }))
+    let prefix = row_name(derived);
+    tables::commit(
+        store,
+        leaves.iter().map(|leaf| {
+            let input = PendingInput { derived: *derived, leaf: *leaf };
+            Table::RebuiltInputs.cbor_row(format!("{prefix}/{}", leaf.leaf), &input)
+        }),
+    )
 }
 
-fn row_key(prefix: &str, copy: &ObjectRef) -> String {
-    format!("{prefix}{}/{}/{:016x}", copy.uuid, copy.log, copy.index.0)
+fn row_name(copy: &ObjectRef) -> String {
+    format!("{}/{}", copy.uuid, leaf_name(&copy.log, copy.index))
 }

@@ -14,10 +14,12 @@ use crate::catalog::ownership::load_own_versions;
 use crate::publish::Publisher;
 use crate::publish::commit::audit_part;
 use crate::publish::commit::leaves::derive_publish_key;
-use crate::publish::intake::normalise::feed_metadata_row_key;
-use crate::publish::intake::numbering::{assigned_version_key, load_assigned_version};
+use crate::publish::intake::numbering::load_assigned_version;
 use crate::publish::supersede::notices::notice_idempotency_key;
 use crate::publish::versions::history::rebuild_stored_object;
+use crate::tables::Table;
+
+
 
 pub(super) fn restore_release_rows(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };
@@ -86,11 +88,11 @@ fn restore_inputs(service: &Publisher, derived: &ObjectRef, leaves: Option<Vec<P
 /// The digest of the source file is in no log, so the same file gets one more version if it states none.
 fn restore_numbering_and_feed_row(service: &Publisher, copy: &ObjectRecord) -> Result<(), StoreError> {
     let ObjectRef { uuid, version, .. } = copy.object;
-    let cursors = &service.store.cursors;
+    let feeds = Table::Feeds.open(&service.store);
 
     let is_edition = service.catalog.is_feed_edition(copy)?;
-    if is_edition && cursors.cursor(&feed_metadata_row_key(&uuid))?.is_none() {
-        cursors.set_cursor(&feed_metadata_row_key(&uuid), &[])?;
+    if is_edition && !feeds.contains(uuid.hyphenated())? {
+        feeds.set(uuid.hyphenated(), &[])?;
     }
 
     let is_behind = match load_assigned_version(service, &uuid)? {
@@ -98,7 +100,7 @@ fn restore_numbering_and_feed_row(service: &Publisher, copy: &ObjectRecord) -> R
         None => is_edition,
     };
     if is_behind {
-        cursors.set_cursor(&assigned_version_key(&uuid), &version.0.to_be_bytes())?;
+        Table::AssignedVersions.open(&service.store).set_number(uuid.hyphenated(), version.0)?;
     }
     Ok(())
 }

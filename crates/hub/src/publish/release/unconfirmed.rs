@@ -10,10 +10,10 @@ use minicbor::{Decode, Encode};
 
 use crate::publish::response::AffectedObject;
 use crate::publish::{PlannedPublish, Publisher};
+use crate::tables::{self, Table};
 
 /// Maximum number of other objects whose versions one request may withdraw without confirmation.
 pub const WITHDRAWALS_MAX: usize = 5;
-const ROWS: &str = "withdrawal/unconfirmed/";
 
 /// A version whose predecessors are withdrawn only after confirmation. It is recorded before its cause is published.
 #[derive(Encode, Decode)]
@@ -49,21 +49,21 @@ pub(in crate::publish) fn record_unconfirmed_withdrawals(
             let row = UnconfirmedWithdrawal { uuid, version: ObjectVersion(object.version), cause };
             // Keep an existing row, because it records which version the other hubs still hold.
             if UnconfirmedWithdrawal::load(service, &uuid)?.is_none() {
-                rows.push((
-                    unconfirmed_withdrawal_row_name(&uuid),
-                    object.needs_confirmation.then(|| codec::encode(&row)),
-                ));
+                rows.push(
+                    Table::UnconfirmedWithdrawals
+                        .change(uuid.hyphenated(), object.needs_confirmation.then(|| codec::encode(&row))),
+                );
             }
         }
     }
-    if rows.is_empty() { Ok(()) } else { service.store.cursors.change_cursors(rows) }
+    if rows.is_empty() { Ok(()) } else { tables::commit(&service.store, rows) }
 }
 
 impl UnconfirmedWithdrawal {
     /// Loads an object's unconfirmed withdrawal. `None` until both its version and its cause are stored, as a publish can fail.
     pub(crate) fn load(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
-        let row = service.store.cursors.cursor(&unconfirmed_withdrawal_row_name(uuid))?;
-        let Some(row) = row.and_then(|row| minicbor::decode::<Self>(&row).ok()) else { return Ok(None) };
+        let rows = Table::UnconfirmedWithdrawals.open(&service.store);
+        let Some(row) = rows.get_cbor_if_readable::<Self>(uuid.hyphenated())? else { return Ok(None) };
         for (uuid, version) in [(row.uuid, row.version), row.cause] {
             if service.catalog.load_version_history(&uuid)?.iter().all(|record| record.object.version != version) {
                 return Ok(None);
@@ -73,7 +73,7 @@ impl UnconfirmedWithdrawal {
     }
 
     pub(crate) fn remove(self, service: &Publisher) -> Result<(), StoreError> {
-        service.store.cursors.remove_cursor(&unconfirmed_withdrawal_row_name(&self.uuid))
+        Table::UnconfirmedWithdrawals.open(&service.store).remove(self.uuid.hyphenated())
     }
 }
 
@@ -81,7 +81,7 @@ impl Publisher {
     /// The objects whose earlier versions are withdrawn once a person confirms it.
     pub fn list_unconfirmed_withdrawals(&self) -> Result<Vec<ObjectUuid>, StoreError> {
         let mut objects = Vec::new();
-        for name in self.store.cursors.cursor_names(ROWS)? {
+        for name in Table::UnconfirmedWithdrawals.open(&self.store).list_names("")? {
             if let Ok(uuid) = ObjectUuid::parse_hyphenated(&name)
                 && UnconfirmedWithdrawal::load(self, &uuid)?.is_some()
                 && self.catalog.current_version(&uuid)?.live().is_some()
@@ -91,8 +91,4 @@ impl Publisher {
         }
         Ok(objects)
     }
-}
-
-fn unconfirmed_withdrawal_row_name(uuid: &ObjectUuid) -> String {
-    format!("{ROWS}{}", uuid.hyphenated())
 }

@@ -24,15 +24,13 @@ use crate::publish::{
     EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans,
     plan_already_marked_object,
 };
+use crate::tables::{self, Table};
 
 /// Memory for versions that are released together. The one that exceeds it ends the batch.
 const BATCH_BYTES: u64 = 4 << 20;
-/// The row with the size of each log when this hub first ran a release that sends missed versions.
-pub(crate) const UPGRADE_ROW: &str = "resend/log-sizes";
 
 fn predates_upgrade(service: &Publisher, copy: &ObjectRef) -> Result<bool, StoreError> {
-    let row = service.store.cursors.cursor(UPGRADE_ROW)?;
-    let sizes: Option<BTreeMap<LogId, u64>> = row.and_then(|row| minicbor::decode(&row).ok());
+    let sizes: Option<BTreeMap<LogId, u64>> = Table::LogSizesAtUpgrade.open(&service.store).get_cbor_if_readable("")?;
     Ok(sizes.is_none_or(|sizes| sizes.get(&copy.log).is_some_and(|size| copy.index.0 < *size)))
 }
 
@@ -241,7 +239,7 @@ fn schedule_supersession_leaves(
         *last = holders.version.max(*last);
     }
 
-    service.store.cursors.change_cursors([scope.build_decided_scope_row()])?;
+    tables::commit(&service.store, [scope.build_decided_scope_row()])?;
     service.superseding.notify_one();
     Ok(())
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_policy::MarkingClass;
-use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
@@ -13,9 +12,7 @@ use crate::catalog::ownership::{Recipients, load_recipients};
 use crate::catalog::{Catalog, lineage};
 use crate::publish::Publisher;
 use crate::publish::derived::load_container_class;
-
-/// Key prefix for the [`PrunedEditions`] of each feed.
-const PRUNED: &str = "retention/holders/";
+use crate::tables::Table;
 
 /// The hubs that were given one version, and no later one.
 pub(in crate::publish) struct VersionHolders {
@@ -130,16 +127,15 @@ impl PrunedEditions {
         let Some(last_pruned) = catalog.last_pruned_version(feed)? else { return Ok(Self::default()) };
 
         // A missing or damaged cache is rebuilt from the start.
-        let key = format!("{PRUNED}{}", feed.hyphenated());
-        let row = catalog.store.cursors.cursor(&key)?;
-        let mut cache: Self = row.and_then(|row| minicbor::decode(&row).ok()).unwrap_or_default();
+        let rows = Table::PrunedEditionHolders.open(&catalog.store);
+        let mut cache: Self = rows.get_cbor_if_readable(feed.hyphenated())?.unwrap_or_default();
         if cache.last >= Some(last_pruned) {
             return Ok(cache);
         }
 
         cache.cache_pruned_edition_recipients(catalog, records, last_pruned)?;
         if !catalog.store.is_read_only() {
-            catalog.store.cursors.set_cursor(&key, &codec::encode(&cache))?;
+            rows.set_cbor(feed.hyphenated(), &cache)?;
         }
         Ok(cache)
     }

@@ -1,7 +1,7 @@
 //! The journal: a second copy of the rows and files that hold restrictions. It is kept in the anti-rollback fence directory and
 //! in each backup directory, to survive a restore.
 //!
-//! Features do not call it. It observes writes to the items that `items.rs` lists, and gives each change a revision, which it also stores
+//! Features do not call it. It observes writes to the items that `items.rs` names, and gives each change a revision, which it also stores
 //! in the database. At the start, an entry with a higher revision than the database's is a change that a restore has undone, and is
 //! written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
 
@@ -27,16 +27,15 @@ use thiserror::Error;
 
 use self::directory::{JournalDirectory, SealedEntry, entry_id_for_file_path};
 use self::horizon::newest_leaf_time;
-use self::items::{BACKUP_DIRECTORIES, FILES, ROWS, is_journaled_item};
+use self::items::{FILES, is_journaled_item};
 use self::mirror::JournalMirror;
 use super::error::DataDirError;
 use super::folder::{StateDirectory, create_private_directory};
+use crate::tables::{JOURNALED_PREFIXES, Table};
 
 pub use directory::{is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
 pub use mirror::back_up;
 
-/// Prefix of the rows with each item's revision.
-const REVISION: &str = "journal/";
 /// Revisions derive from the clock, so that they are comparable between machines.
 const REVISIONS_PER_SECOND: u64 = 1_000_000;
 
@@ -208,7 +207,7 @@ impl Journal {
         let DecryptedJournalEntry { revision, item, value } = entry;
         let stored = self.read_item(store, &item)?;
         if revision > stored_revision && stored != value {
-            rows.push((format!("{REVISION}{item}"), Some(revision.to_be_bytes().to_vec())));
+            rows.push(Table::JournalRevisions.change(&item, Some(revision.to_be_bytes().to_vec())));
             match self.locate_file(&item) {
                 Some((folder, name)) => write_or_remove_file(folder, name, value)?,
                 None => rows.push((item.clone(), value)),
@@ -224,7 +223,7 @@ impl Journal {
     /// Writes an entry for each item not in `current`, as needed after an upgrade, a failover, a crash or the loss of the journal.
     fn add_missing_entries(&self, store: &Store, current: &BTreeSet<String>) -> Result<(), JournalError> {
         let mut items: BTreeSet<String> = load_revisions(store)?.into_keys().collect();
-        for prefix in ROWS {
+        for prefix in JOURNALED_PREFIXES.iter() {
             items.extend(store.cursors.cursor_names(prefix)?.iter().map(|name| format!("{prefix}{name}")));
         }
         for path in FILES {
@@ -253,7 +252,7 @@ impl Journal {
     fn copy_to_backups(&self, store: &Store, entry_id: Option<String>) {
         // One change at a time, so that each waits for its own copies.
         let _turn = self.revision.lock();
-        match store.cursors.cursor_names(BACKUP_DIRECTORIES) {
+        match Table::AttachmentBackups.open(store).list_names("") {
             Ok(directories) => self.mirror.copy_and_wait(directories, entry_id),
             Err(error) => self.mark_incomplete_and_log(&error.into()),
         }
@@ -274,7 +273,7 @@ impl Journal {
             return Err(error.into());
         }
 
-        Ok(store.cursors.set_cursor(&format!("{REVISION}{item}"), &revision.to_be_bytes())?)
+        Ok(Table::JournalRevisions.open(store).set_number(item, *revision)?)
     }
 
     fn mark_incomplete_and_log(&self, error: &JournalError) {
@@ -319,6 +318,6 @@ fn write_or_remove_file(folder: &StateDirectory, name: &str, content: Option<Vec
 }
 
 fn load_revisions(store: &Store) -> Result<BTreeMap<String, u64>, StoreError> {
-    let rows = store.cursors.cursors_from(REVISION, "", usize::MAX)?.into_iter();
+    let rows = Table::JournalRevisions.open(store).read_range("", "", usize::MAX)?.into_iter();
     Ok(rows.filter_map(|(item, bytes)| Some((item, u64::from_be_bytes(bytes.try_into().ok()?)))).collect())
 }

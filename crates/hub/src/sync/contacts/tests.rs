@@ -10,6 +10,7 @@ use super::*;
 use crate::startup::fixture::TestHub;
 use crate::state::orders::OperatorDecision;
 use crate::sync::tests::change_roster_entry;
+use crate::tables::Table;
 
 /// Replaces the card without notifying the background task, so that only the test sends it.
 fn put(sync: &Replicator, seconds: u64, card: &[u8]) {
@@ -45,7 +46,7 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
     send_own_card(sync).unwrap();
     // Pretend that the other hubs have just joined, and close the log so that appends fail.
     let nobody = ContactCardDeliveryState { to: BTreeSet::new(), ..load_delivery_state(sync).unwrap() };
-    sync.store.cursors.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
+    Table::ContactCards.open(&sync.store).set_cbor("", &nobody).unwrap();
     let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
     let kind = KindTag;
     let suite = Suite::Hybrid2026;

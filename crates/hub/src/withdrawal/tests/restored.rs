@@ -9,13 +9,13 @@ use cresset_tasks::block_in_place;
 
 use super::{event, green, id, is_served, publish, withdraw};
 use crate::benign::BenignEntryOptions;
-use crate::datasets::{Dataset, RestoreBehaviour};
 use crate::lifecycle::restored_journal;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::state::journal;
 use crate::state::journal::horizon::{load_horizon, record_horizon};
 use crate::state::orders::OperatorDecision;
+use crate::tables::{Location, Restore, Table};
 use crate::withdrawal::Class;
 
 pub(super) fn back_up(hub: &TestHub) {
@@ -138,25 +138,27 @@ async fn a_view_without_its_release_names_the_holders_of_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_journal_covers_every_dataset_that_is_declared_as_replayed() {
-    // A transfer rebuilds its ledger from the log.
-    let declarations = Dataset::ALL.iter().filter(|it| **it != Dataset::TransferExports).map(|it| it.declaration());
-    let replayed = declarations.filter(|it| it.restore == RestoreBehaviour::Replayed && !it.key.is_empty());
-    let rows: Vec<_> = replayed.map(|it| ["", "private/"].map(|prefix| format!("{prefix}{}probe", it.key))).collect();
+async fn the_journal_covers_every_table_that_is_declared_as_journaled() {
+    // The hub reads its other tables at the start, and would refuse the probes.
+    let is_probed = |table: &&Table| {
+        matches!(table, Table::BenignEntries | Table::BenignLists)
+            || matches!(table.declaration().location, Location::Feature(_))
+    };
+    let journaled = Table::ALL.iter().filter(|table| table.declaration().restore == Restore::Journaled);
+    let tables = Vec::from_iter(journaled.filter(is_probed));
     let hub = TestHub::start(|_| ()).await;
     back_up(&hub);
-    rows.iter().flatten().for_each(|row| hub.services.store.cursors.set_cursor(row, b"later").unwrap());
+    tables.iter().for_each(|table| table.open(&hub.services.store).set("probe", b"later").unwrap());
     let hub = restore(hub, |_| ()).await;
-    for either in rows {
-        assert!(either.iter().any(|row| hub.services.store.cursors.cursor(row).unwrap().is_some()), "{either:?}");
+    for table in tables {
+        assert!(table.open(&hub.services.store).contains("probe").unwrap(), "{table:?}");
     }
 }
 
 /// Backs up the database, and the journal into a new directory that the hub then knows.
 fn back_up_with_journal(hub: &TestHub) -> tempfile::TempDir {
     let backups = tempfile::tempdir().unwrap();
-    let row = format!("{}{}", Dataset::AttachmentBackups.declaration().key, backups.path().display());
-    hub.services.store.cursors.set_cursor(&row, &[1]).unwrap();
+    Table::AttachmentBackups.open(&hub.services.store).set(backups.path().display(), &[1]).unwrap();
     back_up(hub);
     journal::back_up(&hub.config.fence_dir(), backups.path(), hub.services.log.now()).unwrap();
     backups
@@ -286,7 +288,7 @@ async fn a_log_that_went_on_after_the_backup_disk_was_unplugged_makes_the_hub_wa
 #[tokio::test(flavor = "multi_thread")]
 async fn a_console_session_outlasts_a_restart_but_not_a_restore() {
     let hub = TestHub::start(|_| ()).await;
-    let session = format!("{}session/1", Dataset::ConsoleSessions.declaration().key);
+    let session = Table::ConsoleSessions.key("session/1");
     hub.services.log.store.cursors.set_cursor(&session, b"{}").unwrap();
     let hub = hub.restart().await;
     assert!(hub.services.log.store.cursors.cursor(&session).unwrap().is_some());

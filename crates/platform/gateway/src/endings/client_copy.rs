@@ -261,11 +261,11 @@ impl ClientCopy<'_> {
         let prefix = self.rows.element_prefix(document);
         let by_digest = BTreeMap::from_iter(elements.iter().map(|element| (head.digest_id(&element.id), element)));
         let keys = by_digest.keys().flat_map(|digest| [format!("{prefix}{digest}"), self.rows.latest_key(digest)]);
-        let _prefetch = self.rows.dataset.prefetch(keys);
+        let _prefetch = self.rows.table.prefetch(keys);
 
         // If the client gets a large document for the first time, one read shows that none of its elements is known.
         let is_first_read =
-            elements.len() >= PROBED_ELEMENTS_MIN && self.rows.dataset.read_range(&prefix, "", 1)?.is_empty();
+            elements.len() >= PROBED_ELEMENTS_MIN && self.rows.table.read_range(&prefix, "", 1)?.is_empty();
 
         for (digest, element) in by_digest {
             let key = format!("{prefix}{digest}");

@@ -1,12 +1,13 @@
 //! Compares what a client was served from one document with what it sees now.
 
 use cresset_hub::access::Reader;
+use cresset_hub::tables::Table;
 use cresset_interop::in_seconds;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use jiff::Timestamp;
 
-use super::rows::{CopyHead, CopyRows, DocumentState, ElementRow, ROWS_PAGE, Writes, decode, next_version, put};
+use super::rows::{CopyHead, CopyRows, DocumentState, ElementRow, ROWS_PAGE, Writes, next_version, put};
 use super::types::{CurrentView, Location, Notice, ServedElement};
 
 /// Brings the rows of one copy up to date. Its caller holds the copy's lock.
@@ -68,11 +69,14 @@ impl Comparison<'_> {
         let prefix = self.rows.element_prefix(document);
         let mut from = String::new();
         loop {
-            let page = self.rows.dataset.read_range(&prefix, &from, ROWS_PAGE)?;
+            let page = self.rows.table.read_range(&prefix, &from, ROWS_PAGE)?;
             let Some((last, _)) = page.last() else { break };
             from = format!("{last}-");
 
-            let served = page.iter().map(|(_, row)| decode(row)).collect::<Result<Vec<ElementRow>, _>>()?;
+            let served = page
+                .iter()
+                .map(|(_, row)| Table::ClientCopies.decode_cbor(row))
+                .collect::<Result<Vec<ElementRow>, _>>()?;
             let elements = Vec::from_iter(served.iter().map(|row| row.element.clone()));
             let locations = self.view.locate(document, visible, &elements)?;
             // A cancelled reader finds nothing, which must not count as an end.
@@ -146,7 +150,7 @@ impl Comparison<'_> {
         if has_moved {
             found.writes.push((self.rows.element_prefix(&found.document) + digest, None));
             let key = self.rows.document_key(&location.document);
-            if self.rows.dataset.get(&key)?.is_none() {
+            if self.rows.table.get(&key)?.is_none() {
                 put(&mut found.writes, key, &DocumentState::default());
             }
         }
@@ -166,7 +170,7 @@ impl Comparison<'_> {
         let count = found.notices.len() as u64;
         let mut at = self.view.reserve_times(count)?.saturating_sub(count).max(self.head.last_notice);
         let digests = Vec::from_iter(found.notices.iter().map(|notice| self.head.digest_id(&notice.element.id)));
-        let _prefetch = self.rows.dataset.prefetch(digests.iter().map(|digest| self.rows.latest_key(digest)));
+        let _prefetch = self.rows.table.prefetch(digests.iter().map(|digest| self.rows.latest_key(digest)));
 
         for (mut notice, digest) in found.notices.drain(..).zip(&digests) {
             if let Some(earlier) = self.rows.find_notice(digest)? {

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use cresset_hub::access::Reader;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::startup::HubServices;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use super::client_copy::{ClientCopy, CopyProgress};
 use super::rows::{CopyRows, HEADS, ROWS_PAGE};
 use crate::accounts::Accounts;
 use crate::hub_info::HubInfo;
-use crate::storage::{GatewayStorage, KeyValueStore};
+use crate::storage::GatewayStorage;
 
 /// A copy is forgotten after this long without a request. It does not grow meanwhile.
 const IDLE_DAYS_MAX: u64 = 365;
@@ -25,7 +25,7 @@ pub struct EndingLedger {
     hub: HubInfo,
     accounts: Arc<Accounts>,
     budget: Arc<RowBudget>,
-    dataset: KeyValueStore,
+    table: TableRows,
     progress: Mutex<HashMap<String, Arc<Mutex<CopyProgress>>>>,
 }
 
@@ -36,7 +36,7 @@ impl EndingLedger {
             hub: HubInfo::new(&hub.log),
             accounts,
             budget: Arc::new(RowBudget::new(hub.log.disk.clone())),
-            dataset: GatewayStorage::from_hub(hub).key_value_store(Dataset::ClientCopies).to_encrypted(),
+            table: GatewayStorage::from_hub(hub).open(Table::ClientCopies),
             progress: Mutex::default(),
         }
     }
@@ -45,7 +45,7 @@ impl EndingLedger {
     /// readers must have the same output and options.
     pub fn open_copy<'a>(&self, reader: &'a Reader<'a>, channel: &str) -> ClientCopy<'a> {
         let name = format!("{}/{channel}", reader.principal().account);
-        let rows = CopyRows::new(&self.dataset, &self.budget, &name);
+        let rows = CopyRows::new(&self.table, &self.budget, &name);
         ClientCopy { reader, rows, progress: self.find_progress(name), today: self.today() }
     }
 
@@ -56,12 +56,12 @@ impl EndingLedger {
 
     /// Deletes the records of removed accounts, and of clients that no longer call.
     pub fn remove_idle_copies(&self) -> Result<(), StoreError> {
-        let copies = self.dataset.list_names(HEADS)?;
+        let copies = self.table.list_names(HEADS)?;
         let accounts: HashSet<_> = self.accounts.snapshot().all().map(|account| account.id.to_string()).collect();
 
         for name in copies {
             let has_account = name.split_once('/').is_some_and(|(account, _)| accounts.contains(account));
-            let rows = CopyRows::new(&self.dataset, &self.budget, &name);
+            let rows = CopyRows::new(&self.table, &self.budget, &name);
             let progress = self.find_progress(name);
             let mut progress = progress.lock();
             if has_account
@@ -71,10 +71,10 @@ impl EndingLedger {
             }
 
             *progress = CopyProgress::default();
-            for names in self.dataset.list_names(&rows.prefix)?.chunks(ROWS_PAGE) {
+            for names in self.table.list_names(&rows.prefix)?.chunks(ROWS_PAGE) {
                 rows.commit(names.iter().map(|name| (format!("{}{name}", rows.prefix), None)).collect())?;
             }
-            self.dataset.commit_changes([(rows.head_key, None)])?;
+            self.table.commit(rows.head_key, None)?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
@@ -19,7 +20,6 @@ use minicbor::{Decode, Encode};
 
 use super::budget::RowBudget;
 use super::types::{Notice, ServedElement};
-use crate::storage::KeyValueStore;
 
 pub(super) const HEADS: &str = "head/";
 /// Rows that are read or deleted at a time.
@@ -80,16 +80,16 @@ pub(super) struct ElementRow {
 }
 
 pub(super) struct CopyRows {
-    pub(super) dataset: KeyValueStore,
+    pub(super) table: TableRows,
     pub(super) budget: Arc<RowBudget>,
     pub(super) head_key: String,
     pub(super) prefix: String,
 }
 
 impl CopyRows {
-    pub(super) fn new(dataset: &KeyValueStore, budget: &Arc<RowBudget>, name: &str) -> Self {
+    pub(super) fn new(table: &TableRows, budget: &Arc<RowBudget>, name: &str) -> Self {
         Self {
-            dataset: dataset.clone(),
+            table: table.clone(),
             budget: budget.clone(),
             head_key: format!("{HEADS}{name}"),
             prefix: format!("copy/{name}/"),
@@ -113,7 +113,7 @@ impl CopyRows {
     }
 
     pub(super) fn load<T: for<'b> Decode<'b, ()>>(&self, key: &str) -> Result<Option<T>, StoreError> {
-        self.dataset.get(key)?.as_deref().map(decode).transpose()
+        self.table.get_cbor(key)
     }
 
     pub(super) fn load_head(&self) -> Result<Option<CopyHead>, StoreError> {
@@ -121,7 +121,7 @@ impl CopyRows {
     }
 
     pub(super) fn list_documents(&self) -> Result<Vec<ObjectUuid>, StoreError> {
-        let names = self.dataset.list_names(&format!("{}document/", self.prefix))?;
+        let names = self.table.list_names(format!("{}document/", self.prefix))?;
         Ok(names.iter().filter_map(|name| ObjectUuid::parse_hyphenated(name).ok()).collect())
     }
 
@@ -132,8 +132,8 @@ impl CopyRows {
 
     pub(super) fn load_notices_after(&self, time: u64, limit: usize) -> Result<Vec<Notice>, StoreError> {
         let from = format!("{:016x}", time.saturating_add(1));
-        let rows = self.dataset.read_range(&format!("{}notice/", self.prefix), &from, limit)?;
-        rows.iter().map(|(_, row)| decode(row)).collect()
+        let rows = self.table.read_range(format!("{}notice/", self.prefix), &from, limit)?;
+        rows.iter().map(|(_, row)| Table::ClientCopies.decode_cbor(row)).collect()
     }
 
     /// Commits the writes, if there are any.
@@ -142,16 +142,12 @@ impl CopyRows {
             return Ok(());
         }
         self.budget.charge(writes.len())?;
-        self.dataset.commit_changes(writes)
+        self.table.commit_changes(writes)
     }
 }
 
 pub(super) fn put(writes: &mut Writes, key: String, value: &impl Encode<()>) {
     writes.push((key, Some(codec::encode(value))));
-}
-
-pub(super) fn decode<T: for<'b> Decode<'b, ()>>(row: &[u8]) -> Result<T, StoreError> {
-    minicbor::decode(row).map_err(|_| StoreError::Inconsistent { what: "record of what clients were served" })
 }
 
 /// The next whole millisecond, because many clients compare versions no more precisely.

@@ -10,14 +10,14 @@ use axum::middleware::{Next, from_fn_with_state, map_request_with_state};
 use axum::response::{IntoResponse, Response};
 use axum_server::tls::TlsInfo;
 use cresset_hub::activity::{ActivityLog, ActivityRecord};
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 use crate::body::read_body;
 use crate::listener::Listener;
-use crate::storage::{GatewayStorage, KeyValueStore};
+use crate::storage::GatewayStorage;
 
 const SECRET: HeaderName = HeaderName::from_static("cresset-gateway-secret");
 const CLIENT_ADDRESS: HeaderName = HeaderName::from_static("cresset-client-address");
@@ -47,7 +47,7 @@ pub fn announce_and_accept_forwarding(
     listener: Listener,
 ) -> Result<Listener, StoreError> {
     if listener.certificate.is_empty() {
-        return open_announcement_store(storage).commit_changes([(name.to_owned(), None)]).map(|()| listener);
+        return open_announcement_store(storage).commit(name, None).map(|()| listener);
     }
 
     let mut secret = [0; 32];
@@ -59,7 +59,7 @@ pub fn announce_and_accept_forwarding(
         secret: BASE64.encode(&secret),
     };
 
-    open_announcement_store(storage).set(name, &serde_json::to_vec(&announcement).unwrap_or_default())?;
+    open_announcement_store(storage).set_json(name, &announcement)?;
     Ok(listener.with_router_wrapper(|routes| {
         let announcement = Arc::new(announcement);
         routes
@@ -68,8 +68,8 @@ pub fn announce_and_accept_forwarding(
     }))
 }
 
-pub(super) fn open_announcement_store(storage: &GatewayStorage) -> KeyValueStore {
-    storage.key_value_store(Dataset::WriterAddresses).to_encrypted()
+pub(super) fn open_announcement_store(storage: &GatewayStorage) -> TableRows {
+    storage.open(Table::WriterAddresses)
 }
 
 impl WriterAnnouncement {

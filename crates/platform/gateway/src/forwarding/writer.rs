@@ -7,6 +7,7 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use cresset_hub::tables::TableRows;
 use parking_lot::Mutex;
 use reqwest::Client;
 use reqwest::redirect::Policy;
@@ -16,7 +17,7 @@ use crate::body::is_large_upload_path;
 use crate::error::HttpError;
 use crate::listener::HEADERS_TIMEOUT;
 use crate::outbound::pinned_tls_config;
-use crate::storage::{GatewayStorage, KeyValueStore};
+use crate::storage::GatewayStorage;
 
 /// Includes the TLS handshake, which a paused writer never finishes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,7 +31,7 @@ const HOP_BY_HOP: [&str; 6] = ["connection", "expect", "keep-alive", "te", "tran
 
 /// An HTTPS client for one listener of the current writer process.
 pub struct WriterClient {
-    announcements: KeyValueStore,
+    announcements: TableRows,
     name: &'static str,
     current: Mutex<Option<Arc<WriterHttpConnection>>>,
 }

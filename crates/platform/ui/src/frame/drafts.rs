@@ -3,11 +3,10 @@
 //! A form belongs to one account and is stored encrypted. Its id begins with its time, so expiry reads no content.
 
 use cresset_gateway::GatewayContext;
-use cresset_gateway::storage::KeyValueStore;
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
+use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 
@@ -26,14 +25,14 @@ const UNAVAILABLE: StoreError = StoreError::Inconsistent { what: "draft" };
 /// The forms that people have submitted. All calls block.
 #[derive(Clone)]
 pub struct DraftStore {
-    rows: KeyValueStore,
+    rows: TableRows,
     context: GatewayContext,
 }
 
 impl DraftStore {
     /// Opens the hub's store.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { rows: context.storage.key_value_store(Dataset::ConsoleDrafts).to_encrypted(), context: context.clone() }
+        Self { rows: context.storage.open(Table::ConsoleDrafts), context: context.clone() }
     }
 
     /// An id under which nothing is stored yet. An empty form gets one, so that Back returns to what was then typed.
@@ -60,7 +59,7 @@ impl DraftStore {
         let errors = fields.errors().iter().map(|(name, reason)| (format!("{ERROR_PREFIX}{name}"), reason.as_str()));
         let row = serde_json::to_vec(&Vec::from_iter(values.chain(errors))).map_err(|_| UNAVAILABLE)?;
 
-        let rows = self.rows.with_prefix(&format!("{account}/"));
+        let rows = self.rows.with_prefix(format!("{account}/"));
         let mut oldest = rows.list_names("")?;
         oldest.retain(|name| *name != id);
         oldest.sort_unstable();
@@ -75,7 +74,7 @@ impl DraftStore {
             return Ok(None);
         }
 
-        let pairs: Option<Vec<(String, String)>> = self.rows.get_json(&format!("{account}/{id}"))?;
+        let pairs: Option<Vec<(String, String)>> = self.rows.get_json(format!("{account}/{id}"))?;
         let add = |mut fields: FormFields, (name, value): (String, String)| {
             let Some(field) = name.strip_prefix(ERROR_PREFIX) else { return fields.with_value(&name, value) };
             fields.add_error(field, value);
@@ -86,18 +85,14 @@ impl DraftStore {
 
     /// Deletes a form, such as one whose event was released.
     pub fn delete(&self, account: &AccountId, id: &str) -> Result<(), StoreError> {
-        self.rows.commit_changes([(format!("{account}/{id}"), None)])
+        self.rows.commit(format!("{account}/{id}"), None)
     }
 
     /// Deletes the expired forms of all accounts.
     pub fn delete_expired(&self) -> Result<(), StoreError> {
         let mut expired = self.rows.list_names("")?;
         expired.retain(|name| name.split_once('/').is_none_or(|(_, id)| self.has_expired(id)));
-        if expired.is_empty() {
-            return Ok(());
-        }
-
-        self.rows.commit_changes(expired.into_iter().map(|name| (name, None)))
+        self.rows.commit_removals(expired)
     }
 
     fn has_expired(&self, id: &str) -> bool {
@@ -107,8 +102,8 @@ impl DraftStore {
 }
 
 impl GatewayData for DraftStore {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::ConsoleDrafts]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::ConsoleDrafts]
     }
 
     fn search_and_erase_selected(
@@ -119,7 +114,7 @@ impl GatewayData for DraftStore {
         for name in self.rows.list_names("")? {
             let has_value = self.rows.get(&name)?.is_some_and(|row| needle.is_in_document(&row));
             if has_value && visit(SubjectDataItem::new("draft in the console", &name, None))? {
-                self.rows.commit_changes([(name, None)])?;
+                self.rows.commit(name, None)?;
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use cresset_gateway::GatewayContext;
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::Table;
 use data_encoding::BASE64URL_NOPAD;
 
 /// Longer texts get no link of their own: proxies refuse long URLs.
@@ -42,7 +42,7 @@ pub struct PivotLinkCodec {
 impl PivotLinkCodec {
     /// Loads the hub's key, generating it on first use. If it cannot be stored, links work only until the process exits.
     pub(super) fn load_or_generate_key(context: &GatewayContext) -> Self {
-        let values = context.storage.key_value_store(Dataset::ConsoleLinks).to_encrypted();
+        let values = context.storage.open(Table::ConsoleLinks);
         let stored = values.get("key");
         let is_absent = matches!(stored, Ok(None));
         let secret = stored.ok().flatten().or_else(|| {

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use cresset_gateway::accounts::{Account, Accounts};
-use cresset_gateway::storage::KeyValueStore;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::AccountId;
-use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::{SignInMethod, derive_user_number};
+use cresset_hub::tables::{Table, TableRows};
 use data_encoding::BASE64URL_NOPAD;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -114,7 +113,7 @@ struct StoredSession {
 
 /// All sessions and links of a hub. Every call blocks.
 pub struct Sessions {
-    entries: KeyValueStore,
+    entries: TableRows,
     accounts: Arc<Accounts>,
     hub: HubInfo,
     /// Two requests must not both redeem a link.
@@ -125,12 +124,7 @@ impl Sessions {
     pub(super) fn new(context: &GatewayContext) -> Self {
         let accounts = context.accounts.clone();
         let hub = context.hub.clone();
-        Self {
-            entries: context.storage.key_value_store(Dataset::ConsoleSessions),
-            accounts,
-            hub,
-            redeeming: Mutex::new(()),
-        }
+        Self { entries: context.storage.open(Table::ConsoleSessions), accounts, hub, redeeming: Mutex::new(()) }
     }
 
     /// Issues a new session or sign-in link for an account. Only a digest of the secret is stored.
@@ -178,7 +172,7 @@ impl Sessions {
         purpose: SecretPurpose,
         secret: &SessionSecret,
     ) -> Result<Option<(Arc<Account>, SignIn)>, ServiceError> {
-        let Some(stored) = self.entries.get(&derive_storage_key(purpose, secret))? else { return Ok(None) };
+        let Some(stored) = self.entries.get(derive_storage_key(purpose, secret))? else { return Ok(None) };
         let account = self.resolve_valid_session(&stored);
         if account.is_none() {
             self.revoke_secret(purpose, secret)?;
@@ -195,20 +189,14 @@ impl Sessions {
     }
 
     pub(super) fn revoke_secret(&self, purpose: SecretPurpose, secret: &SessionSecret) -> Result<(), ServiceError> {
-        Ok(self.entries.commit_changes([(derive_storage_key(purpose, secret), None)])?)
+        Ok(self.entries.commit(derive_storage_key(purpose, secret), None)?)
     }
 
     /// Deletes expired entries and those of disabled accounts, so that re-enabling an account does not revive its sessions.
     pub fn delete_expired_or_disabled_secrets(&self) -> Result<(), ServiceError> {
         let stored = self.entries.read_range("", "", ENTRIES_MAX)?.into_iter();
-        let ended: Vec<_> = stored
-            .filter(|(_, entry)| self.resolve_valid_session(entry).is_none())
-            .map(|(name, _)| (name, None))
-            .collect();
-        if !ended.is_empty() {
-            self.entries.commit_changes(ended)?;
-        }
-        Ok(())
+        let ended = stored.filter(|(_, entry)| self.resolve_valid_session(entry).is_none());
+        Ok(self.entries.commit_removals(ended.map(|(name, _)| name))?)
     }
 
     fn resolve_valid_session(&self, stored: &[u8]) -> Option<(Arc<Account>, SignIn)> {

@@ -1,8 +1,8 @@
 //! Lost files, failed writes, restarts and restores.
 
 use cresset_federation::{FileNumberRange, file_name};
-use cresset_hub::datasets::Dataset;
 use cresset_hub::subject::GatewayData;
+use cresset_hub::tables::Table;
 use cresset_protocol::ids::LeafIndex;
 
 use super::*;
@@ -88,7 +88,7 @@ async fn no_number_is_used_again_after_a_restore() {
         let job = fixture.job();
         let log = fixture.log().clone();
         send_each(&mut fixture, &job, &[1]).await;
-        let rows = fixture.hub.context.storage.key_value_store(Dataset::TransferExports);
+        let rows = fixture.hub.context.storage.open(Table::TransferExports);
         let backup = rows.read_range("", "", usize::MAX).unwrap();
         let files = send_each(&mut fixture, &job, &[2, 3]).await;
         fixture.withdraw(3, Class::Error);

@@ -1,6 +1,6 @@
 //! Tests with a sender whose ledger was rolled back by a restore.
 
-use cresset_hub::datasets::Dataset;
+use cresset_hub::tables::Table;
 use cresset_protocol::ids::LeafIndex;
 
 use super::*;
@@ -25,7 +25,7 @@ mod slow {
             };
             block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
         }
-        let ledger = hub.context.storage.key_value_store(Dataset::TransferExports);
+        let ledger = hub.context.storage.open(Table::TransferExports);
         ledger.commit_changes(ledger.list_names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
         for (index, opening) in log.store().logs.openings(&log.id, LeafIndex(0), 1_000).unwrap() {
             if cresset_federation::TransferShare::decode(&opening.share).is_ok() {

@@ -8,6 +8,7 @@ use super::sender::FeedPublisher;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::intake::normalise::load_or_create_uuid_secret;
+use crate::tables::Table;
 
 impl Publisher {
     /// The columns with which the next edition of a feed is read. `owner` is `None` for the operators' feeds.
@@ -21,7 +22,7 @@ impl Publisher {
 }
 
 pub(super) fn load(service: &Publisher, feed: &ObjectUuid) -> Result<Vec<FeedColumn>, StoreError> {
-    let Some(row) = service.store.cursors.cursor(&row_key(feed))? else { return Ok(Vec::new()) };
+    let Some(row) = Table::FeedColumns.open(&service.store).get(feed.hyphenated())? else { return Ok(Vec::new()) };
     serde_json::from_slice(&row).map_err(|_| StoreError::Inconsistent { what: "columns of a feed" })
 }
 
@@ -53,8 +54,7 @@ pub(super) fn save(
     columns.truncate(FEED_COLUMNS_MAX);
 
     if columns != earlier {
-        let row = serde_json::to_vec(&columns).map_err(ServiceError::internal)?;
-        service.store.cursors.set_cursor(&row_key(&edition.uuid), &row)?;
+        Table::FeedColumns.open(&service.store).set_json(edition.uuid.hyphenated(), &columns)?;
     }
     Ok(())
 }
@@ -87,8 +87,4 @@ pub(super) fn find_lost_values<'c>(earlier: &'c [FeedColumn], header: &FeedHeade
 
 fn find<'c>(columns: &'c [FeedColumn], wanted: &FeedColumn) -> Option<&'c FeedColumn> {
     columns.iter().find(|column| column.name == wanted.name)
-}
-
-fn row_key(feed: &ObjectUuid) -> String {
-    format!("intake/feed-columns/{}", feed.hyphenated())
 }

@@ -11,9 +11,9 @@ use super::tally::{TalliedValue, Tally};
 use crate::catalog::CurrentVersion;
 use crate::catalog::lineage::{self, LineageSource};
 use crate::error::ServiceError;
-use crate::publish::intake::normalise::feed_metadata_row_key;
 use crate::publish::response::FeedChange;
 use crate::publish::{PlannedPublish, Publisher};
+use crate::tables::Table;
 
 /// The edition that the hub serves; empty for a new feed.
 pub(super) struct LastEdition {
@@ -269,7 +269,7 @@ fn has_unclear_label(marking: &Marking) -> bool {
 
 /// Reads the row of two flags that describes the file of the last edition.
 fn load_last_edition_file_flags(service: &Publisher, edition: &Edition) -> Result<Option<FileTraits>, StoreError> {
-    let row = service.store.cursors.cursor(&feed_metadata_row_key(&edition.uuid))?.unwrap_or_default();
+    let row = Table::Feeds.open(&service.store).get(edition.uuid.hyphenated())?.unwrap_or_default();
     let [ends_mid_line, has_label] = *row.as_slice() else { return Ok(None) };
     Ok(Some(FileTraits { ends_mid_line: ends_mid_line != 0, has_label: has_label != 0 }))
 }
@@ -277,7 +277,7 @@ fn load_last_edition_file_flags(service: &Publisher, edition: &Edition) -> Resul
 /// Remembers what the next edition is compared with.
 pub(super) fn save_edition_file_flags(service: &Publisher, edition: &Edition) -> Result<(), StoreError> {
     let row = [edition.header.ends_mid_line, edition.has_label].map(u8::from);
-    service.store.cursors.set_cursor(&feed_metadata_row_key(&edition.uuid), &row)
+    Table::Feeds.open(&service.store).set(edition.uuid.hyphenated(), &row)
 }
 
 /// Whether somebody withdrew this version, and nobody has allowed it since. A feed that only expired may continue.

@@ -23,7 +23,6 @@ use crate::parallel;
 use crate::publish::api::submit::{PreparedPublish, PublishMode, ReleaseRequest, parse_intake_options};
 use crate::publish::hold::queue;
 use crate::publish::intake::normalise::{self, ScreenedEdition};
-use crate::publish::intake::numbering::assigned_version_key;
 use crate::publish::plan::suppressed::{open_review_cases, schedule_outdated_withdrawal};
 use crate::publish::release::dispatch::{DocumentPlans, hold_or_commit};
 use crate::publish::release::report::describe_planned_object;
@@ -31,6 +30,7 @@ use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{FeedChange, PublishResponse};
 use crate::publish::{OwnershipClaim, PlannedPublish, Publisher, parse_and_plan};
 use crate::review::RememberedAnswers;
+use crate::tables::Table;
 
 /// By how many per cent an edition may be shorter without confirmation.
 const MAX_DROP_DEFAULT: u8 = 50;
@@ -107,7 +107,7 @@ impl Submission {
         warnings.extend(warn_of_withdrawn_rows(service, sender, &withdrawn)?);
 
         // Stricter options need a new version. A saved plan got its version when it was made.
-        let numbering = service.store.cursors.cursor(&assigned_version_key(&edition.uuid))?;
+        let numbering = Table::AssignedVersions.open(&service.store).get(edition.uuid.hyphenated())?;
         let has_stricter_options = query.plan_bytes.is_none()
             && force_new_version_if_stricter(service, edition.uuid, &service.resolve_parameters(&query)?)?;
         Ok(Self { sender, query, edition, last, has_stricter_options, numbering, warnings })
@@ -294,7 +294,7 @@ impl Submission {
             return Ok(change);
         }
 
-        service.store.cursors.change_cursors([(assigned_version_key(&self.edition.uuid), self.numbering.take())])?;
+        Table::AssignedVersions.open(&service.store).commit(self.edition.uuid.hyphenated(), self.numbering.take())?;
         if !self.query.dry_run {
             message += &self.take_back_wider_editions(service, is_stricter)?;
         }

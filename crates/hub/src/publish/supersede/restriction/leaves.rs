@@ -9,6 +9,7 @@ use crate::catalog::superseded::{self, SupersededScope};
 use crate::catalog::views::ReleasedView;
 use crate::log::{is_durable, supersession};
 use crate::publish::{PlannedPublish, Publisher};
+use crate::tables;
 
 /// The most views that are superseded in the append of their successor. A feed may have more; the older ones follow at once.
 const VIEWS_WITH_VERSION_MAX: usize = 512;
@@ -141,12 +142,10 @@ fn journal_superseded_scope(service: &Publisher, mut scope: SupersededScope, lea
     let is_finished =
         leaves == Leaves::Signed && earlier == SupersededScope::load_logged(store, &service.log.id, &scope.uuid)?;
     if is_finished {
-        return store
-            .cursors
-            .change_cursors([scope.build_decided_scope_row(), scope.build_logged_scope_row(&service.log.id)]);
+        return tables::commit(store, [scope.build_decided_scope_row(), scope.build_logged_scope_row(&service.log.id)]);
     }
 
-    store.cursors.change_cursors([scope.build_decided_scope_row()])?;
+    tables::commit(store, [scope.build_decided_scope_row()])?;
     service.superseding.notify_one();
     Ok(())
 }

@@ -14,6 +14,7 @@ use crate::publish::release::dispatch;
 use crate::publish::{MarkingAnswers, OwnershipClaim, plan_already_marked_object};
 use crate::review;
 use crate::startup::fixture::settled_counters;
+use crate::tables::Table;
 use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
 const SET: Set = Set(1);
@@ -350,16 +351,11 @@ mod slow {
     async fn counters_after_followers(hubs: &mut Hubs) -> CatalogCounters {
         let catalog = hubs.origin.services.catalog.clone();
         let head = catalog.feed_head().unwrap();
-        for key in [
-            "follower/cleanup",
-            "follower/erased-values",
-            "follower/related",
-            "follower/retention",
-            "withdrawal/cascade-feed",
-            "withdrawal/direct-feed",
-            "withdrawal/stricter-feed",
-        ] {
-            let follower = Follower::with_key(catalog.clone(), key);
+        let named = ["cleanup", "erased-values", "related", "retention"].map(|name| (Table::FollowerPositions, name));
+        let others =
+            [Table::CascadePosition, Table::DirectViewPosition, Table::StricterPosition].map(|table| (table, ""));
+        for (table, name) in named.into_iter().chain(others) {
+            let follower = Follower::in_table(catalog.clone(), table, name);
             hubs.until(|_| follower.load_position().unwrap() >= Some(head)).await;
         }
         settled_counters(&catalog).await

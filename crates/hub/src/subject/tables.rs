@@ -1,4 +1,4 @@
-//! Searches and erases what features keep, as each [`Dataset`] declares.
+//! Searches and erases the rows of tables, as each [`Table`] declares.
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -7,27 +7,24 @@ use super::{
     DataSubjectService, GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectSearchResults, SubjectValueMatcher,
 };
 use crate::benign::BenignValueService;
-use crate::datasets::{Dataset, DatasetDeclaration, PersonalDataHandling};
 use crate::error::ServiceError;
-use crate::suppression::RESTORED_VALUES;
+use crate::tables::{self, PersonalData, Table};
 
 const PAGE: usize = 256;
 
 impl DataSubjectService {
-    /// The datasets that are declared as searched by their feature, but that no attached gateway covers.
-    pub fn list_datasets_without_gateway(&self) -> Vec<Dataset> {
+    /// The tables that are declared as searched by their feature, but that no attached gateway covers.
+    pub fn list_tables_without_gateway(&self) -> Vec<Table> {
         let is_attached =
-            |dataset: &Dataset| self.searchable_data_sources().any(|feature| feature.datasets().contains(dataset));
-        datasets_in_personal_data_category(PersonalDataHandling::ErasedByFeature)
-            .filter(|dataset| !is_attached(dataset))
-            .collect()
+            |table: &Table| self.searchable_data_sources().any(|feature| feature.tables().contains(table));
+        tables_with(PersonalData::ErasedByFeature).filter(|table| !is_attached(table)).collect()
     }
 
     /// Erases again the items that a restore has brought back, if the database is older than an erasure. Call it with all gateways
     /// attached, before they run.
     pub fn erase_restored_items(&self) -> Result<(), ServiceError> {
         let store = self.publisher.store();
-        if store.cursors.cursor(RESTORED_VALUES)?.is_none() {
+        if !Table::RestoredValues.open(store).contains("")? {
             return Ok(());
         }
 
@@ -35,7 +32,7 @@ impl DataSubjectService {
             Ok(!self.is_under_legal_hold(&item)?)
         })?;
         store.keys.purge_deleted_rows()?;
-        Ok(store.cursors.remove_cursor(RESTORED_VALUES)?)
+        Ok(Table::RestoredValues.open(store).remove("")?)
     }
 
     pub(super) fn is_under_legal_hold(&self, item: &SubjectDataItem) -> Result<bool, StoreError> {
@@ -44,45 +41,42 @@ impl DataSubjectService {
         Ok(self.withdrawals.find_legal_hold(&uuid)?.is_some())
     }
 
-    pub(super) fn search_and_erase_in_datasets(
+    pub(super) fn search_and_erase_in_tables(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
         self.searchable_data_sources().try_for_each(|feature| feature.search_and_erase_selected(needle, visit))?;
 
-        for DatasetDeclaration { name, key, .. } in
-            datasets_in_personal_data_category(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
-        {
-            let rows = self.find_matching_rows(key, needle)?;
-            if !rows.is_empty() && visit(SubjectDataItem::new("entries of", name, None))? {
-                self.publisher.store().cursors.change_cursors(rows.into_iter().map(|row| (row, None)))?;
+        for table in tables_with(PersonalData::RowsDeleted) {
+            let rows = self.find_matching_rows(table, needle)?;
+            if !rows.is_empty() && visit(SubjectDataItem::new("entries of", table.declaration().name, None))? {
+                tables::commit(self.publisher.store(), rows.into_iter().map(|key| (key, None)))?;
             }
         }
         Ok(())
     }
 
-    /// Names the datasets that keep the value, and those that were not searched.
-    pub(super) fn report_kept_and_unsearched_datasets(
+    /// Names the tables that keep the value, and those that were not searched.
+    pub(super) fn report_kept_and_unsearched_tables(
         &self,
         needle: &SubjectValueMatcher,
         findings: &mut SubjectSearchResults,
     ) -> Result<(), StoreError> {
-        for DatasetDeclaration { name, key, personal_data, .. } in
-            Dataset::ALL.iter().map(|dataset| dataset.declaration())
-        {
-            match personal_data {
-                PersonalDataHandling::RowsReported(why) if !self.find_matching_rows(key, needle)?.is_empty() => {
+        for &table in Table::ALL {
+            let name = table.declaration().name;
+            match table.declaration().personal_data {
+                PersonalData::RowsReported(why) if !self.find_matching_rows(table, needle)?.is_empty() => {
                     findings.kept.push(format!("{name}: {why}"));
                 }
-                PersonalDataHandling::NotSearched(advice) => findings.unseen.push(format!("{name}: {advice}")),
+                PersonalData::NotSearched(advice) => findings.unseen.push(format!("{name}: {advice}")),
                 _ => {}
             }
         }
 
         findings
             .unseen
-            .extend(self.list_datasets_without_gateway().iter().map(|dataset| dataset.declaration().name.to_owned()));
+            .extend(self.list_tables_without_gateway().iter().map(|table| table.declaration().name.to_owned()));
         Ok(())
     }
 
@@ -91,10 +85,11 @@ impl DataSubjectService {
         self.gateways.iter().map(|gateway| &**gateway).chain([benign])
     }
 
-    /// The full names of the plain and encrypted rows below a prefix that have the value.
-    fn find_matching_rows(&self, prefix: &str, needle: &SubjectValueMatcher) -> Result<Vec<String>, StoreError> {
+    /// The keys of the plain and of the encrypted rows that have the value, since an earlier release may have written either.
+    fn find_matching_rows(&self, table: Table, needle: &SubjectValueMatcher) -> Result<Vec<String>, StoreError> {
+        let plain = table.prefix().trim_start_matches("private/");
         let mut found = Vec::new();
-        for prefix in [prefix.to_owned(), format!("private/{prefix}")] {
+        for prefix in [plain.to_owned(), format!("private/{plain}")] {
             let mut next = Some(String::new());
             while let Some(from) = next {
                 let rows = self.publisher.store().cursors.cursors_from(&prefix, &from, PAGE + 1)?;
@@ -109,13 +104,13 @@ impl DataSubjectService {
     }
 }
 
-fn datasets_in_personal_data_category(personal_data: PersonalDataHandling) -> impl Iterator<Item = Dataset> {
-    Dataset::ALL.iter().copied().filter(move |dataset| dataset.declaration().personal_data == personal_data)
+fn tables_with(personal_data: PersonalData) -> impl Iterator<Item = Table> {
+    Table::ALL.iter().copied().filter(move |table| table.declaration().personal_data == personal_data)
 }
 
 impl GatewayData for BenignValueService {
-    fn datasets(&self) -> &'static [Dataset] {
-        &[Dataset::BenignEntries]
+    fn tables(&self) -> &'static [Table] {
+        &[Table::BenignEntries]
     }
 
     fn search_and_erase_selected(
