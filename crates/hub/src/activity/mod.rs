@@ -15,8 +15,6 @@
 //! - Memory is bounded. What does not fit is counted, and recorded as a gap.
 //! - A stored record never changes, and holds no content and no search term.
 
-mod access_log;
-mod account_id;
 mod buffer;
 mod offline;
 mod query;
@@ -29,13 +27,12 @@ mod service;
 mod tests;
 mod upkeep;
 
-pub use access_log::{AccessAction, AccessRecord};
-pub use account_id::AccountId;
+pub use self::record::{
+    AccessAction, AccessRecord, AccountId, Activity, ActivityRecord, Actor, Credential, GapCause, KeyId, ObjectRead,
+    Subject, UNKNOWN_USER, WriteAction,
+};
 pub use offline::record_offline_action;
 pub use query::NumberedRecord;
-pub use record::{
-    Activity, ActivityRecord, Actor, Credential, GapCause, KeyId, ObjectRead, Subject, UNKNOWN_USER, WriteAction,
-};
 pub use requester::Requester;
 pub use rows::RecordIndex;
 pub use seal::RangeDigest;

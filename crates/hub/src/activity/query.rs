@@ -5,9 +5,7 @@ use std::ops::ControlFlow;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::{Store, StoreError};
 
-use super::access_log::AccessRecord;
-use super::account_id::AccountId;
-use super::record::{Activity, ActivityRecord, KeyId};
+use super::record::{AccessRecord, AccountId, Activity, ActivityRecord, KeyId};
 use super::rows::{self, PAGE, RecordIndex};
 use super::service::ActivityLog;
 use crate::tables::{Table, TableRows};

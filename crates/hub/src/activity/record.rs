@@ -3,13 +3,14 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use cresset_crypto::{RandomnessError, random_bytes};
+use cresset_protocol::domain;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::log::events::ActionKind;
 use cresset_protocol::object::marking::Tlp;
+use data_encoding::HEXLOWER;
 use minicbor::{Decode, Encode};
-
-use super::access_log::{AccessAction, AccessRecord};
-use super::account_id::AccountId;
+use serde::{Deserialize, Serialize};
 
 /// Stands for a Unix user who cannot be identified, as in `chown`.
 pub const UNKNOWN_USER: u32 = u32::MAX;
@@ -286,5 +287,94 @@ impl fmt::Display for Credential {
             Self::Certificate => f.write_str("certificate"),
             Self::Console => f.write_str("console"),
         }
+    }
+}
+
+/// The pseudonym of an account. Logs and the access log never name a caller in any other way.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[cbor(transparent)]
+pub struct AccountId(#[cbor(n(0), with = "minicbor::bytes")] [u8; 8]);
+
+impl AccountId {
+    /// A random pseudonym.
+    pub fn generate() -> Result<Self, RandomnessError> {
+        Ok(Self(random_bytes()?))
+    }
+
+    /// The pseudonym of a connector. It is derived from the name, so the access log stays readable across restarts.
+    pub fn from_connector_name(name: &str) -> Self {
+        let mut id = [0; 8];
+        id.iter_mut().zip(domain::NATIVE.digest(&[b"link", name.as_bytes()])).for_each(|(to, from)| *to = from);
+        Self(id)
+    }
+
+    /// The pseudonym as it is stored.
+    pub const fn as_bytes(&self) -> &[u8; 8] {
+        &self.0
+    }
+
+    /// Reads what [`fmt::Display`] writes.
+    pub fn parse(text: &str) -> Option<Self> {
+        let bytes = data_encoding::HEXLOWER.decode(text.as_bytes()).ok()?;
+        bytes.try_into().ok().map(Self)
+    }
+}
+
+impl fmt::Display for AccountId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&data_encoding::HEXLOWER.encode(&self.0))
+    }
+}
+
+impl fmt::Debug for AccountId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "AccountId({self})")
+    }
+}
+
+const DIGEST_BYTES: usize = 16;
+
+crate::states! {
+    /// What a principal did.
+    #[derive(Encode, Decode)]
+    #[cbor(index_only)]
+    AccessAction {
+        /// Read TLP:RED content.
+        #[n(0)]
+        Read = "read",
+        /// Submitted an object that this hub published.
+        #[n(1)]
+        Published = "published",
+        /// Requested all or part of an attachment's content.
+        #[n(2)]
+        Downloaded = "downloaded",
+    }
+}
+
+/// An entry of the access log, which is the part of the activity record that auditors may read. Releases up to 0.4.0
+/// stored it in this form.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct AccessRecord {
+    /// Name of an [`AccessAction`]; a string, because other versions may write others.
+    #[serde(rename = "act")]
+    pub action: String,
+    /// Hyphenated UUID of the object.
+    pub object: String,
+    /// Pseudonym of the account, or `uid:` and a Unix user id.
+    pub account: String,
+    /// POSIX seconds.
+    pub at: u64,
+}
+
+impl AccessRecord {
+    /// The digest that identifies the object to auditors. UUIDs cannot be guessed, so an unkeyed digest reveals nothing.
+    pub fn object_digest(&self) -> String {
+        Self::digest_object(&self.object)
+    }
+
+    /// [`Self::object_digest`] for a hyphenated UUID.
+    pub fn digest_object(uuid: &str) -> String {
+        let digest = domain::AT_REST.digest(&[b"access log", uuid.as_bytes()]);
+        HEXLOWER.encode(digest.get(..DIGEST_BYTES).unwrap_or_default())
     }
 }

@@ -8,8 +8,7 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::events::{ActionCount, ActionKind, HubEvent};
 use cresset_provenance::{Store, StoreError};
 
-use super::access_log::AccessAction;
-use super::record::Activity;
+use super::record::{AccessAction, Activity};
 use super::rows::{self, PAGE};
 use super::service::ActivityLog;
 use crate::tables::{self, RowChange, Table};

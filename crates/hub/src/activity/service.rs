@@ -15,11 +15,11 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
-use super::access_log::AccessAction;
-use super::account_id::AccountId;
 use super::buffer::ActivityBuffer;
 use super::offline;
-use super::record::{Activity, ActivityRecord, Actor, KeyId, ObjectRead, Subject, WriteAction};
+use super::record::{
+    AccessAction, AccountId, Activity, ActivityRecord, Actor, KeyId, ObjectRead, Subject, WriteAction,
+};
 use super::requester::Requester;
 use super::rows::{self, ActivityRows};
 use crate::config::HubConfig;

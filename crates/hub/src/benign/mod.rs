@@ -5,9 +5,8 @@
 pub(crate) mod declaration;
 mod declared;
 mod entry;
-mod erasure;
-mod stored;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_interop::benign::{Guard, IndexedLists, LocalValues};
@@ -20,12 +19,13 @@ use data_encoding::HEXLOWER;
 use parking_lot::{Mutex, RwLock};
 
 use self::declaration::SiteDeclarations;
-use self::stored::StoredBenignEntries;
+use self::entry::StoredBenignEntries;
 use crate::catalog::Catalog;
 use crate::config::PolicyConfig;
 use crate::error::ServiceError;
 use crate::log::LocalLog;
 use crate::membership::MembershipSnapshot;
+use crate::suppression::SubjectValueMatcher;
 
 pub(crate) use declared::parse_site;
 pub use declared::{DeclarationStatus, HubSites, SiteRefusal};
@@ -297,6 +297,29 @@ impl BenignValueService {
         stored.save_entries_and_prune_lists(&self.log.store, file)?;
         *self.stored.write() = Arc::new(stored);
         Ok(())
+    }
+
+    /// The entries with the value in their own value or their reason, including expired ones that are still stored.
+    pub(crate) fn find_entries_with_value(&self, needle: &SubjectValueMatcher) -> Vec<BenignEntry> {
+        let stored = self.stored.read().clone();
+        let has_value = |entry: &&BenignEntry| needle.is_in_text(&entry.value) || needle.is_in_text(&entry.reason);
+        stored.entries.iter().filter(has_value).cloned().collect()
+    }
+
+    /// Deletes entries. If only an entry's reason contains the value, the reason is redacted and the entry stays in force.
+    pub(crate) fn delete_or_redact_entries(
+        &self,
+        entries: &[BenignEntry],
+        needle: &SubjectValueMatcher,
+    ) -> Result<(), ServiceError> {
+        let keys: BTreeSet<_> = entries.iter().map(BenignEntry::key).collect();
+        self.update_and_save_entries(None, |stored| {
+            stored.entries.retain(|entry| !(keys.contains(&entry.key()) && needle.is_in_text(&entry.value)));
+            for entry in stored.entries.iter_mut().filter(|entry| keys.contains(&entry.key())) {
+                entry.reason = needle.replace(&entry.reason, "[erased]").into_owned();
+            }
+            Ok(())
+        })
     }
 }
 

@@ -17,6 +17,7 @@
 //! - Nothing is signed while the log is incomplete.
 //! - Peers are not trusted: a head counts only with both of this hub's own signatures, and a leaf only under such a head.
 //! - The head is stored before its leaves, so that a crash or a silent peer cannot make a shorter log count as complete.
+//! - Account keys and releases wait for an operator if the restore may have undone a restriction.
 //! - What the log records as erased is erased again before the writer resumes.
 //!
 //! # What is refused
@@ -44,11 +45,13 @@ use cresset_protocol::log::writer::answers_needed;
 use cresset_provenance::{Store, StoreError};
 use thiserror::Error;
 
-use super::{LifecycleService, own_envelopes, restored_journal};
+use super::{LifecycleService, own_envelopes};
 use crate::lifecycle::common_prefix::{self, CommonPrefixError};
-use crate::log::erasures;
 use crate::log::status::LogStatus;
+use crate::log::{LocalLog, erasures};
 use crate::policy;
+use crate::state::journal::horizon::{NO_HORIZON, is_log_beyond_horizon, load_horizon, remove_horizon};
+use crate::state::orders::OperatorDecision;
 use crate::sync::gate;
 use crate::tables::Table;
 
@@ -167,7 +170,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     clear_lost_mark(&lifecycle.store)?;
 
     // The restored database is older than these leaves, and has to catch up with what they record.
-    cresset_tasks::block_in_place(|| restored_journal::stop_if_log_is_newer(&lifecycle.log));
+    cresset_tasks::block_in_place(|| stop_if_log_is_newer(&lifecycle.log));
     cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log))?;
     let settled = cresset_tasks::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
     cresset_tasks::block_in_place(|| policy::reapply_policy_after_recovery(lifecycle.publisher.policy()))?;
@@ -410,4 +413,55 @@ enum PullError {
     Request(#[from] RequestError),
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+const LOOK_PERIOD: Duration = Duration::from_millis(200);
+
+/// Waits for an operator if the restore found no current journal. Call it before anything is served.
+pub(crate) fn stop_if_journal_was_lost(log: &LocalLog) {
+    if load_horizon(log.data_dir.fence_dir()) == Some(NO_HORIZON) {
+        stop_keys_and_releases(log);
+    }
+}
+
+/// Waits for an operator if the restored journal ends before the log, which has just come back from the peers.
+pub(crate) fn stop_if_log_is_newer(log: &LocalLog) {
+    if load_horizon(log.data_dir.fence_dir()).is_some_and(|horizon| is_log_beyond_horizon(&log.store, horizon)) {
+        stop_keys_and_releases(log);
+    }
+}
+
+/// Trusts the restored journal once the hub signs, because its log is complete then.
+pub(crate) async fn trust_once_log_is_complete(log: Arc<LocalLog>) {
+    if load_horizon(log.data_dir.fence_dir()).is_none() {
+        return;
+    }
+    while !log.writer.status().gate_open {
+        tokio::time::sleep(LOOK_PERIOD).await;
+    }
+    if load_horizon(log.data_dir.fence_dir()).is_some_and(|horizon| horizon != NO_HORIZON) {
+        cresset_tasks::block_in_place(|| forget_horizon(&log));
+    }
+}
+
+fn stop_keys_and_releases(log: &LocalLog) {
+    let at = log.now();
+    let reason = "the hub was restored without a current journal".to_owned();
+    tracing::warn!(reason, "account keys and releases wait for an operator");
+
+    let stopped = log.membership.update_restrictions(at, |restrictions| {
+        let uid = rustix::process::geteuid().as_raw();
+        restrictions.releases.get_or_insert(OperatorDecision { uid, at, reason });
+        restrictions.unconfirmed_restore = Some(at);
+    });
+    match stopped {
+        Ok(()) => forget_horizon(log),
+        Err(error) => tracing::error!(%error, "cannot store that the hub waits for an operator"),
+    }
+}
+
+fn forget_horizon(log: &LocalLog) {
+    if let Err(error) = remove_horizon(log.data_dir.fence_dir()) {
+        tracing::warn!(%error, "cannot record that the restore is over; the hub may wait for an operator again");
+    }
 }

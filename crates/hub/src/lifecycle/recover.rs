@@ -10,7 +10,7 @@ use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::envelope::{StanzaChoice, open_direct};
 use cresset_network::{EnvelopeRange, RequestError};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, TreeSize};
+use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, ObjectUuid, TreeSize};
 use cresset_protocol::limits::{
     DELIVERY_BYTES_MAX, ENCRYPTION_KEY_OVERLAP_SECONDS, ENVELOPE_RANGES_PER_REQUEST_MAX, HEADER_BYTES_MAX,
     SHARE_BYTES_MAX,
@@ -20,11 +20,14 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::SlotShare;
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use serde::Serialize;
 
 use super::enrol::recovery::fingerprint;
 use super::renewal::recovery_key;
-use super::{LifecycleService, losses, own_envelopes, rebuild};
+use super::{LifecycleService, own_envelopes, rebuild};
+use crate::catalog::ownership::{has_unknown_recipients, is_complete_copy};
+use crate::catalog::{Catalog, CurrentVersion};
 use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
 use crate::log::{erasures, log_keys, opening_backup, opening_journal};
@@ -109,7 +112,7 @@ fn accept_listed_recovery_key(lifecycle: &LifecycleService, given: &[EncryptionK
 
 /// Returns a warning for each kind of data that the recovery could not bring back.
 fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreError> {
-    let mut warnings = cresset_tasks::block_in_place(|| losses::collect_warnings(lifecycle.publisher.catalog()))?;
+    let mut warnings = cresset_tasks::block_in_place(|| describe_losses(lifecycle.publisher.catalog()))?;
     warnings.extend(describe_lost_statements(lifecycle)?);
     warnings.extend(describe_lost_encryption_key(lifecycle));
     warnings.extend(cresset_tasks::block_in_place(|| describe_signing_delay(lifecycle)));
@@ -423,4 +426,87 @@ fn for_each_leaf(
         }
     }
     Ok(())
+}
+
+const RECORDS_PER_READ: usize = 1_024;
+/// The most objects that one warning names. The service log has all.
+const NAMED_MAX: usize = 20;
+
+/// The objects with one kind of loss.
+struct Loss {
+    description: &'static str,
+    count: usize,
+    named: Vec<String>,
+}
+
+impl Loss {
+    fn new(what: &'static str) -> Self {
+        Self { description: what, count: 0, named: Vec::new() }
+    }
+
+    fn record_incomplete_object(&mut self, uuid: &ObjectUuid) {
+        tracing::warn!(object = uuid.hyphenated(), loss = self.description, "an object is incomplete after a restore");
+        self.count += 1;
+        if self.named.len() < NAMED_MAX {
+            self.named.push(uuid.hyphenated());
+        }
+    }
+
+    fn format_warning(&self) -> Option<String> {
+        let rest = match self.count - self.named.len() {
+            0 => String::new(),
+            more => format!(", and {more} more"),
+        };
+        (self.count > 0).then(|| format!("{}: {}{rest}", self.description, self.named.join(", ")))
+    }
+}
+
+/// Scans the whole catalog for own objects that a restore left incomplete, and returns one warning for each kind of
+/// loss.
+fn describe_losses(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
+    let mut lost = Loss::new("not served here, because the newest version is lost; publish it again or withdraw it");
+    let mut partial = Loss::new("only the shared part is back; publish the file again to get the rest");
+    let mut unknown_recipients =
+        Loss::new("the record of the recipients is lost, so a restriction may miss hubs that got TLP:RED parts");
+
+    for_each_own_object(catalog, |uuid, copies| {
+        match catalog.current_version(uuid)? {
+            CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.record_incomplete_object(uuid),
+            _ if has_unknown_recipients(catalog, copies)? => unknown_recipients.record_incomplete_object(uuid),
+            CurrentVersion::Live(newest) if newest.header.is_none() && !is_complete_copy(catalog, &newest)? => {
+                partial.record_incomplete_object(uuid);
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+
+    Ok([lost, partial, unknown_recipients].iter().filter_map(Loss::format_warning).collect())
+}
+
+/// Calls `visit` with the stored copies of each object that this hub has published.
+fn for_each_own_object(
+    catalog: &Catalog,
+    mut visit: impl FnMut(&ObjectUuid, &[ObjectRecord]) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let mut next_page = Some(ObjectUuid([0; 16]));
+    while let Some(start) = next_page.take() {
+        let records = catalog.store.catalog.records_from(&start, RECORDS_PER_READ)?;
+
+        // Records are sorted by UUID, so each chunk holds the copies of one object.
+        for copies in records.chunk_by(|one, other| one.object.uuid == other.object.uuid) {
+            let Some(uuid) = copies.first().map(|copy| copy.object.uuid) else { continue };
+            next_page = next_uuid(&uuid);
+            if copies.iter().any(|copy| copy.standing == ObjectStatus::Own) {
+                visit(&uuid, copies)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The UUID that follows in byte order, or `None` after the last one.
+fn next_uuid(uuid: &ObjectUuid) -> Option<ObjectUuid> {
+    let next = u128::from_be_bytes(uuid.0).checked_add(1)?;
+    Some(ObjectUuid(next.to_be_bytes()))
 }

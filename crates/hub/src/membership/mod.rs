@@ -1,10 +1,9 @@
 //! Membership: the roster chain, its newest snapshot, who is suspended or blocked, and the sharing groups that this hub can read.
 //!
 //! `Membership` alone accepts rosters and suspensions. Other code reads an atomically swapped snapshot and subscribes to changes.
+//! Only the newest rosters are in memory; the others are in the data directory.
 
 mod accept;
-mod archive;
-mod block;
 mod conflicts;
 pub mod first_contact;
 pub(crate) mod history;
@@ -15,8 +14,10 @@ mod revocation_import;
 mod snapshot;
 mod suspensions;
 mod switch;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -34,16 +35,14 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
 
-use self::archive::RosterCache;
 use self::conflicts::RivalRosters;
 use self::snapshot::{EncryptionKeys, StoredMembership, build_snapshot, build_transport_membership};
 use crate::state::data_dir::{DataDir, DataDirError};
 use crate::state::orders::OperatorRestrictions;
 
-pub use crate::membership::block::{BlockedHubs, HubBlockReason};
-pub use crate::membership::conflicts::RosterConflict;
-pub use crate::membership::snapshot::MembershipSnapshot;
-pub use crate::membership::switch::SwitchError;
+pub use self::conflicts::RosterConflict;
+pub use self::snapshot::{BlockedHubs, HubBlockReason, MembershipSnapshot};
+pub use self::switch::SwitchError;
 
 /// The time for re-verifying stored rosters and suspensions, which were checked against the clock when accepted. A clock that was
 /// set back since must neither stop this hub from starting nor reinstate a suspended hub.
@@ -218,7 +217,7 @@ impl Membership {
         version: RosterVersion,
     ) -> impl Iterator<Item = Result<SignedRoster, DataDirError>> + use<> {
         let first = RosterVersion(version.0.saturating_add(1));
-        archive::read_rosters_from(self.chain(), self.data_dir.clone(), first).map(|read| Ok(read?.1))
+        read_rosters_from(self.chain(), self.data_dir.clone(), first).map(|read| Ok(read?.1))
     }
 
     /// The newest stored version, even if it is in conflict and not in force.
@@ -235,7 +234,7 @@ impl Membership {
     pub fn read_all_rosters(
         &self,
     ) -> impl Iterator<Item = Result<(RosterVersion, SignedRoster), DataDirError>> + use<> {
-        archive::read_rosters_from(self.chain(), self.data_dir.clone(), RosterVersion(0))
+        read_rosters_from(self.chain(), self.data_dir.clone(), RosterVersion(0))
     }
 
     /// Whether any version names this policy bundle, in which case members may have it.
@@ -364,5 +363,50 @@ pub enum MembershipError {
     Transport(#[from] transport::MembershipError),
 }
 
-#[cfg(test)]
-mod tests;
+/// A hub that catches up reads the grants of several logs at once, and those of one time name the same few versions.
+const CACHED_ROSTERS_MAX: usize = 4;
+
+/// The archived rosters that were read last.
+#[derive(Default)]
+struct RosterCache(Mutex<VecDeque<Arc<VerifiedRoster>>>);
+
+impl RosterCache {
+    /// The roster of `chain` with this digest, if it has one.
+    fn get_or_load(
+        &self,
+        chain: &RosterChain,
+        data_dir: &DataDir,
+        digest: &RosterDigest,
+    ) -> Result<Option<Arc<VerifiedRoster>>, DataDirError> {
+        if let Some(roster) = chain.by_digest(digest) {
+            return Ok(Some(roster.clone()));
+        }
+        if !chain.contains(digest) {
+            return Ok(None);
+        }
+        if let Some(roster) = self.0.lock().iter().find(|roster| roster.digest() == *digest) {
+            return Ok(Some(roster.clone()));
+        }
+
+        let roster = chain.load_roster(digest, data_dir, &Verifier)?;
+        let mut cached = self.0.lock();
+        cached.truncate(CACHED_ROSTERS_MAX - 1);
+        if let Some(roster) = &roster {
+            cached.push_front(roster.clone());
+        }
+        Ok(roster)
+    }
+}
+
+/// The rosters of `chain` from `first` on, conflicting ones included. Each is read only when it is asked for.
+fn read_rosters_from(
+    chain: RosterChain,
+    data_dir: DataDir,
+    first: RosterVersion,
+) -> impl Iterator<Item = Result<(RosterVersion, SignedRoster), DataDirError>> {
+    let summaries = chain.list_summaries().into_iter().filter(move |summary| summary.version >= first);
+    summaries.map(move |summary| {
+        let roster = chain.load_roster(&summary.digest, &data_dir, &Verifier)?;
+        Ok((summary.version, roster.ok_or(ChainError::Archive(summary.version))?.signed().clone()))
+    })
+}

@@ -1,6 +1,7 @@
 //! The membership snapshots for the hub and its transport, derived from the stored state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
@@ -13,13 +14,13 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::group::{SealedDocument, StanzaRecipient};
 use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
-use cresset_protocol::membership::suspension::{SignedSuspension, Suspensions};
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody, Suspensions};
 use cresset_protocol::sync::directory::LogDirectory;
 use rustls::pki_types::CertificateDer;
 
-use super::block::{BlockedHubs, HubBlockReason};
 use super::history::{self, HistoryRequest};
 use crate::state::orders::{HubQuarantine, OperatorDecision, OperatorRestrictions, QuarantineTransition};
+use crate::text::{escape_untrusted, format_utc_time};
 
 /// An immutable view of the membership under one roster version.
 pub struct MembershipSnapshot {
@@ -252,4 +253,37 @@ pub(super) fn build_transport_membership(
         (HubStatus::Active, None) if is_out => HubStatus::Suspended,
         (status, _) => status,
     }))
+}
+
+/// The hubs that are suspended or blocked.
+pub type BlockedHubs = BTreeMap<HubId, HubBlockReason>;
+
+/// Why a hub is suspended or blocked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum HubBlockReason {
+    /// Suspended by one officer.
+    Suspended(SuspensionBody),
+    /// One of two conflicting rosters no longer lists it as active.
+    Disputed,
+    Blocked(OperatorDecision),
+}
+
+impl fmt::Display for HubBlockReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Suspended(body) => {
+                write!(
+                    f,
+                    "suspended by `{}` until {}: {}",
+                    escape_untrusted(&body.role),
+                    format_utc_time(body.until.0),
+                    escape_untrusted(&body.reason)
+                )
+            }
+            Self::Disputed => {
+                f.write_str("suspended: the officers signed two rosters, and one of them does not list it as active")
+            }
+            Self::Blocked(order) => write!(f, "blocked here by {order}"),
+        }
+    }
 }

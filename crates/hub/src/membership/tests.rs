@@ -15,9 +15,7 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 
 use super::*;
 use crate::config::HubConfig;
-use crate::lifecycle::enrol::request::{
-    EnrolmentParams as Request, build_designation_evidence, ensure_keys_and_build_request,
-};
+use crate::lifecycle::enrol::{EnrolmentParams as Request, build_designation_evidence, ensure_keys_and_build_request};
 use crate::state::orders::{HubQuarantine, OperatorDecision};
 
 mod long_chain;

@@ -1,4 +1,6 @@
 //! Changes the policy in force: the change is logged first, then applied.
+//!
+//! After a restore, the disk may have decided queued publishes under an older policy than the log that comes back from peers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,19 +9,20 @@ use cresset_crypto::RandomnessError;
 use cresset_network::NetworkHandle;
 use cresset_policy::Engine;
 use cresset_policy::engine::ENGINE_VERSION;
-use cresset_protocol::ids::{Binding, UnixSeconds};
+use cresset_policy::release::ReleaseAudit;
+use cresset_protocol::ids::{Binding, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{PolicyShare, PublicShare};
 use cresset_protocol::suite::Suite;
-use cresset_provenance::AppendResponse;
 use cresset_provenance::log_writer::Lane;
+use cresset_provenance::{AppendResponse, Store, StoreError};
 
+use super::history::{self, LoggedPolicyChange};
 use super::selection::{self, PolicyBundleSelection};
-use super::{ActivePolicy, PolicyService, PolicyWriteGuard, distribution, history};
+use super::{ActivePolicy, PolicyError, PolicyService, PolicyWriteGuard, distribution};
 use crate::jobs::{Job, Next, Wake};
 use crate::log::is_durable;
 use crate::log::records::LeafMaker;
-use crate::policy::error::PolicyError;
 
 /// How often to check for a missing policy bundle or a changed log.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
@@ -86,10 +89,7 @@ pub fn apply_required_policy(policy: &PolicyService) -> Result<(), PolicyError> 
     apply_required_policy_locked(policy, &policy.decision_lock.write())
 }
 
-pub(super) fn apply_required_policy_locked(
-    policy: &PolicyService,
-    write_guard: &PolicyWriteGuard<'_>,
-) -> Result<(), PolicyError> {
+fn apply_required_policy_locked(policy: &PolicyService, write_guard: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
     let result = try_apply_required_policy(policy, write_guard);
     if let Err(fault) = &result {
         let known = policy.in_force.write().fault.replace(fault.clone());
@@ -167,4 +167,34 @@ fn append_policy_leaf(
 pub fn build_policy_share(engine: &Engine) -> PolicyShare {
     let bundles = engine.bundles().to_vec();
     PolicyShare { kind: KindTag, suite: Suite::Hybrid2026, bundles, engine: ENGINE_VERSION.to_owned() }
+}
+
+/// Dequeues publishes that were decided under another policy than the log's, to decide them again. The writer must be paused.
+pub fn dequeue_outdated_publishes(store: &Store, log: &LogId) -> Result<(), StoreError> {
+    let mut in_force = history::load_and_cache_logged_changes(store, log)?.pop().map(|change| change.bundles);
+    let taken = store.take_back_publishes(|entry, table| {
+        if let Some(change) = LoggedPolicyChange::read(log, entry, None) {
+            in_force = Some(change.bundles);
+        }
+        // A decision of another program version cannot be read, so it cannot be repeated.
+        let decided = table.and_then(|table| ReleaseAudit::from_bytes(&table.audit).ok());
+        decided.is_none_or(|decided| in_force.as_ref() == Some(&decided.bundles))
+    })?;
+
+    if taken > 0 {
+        tracing::warn!(
+            publishes = taken,
+            "some queued publishes were decided under an outdated policy; deciding them again"
+        );
+    }
+    Ok(())
+}
+
+/// After the log is pulled back: applies its last policy, also to queued publishes, before anything is written.
+pub(crate) fn reapply_policy_after_recovery(policy: &PolicyService) -> Result<(), StoreError> {
+    let _changing = policy.change_lock.lock();
+    let write_guard = policy.decision_lock.write();
+    // An error is kept, and blocks releases.
+    let _ = apply_required_policy_locked(policy, &write_guard);
+    dequeue_outdated_publishes(&policy.store, &policy.log.id)
 }

@@ -7,33 +7,34 @@
 
 mod change;
 mod distribution;
-mod error;
 pub mod history;
 #[cfg(test)]
 mod hub_tests;
 pub mod national;
-mod outdated;
 mod selection;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
-use cresset_policy::{Engine, HubPrincipal};
+use cresset_policy::{Engine, EngineError, HubPrincipal};
+use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{PolicyDigest, TreeSize};
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_provenance::Store;
+use cresset_provenance::{Store, StoreError};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use thiserror::Error;
 
 use crate::config::SecondPersonRule;
+use crate::error::{ErrorKind, ServiceError};
 use crate::log::LocalLog;
 use crate::log::two_person::TwoPersonRule;
 use crate::membership::{Membership, MembershipSnapshot};
 
-pub use crate::policy::error::PolicyError;
-pub use change::{apply_required_policy, build_policy_share, keep_policy_current};
+pub(crate) use self::change::reapply_policy_after_recovery;
+pub use self::change::{apply_required_policy, build_policy_share, dequeue_outdated_publishes, keep_policy_current};
 pub use distribution::{ImportError, import_bundle, is_bundle_stored, serve_bundle};
 pub use history::load_stored_bundle;
-pub use outdated::dequeue_outdated_publishes;
-pub(crate) use outdated::reapply_policy_after_recovery;
 pub(crate) use selection::restore_national_bundles;
 
 /// The policy in force.
@@ -134,5 +135,89 @@ impl PolicyReadGuard<'_> {
     }
 }
 
-#[cfg(test)]
-mod tests;
+/// Why the required policy is not in force.
+#[derive(Clone, Debug, Error)]
+#[error("{}", self.problem())]
+pub enum PolicyError {
+    /// The roster names a policy bundle that has not come yet.
+    ConsortiumMissing(PolicyDigest),
+    /// The log names a national policy bundle that this disk has lost.
+    NationalMissing(PolicyDigest),
+    /// The roster names a policy bundle of another layer.
+    NotTheConsortiums(PolicyDigest),
+    /// The previous log generation, which records the national policy, is missing, and no policy has been adopted since.
+    HistoryMissing(String),
+    /// A policy bundle does not load.
+    Unusable(Arc<EngineError>),
+    /// The roster has just changed.
+    Changing,
+    /// The policy is not logged yet.
+    NotLogged,
+    /// It is unknown whether a POLICY leaf was appended.
+    Unsure,
+    /// The log cannot be read.
+    Unreadable(Arc<StoreError>),
+}
+
+impl Diagnostic for PolicyError {
+    /// Tells the operator why nothing is released, and what to do about it.
+    fn problem(&self) -> Problem {
+        match self {
+            Self::ConsortiumMissing(bundle) => Problem::hinted(
+                format!("the roster puts policy bundle `{bundle}` in force, which this hub does not have yet"),
+                "nothing is released without it; it is fetched from the other hubs, or import the officers' \
+                 file with `cresset roster import`",
+            ),
+            Self::NationalMissing(bundle) => Problem::hinted(
+                format!("national policy bundle `{bundle}` was in force, and this disk does not have it any more"),
+                "nothing is released without it; adopt your national policy again with `cresset policy adopt`",
+            ),
+            Self::NotTheConsortiums(bundle) => Problem::hinted(
+                format!("the roster puts policy bundle `{bundle}` in force, which is not a consortium's"),
+                "nothing is released until the officers name another in the next roster",
+            ),
+            Self::HistoryMissing(log) => Problem::hinted(
+                format!("this disk has lost log `{log}`, which says what national policy was in force"),
+                "nothing is released without it; adopt your national policy again with `cresset policy \
+                 adopt`, or an empty file if you had none",
+            ),
+            Self::Unusable(error) => Problem::hinted(
+                format!("the policy that should be in force does not load: {error}"),
+                "nothing is released without it; is this program up to date?",
+            ),
+            Self::Changing => {
+                Problem::hinted("the policy is being changed", "nothing was released; try again in a second")
+            }
+            Self::NotLogged => Problem::hinted(
+                "the policy in force must be logged first, and the log does not accept entries now",
+                "nothing was released; `cresset status` says why",
+            ),
+            Self::Unsure => Problem::hinted(
+                "timed out writing a policy change to disk",
+                "nothing was released; the hub continues automatically when the disk responds",
+            ),
+            Self::Unreadable(error) => error.problem().context("cannot read the policy history from this hub's log"),
+        }
+    }
+}
+
+impl From<StoreError> for PolicyError {
+    fn from(error: StoreError) -> Self {
+        Self::Unreadable(Arc::new(error))
+    }
+}
+
+impl From<EngineError> for PolicyError {
+    fn from(error: EngineError) -> Self {
+        Self::Unusable(Arc::new(error))
+    }
+}
+
+impl From<PolicyError> for ServiceError {
+    fn from(fault: PolicyError) -> Self {
+        match fault {
+            PolicyError::Unreadable(fault) => Self::from(&*fault),
+            fault => Self::from_diagnostic(ErrorKind::Invalid, &fault),
+        }
+    }
+}

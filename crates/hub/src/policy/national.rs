@@ -7,13 +7,12 @@ use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::PolicyService;
 use super::change::log_and_activate_policy;
 use super::history::{self, LogGenerations, load_stored_bundle};
 use super::selection::{self, PolicyBundleSelection};
+use super::{PolicyError, PolicyService};
 use crate::error::{ErrorKind, ServiceError};
 use crate::log::two_person::{OperatorApproval, SignInMethod, TwoPersonOutcome};
-use crate::policy::error::PolicyError;
 
 /// Policies that an operator wants in force.
 pub struct NationalPolicyProposal {

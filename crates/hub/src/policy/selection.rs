@@ -9,12 +9,11 @@ use cresset_provenance::{Store, StoreError};
 use parking_lot::{Mutex, RwLock};
 
 use super::history::{self, LogGenerations, LoggedPolicyChange, load_stored_bundle};
-use super::{ActivePolicy, PolicyService};
+use super::{ActivePolicy, PolicyError, PolicyService};
 use crate::config::SecondPersonRule;
 use crate::log::LocalLog;
 use crate::log::two_person::TwoPersonRule;
 use crate::membership::Membership;
-use crate::policy::error::PolicyError;
 use crate::tables::Table;
 
 /// The layers above the baseline.

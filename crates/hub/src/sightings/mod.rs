@@ -7,7 +7,6 @@ mod exchange;
 mod false_positive_store;
 mod false_positives;
 mod reported;
-mod reported_values;
 mod summary;
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use crate::config::HubConfig;
 use crate::error::ServiceError;
 use crate::history::HistoryService;
 use crate::jobs::{Job, JobFailures, Next};
-use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish, restored_journal};
+use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, republish};
 use crate::log::{LocalLog, audiences};
 use crate::migrate::Migrator;
 use crate::missed::MissedUpdateService;
@@ -23,6 +23,8 @@ use crate::subject::DataSubjectService;
 use crate::supervisor::Supervisor;
 use crate::sync::{contacts, deliver, gate, patches, time_check, waiting_versions, withdrawals};
 use crate::{cleanup, policy, quarantine, sightings, withdrawal};
+
+
 
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
@@ -100,7 +102,7 @@ pub(super) fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices,
     jobs.spawn("journaled withdrawals", withdrawals, finish_unapplied);
     jobs.spawn("cut-off withdrawals", withdrawals, withdrawal::log_cut_off_withdrawals);
     jobs.spawn_procedure("log recovery", lifecycle, pull::run_log_recovery);
-    jobs.spawn_procedure("restored journal", log, restored_journal::trust_once_log_is_complete);
+    jobs.spawn_procedure("restored journal", log, pull::trust_once_log_is_complete);
     jobs.spawn("leaving", lifecycle, leaving::await_request_and_leave);
 }
 

@@ -35,7 +35,7 @@ use super::{HubDependencies, HubServices};
 use crate::catalog::stored_view;
 use crate::config::HubConfig;
 use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, receive_envelope};
-use crate::lifecycle::enrol::request::{EnrolmentParams, build_designation_evidence, build_request_with_key_supply};
+use crate::lifecycle::enrol::{EnrolmentParams, build_designation_evidence, build_request_with_key_supply};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
 use crate::review::GatewayDrafts;

@@ -33,7 +33,7 @@ use crate::catalog::unreadable;
 use crate::config::HubConfig;
 use crate::jobs::Job;
 use crate::lifecycle::renewal::recovery_key;
-use crate::lifecycle::{current_log, restored_journal, succession};
+use crate::lifecycle::{current_log, pull, succession};
 use crate::migrate::Migrator;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
@@ -49,7 +49,6 @@ use crate::{ingest, policy};
 use crate::tables::Table;
 use credentials::HubCredentials;
 use wiring::TaskChannels;
-
 
 
 pub use error::StartError;
@@ -127,7 +126,7 @@ impl HubServices {
         let log = &services.log;
         log.state.set_sole_signer_since(log.now());
         log.confirmed_clock.save(&log.store);
-        restored_journal::stop_if_journal_was_lost(log);
+        pull::stop_if_journal_was_lost(log);
 
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
         let unapplied = replay::reapply_withdrawals_and_erasures(&services)?;

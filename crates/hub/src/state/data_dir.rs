@@ -8,25 +8,26 @@ use cresset_protocol::codec::{self, Canonical};
 use cresset_protocol::ids::{ConsortiumId, KeyPeriod, LogId};
 use cresset_protocol::limits::{
     HUBS_MAX, LOG_MANIFEST_BYTES_MAX, OFFICERS_MAX, REASON_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX, STATEMENT_BYTES_MAX,
+    SUSPENSION_INTERVAL_SECONDS,
 };
 use cresset_protocol::log::bundle;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::chain::RosterFile;
 use cresset_protocol::membership::roster::SignedRoster;
-use cresset_protocol::membership::suspension::SignedSuspension;
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 use crate::config::HubConfig;
 use crate::state::backend::StorageBackend;
-pub use crate::state::error::DataDirError;
 use crate::state::folder::StateDirectory;
-pub use crate::state::folder::{create_private_directory, read, write_atomically};
 use crate::state::orders::{LeaveDecision, OperatorRestrictions};
-use crate::state::past_suspensions;
 use crate::state::software_keys::SoftwareKeys;
+
+pub use super::folder::DataDirError;
+pub use crate::state::folder::{create_private_directory, read, write_atomically};
 
 /// Certificates of a hub's own chain: leaf, issuing CA, root.
 const CERTIFICATES_BYTES_MAX: usize = 64 << 10;
@@ -206,7 +207,7 @@ impl DataDir {
             known => codec::decode(known, bundle::SUSPENSIONS_BYTES_MAX)?,
         };
 
-        past_suspensions::add_and_compact(&mut all, new);
+        add_and_compact_suspensions(&mut all, new);
         let bytes = codec::encode(&all);
         // Even stolen officer keys would take years to fill this; when it is full, the oldest are kept.
         if bytes.len() > bundle::SUSPENSIONS_BYTES_MAX { Ok(()) } else { self.roster.write(PAST_SUSPENSIONS, &bytes) }
@@ -343,4 +344,71 @@ fn next_manifest_name(log: &LogId) -> String {
 
 fn log_begun_marker_name(origin: &Origin) -> String {
     format!("log-{}-begun", origin.generation())
+}
+
+/// Adds newly accepted suspensions. Per officer and hub, only the first and last within 30 days are kept: an officer may change the
+/// end time repeatedly, and a stolen key must not fill the disk.
+fn add_and_compact_suspensions(all: &mut Vec<SignedSuspension>, new: &[SignedSuspension]) {
+    for suspension in new {
+        let Some(body) = decode_suspension(suspension) else { continue };
+        if all.contains(suspension) {
+            continue;
+        }
+
+        let mut after_first = all.iter_mut().filter(|known| is_in_same_interval(known, &body));
+        after_first.next();
+        match after_first.next_back() {
+            Some(last) => last.clone_from(suspension),
+            None => all.push(suspension.clone()),
+        }
+    }
+}
+
+fn is_in_same_interval(known: &SignedSuspension, new: &SuspensionBody) -> bool {
+    decode_suspension(known).is_some_and(|known| {
+        (known.hub, &known.role) == (new.hub, &new.role)
+            && known.issued.0.abs_diff(new.issued.0) < SUSPENSION_INTERVAL_SECONDS
+    })
+}
+
+fn decode_suspension(signed: &SignedSuspension) -> Option<SuspensionBody> {
+    codec::decode(&signed.body, STATEMENT_BYTES_MAX).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_protocol::ids::{ConsortiumId, HubId, RosterDigest, UnixSeconds};
+    use cresset_protocol::signing::OfficerSignatures;
+
+    use super::*;
+
+    fn suspension(hub: u8, role: &str, issued: u64, until: u64) -> SignedSuspension {
+        let body = SuspensionBody {
+            consortium: ConsortiumId([1; 32]),
+            roster: RosterDigest([2; 32]),
+            hub: HubId([hub; 16]),
+            issued: UnixSeconds(issued),
+            until: UnixSeconds(until),
+            reason: "token lost".to_owned(),
+            role: role.to_owned(),
+        };
+        body.sign_with(OfficerSignatures { p384: [0; 96].into(), ml_dsa_87: [0; 4627].into() })
+    }
+
+    #[test]
+    fn one_officer_leaves_two_statements_about_a_hub_in_thirty_days() {
+        let mut all = Vec::new();
+        for until in (100..200).rev() {
+            add_and_compact_suspensions(&mut all, &[suspension(1, "officer-1", 50, until)]);
+        }
+        assert_eq!(all, [suspension(1, "officer-1", 50, 199), suspension(1, "officer-1", 50, 100)]);
+        let later = 50 + SUSPENSION_INTERVAL_SECONDS;
+        let others = [
+            suspension(2, "officer-1", 50, 99),
+            suspension(1, "officer-2", 50, 99),
+            suspension(1, "officer-1", later, later + 9),
+        ];
+        add_and_compact_suspensions(&mut all, &others);
+        assert_eq!(all.len(), 5);
+    }
 }

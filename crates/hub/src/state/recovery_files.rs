@@ -1,14 +1,13 @@
 //! The small files about recovery: the hub's own recovery keys, and an unfinished move to a new token.
 
-use cresset_protocol::codec;
-use cresset_protocol::domain;
 use cresset_protocol::ids::{EncryptionKeyId, KeyPeriod, UnixSeconds};
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
+use cresset_protocol::{codec, domain};
 use cresset_token::KeyStore;
 use minicbor::{Decode, Encode};
 
+use super::folder::DataDirError;
 use crate::state::data_dir::{DataDir, wrapping_key_name};
-use crate::state::error::DataDirError;
 use crate::state::wrapped_secrets::{WrappedSecret, list_encryption_key_files};
 
 const OWN_RECOVERY_KEYS: &str = "recovery-key-ids.cbor";

@@ -14,7 +14,7 @@ use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::signing::SignatureVerifier;
 
 use super::data_dir::DataDir;
-use super::error::DataDirError;
+use super::folder::DataDirError;
 
 const CHAIN: &str = "chain.cbor";
 /// Room for the largest body with the signatures and consents of a rescue.

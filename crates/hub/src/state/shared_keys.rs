@@ -9,8 +9,7 @@ use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
 use super::backend::StorageBackend;
-use super::error::DataDirError;
-use super::folder::StateDirectory;
+use super::folder::{DataDirError, StateDirectory};
 use super::software_keys::{KeySnapshot, SoftwareKeys};
 use super::stamp::RestoreDetector;
 use crate::config::HubConfig;

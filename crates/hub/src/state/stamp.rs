@@ -10,8 +10,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::backend::StorageBackend;
-use super::error::DataDirError;
-use super::folder::{StateDirectory, create_private_directory};
+use super::folder::{DataDirError, StateDirectory, create_private_directory};
 use crate::config::HubConfig;
 use crate::jobs::{Job, Next};
 

@@ -3,17 +3,16 @@
 
 use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::at_rest::DataKey;
-use cresset_protocol::codec;
-use cresset_protocol::domain;
 use cresset_protocol::ids::KeyPeriod;
 use cresset_protocol::limits::GROUPS_MAX;
 use cresset_protocol::membership::group::PLAINTEXT_BYTES;
 use cresset_protocol::membership::roster::GroupDocument;
+use cresset_protocol::{codec, domain};
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
 
+use super::folder::DataDirError;
 use crate::state::data_dir::{DataDir, wrapping_key_name};
-use crate::state::error::DataDirError;
 use crate::state::folder::StateDirectory;
 
 /// Room for the maximum number of group documents, plus encryption overhead.

@@ -6,7 +6,6 @@ mod enforce;
 mod erase;
 mod find;
 mod ledger;
-mod ledger_file;
 mod queues;
 mod received;
 mod report;
@@ -20,21 +19,22 @@ use cresset_protocol::ids::ObjectUuid;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 
+use crate::catalog::Cursor;
+use crate::counted_lock::CountedLock;
+use crate::error::ServiceError;
+use crate::publish::Publisher;
+use crate::sites::SiteDeclarationService;
+use crate::tables::Table;
+use crate::withdrawal::Withdrawals;
+
+pub use crate::suppression::SubjectValueMatcher;
 pub use queues::{SubjectItemVisitor, redact_queued_document};
 pub use report::{
     ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem, SubjectDataRecipient,
     SubjectEraseRequest, SubjectFindRequest, SubjectObjectMatch, SubjectSearchResults,
 };
 
-use crate::catalog::Cursor;
-use crate::counted_lock::CountedLock;
-use crate::error::ServiceError;
-use crate::publish::Publisher;
-use crate::sites::SiteDeclarationService;
-pub use crate::suppression::SubjectValueMatcher;
-use crate::tables::Table;
-use crate::withdrawal::Withdrawals;
-pub(crate) use ledger_file::ErasureLedger;
+pub(crate) use self::ledger::ErasureLedger;
 
 /// Searches that are remembered for the erasure that may follow.
 const SEARCHES_MAX: u64 = 1_024;

@@ -8,8 +8,7 @@ use clap::Args;
 use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::request::{EnrolmentParams, build_designation_evidence, parse_country};
-use cresset_hub::lifecycle::enrol::{EnrolError, recovery, request as requests};
+use cresset_hub::lifecycle::enrol::{EnrolError, recovery, self, EnrolmentParams, build_designation_evidence, parse_country};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use cresset_protocol::ids::{ConsortiumId, Country, UnixSeconds};
@@ -20,10 +19,7 @@ use cresset_protocol::membership::enrolment::CheckedEnrolment;
 use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_token::pin::PromptSource;
-use cresset_token::{
-    InitToken, KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore, TokenSelector,
-    check_init_token, init_token,
-};
+use cresset_token::{InitToken, KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore, TokenSelector, check_init_token, init_token};
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
@@ -32,6 +28,8 @@ use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::cli::init;
 use crate::config::Config;
 use crate::{key_stores, storage};
+
+
 
 /// Maximum size of the legal act that designates a hub.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
@@ -126,7 +124,7 @@ pub(super) fn create_keys_and_enrolment_request(
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
     let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
-    let (request, checked) = requests::ensure_keys_and_build_request(&data_dir, &*keys, params, now)?;
+    let (request, checked) = enrol::ensure_keys_and_build_request(&data_dir, &*keys, params, now)?;
 
     // If a member list (roster) was given and lacks this hub, check now that the request would fit into it.
     if let Some(roster) = roster

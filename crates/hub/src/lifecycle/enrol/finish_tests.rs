@@ -18,9 +18,8 @@ use cresset_protocol::signing::{OfficerKeys, OfficerSignatures};
 use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig};
 
-use super::EnrolError;
 use super::finish::{WelcomePurpose, WelcomeReport, adopt_welcome, verify_and_store_welcome};
-use super::request::{EnrolmentParams, build_designation_evidence, ensure_keys_and_build_request};
+use super::{EnrolError, EnrolmentParams, build_designation_evidence, ensure_keys_and_build_request};
 use crate::config::HubConfig;
 use crate::policy;
 use crate::startup::fixture::TestHub;

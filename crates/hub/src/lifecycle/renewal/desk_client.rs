@@ -53,7 +53,7 @@ pub(super) struct DeskStatus {
     /// Why the service can issue no certificate.
     pub(super) problem: Option<String>,
     /// The first version that a welcome bundle should have.
-    pub(super) welcome_from: u64,
+    welcome_from: u64,
 }
 
 impl DeskClient {
@@ -191,4 +191,13 @@ pub enum DeskError {
         /// The service's explanation.
         message: String,
     },
+}
+
+/// Whether the issuing service worked when the hub last called it, which it does at least daily.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeskProbe {
+    /// The service's `HOST:PORT`.
+    pub address: String,
+    /// Why the call failed.
+    pub error: Option<String>,
 }

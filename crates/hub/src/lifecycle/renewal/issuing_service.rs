@@ -16,10 +16,9 @@ use cresset_tasks::block_in_place;
 use data_encoding::HEXLOWER;
 use thiserror::Error;
 
+use super::certificate::{CertificateValidity, validate_own_chain};
 use super::connection_keys::ConnectionKeys;
-use super::desk_client::{DeskClient, DeskError, DeskStatus};
-use super::desk_probe::DeskProbe;
-use super::validity::{CertificateValidity, validate_own_chain};
+use super::desk_client::{DeskClient, DeskError, DeskProbe, DeskStatus};
 use super::{RenewalError, request};
 use crate::config::{HubConfig, HubNetworkConfig};
 use crate::jobs::{Job, Next, Wake};

@@ -6,21 +6,17 @@
 pub mod certificate;
 pub mod connection_keys;
 pub mod desk_client;
-mod desk_probe;
 mod epoch;
 mod error;
 mod expired_keys;
 pub(crate) mod issuing_service;
 pub mod listing;
 pub(crate) mod recovery_key;
-mod replaced_keys;
 pub mod request;
 mod state;
 pub mod supplement;
 #[cfg(test)]
 mod tests;
-mod validity;
-mod waiting_keys;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +28,8 @@ use crate::jobs::{Job, Next};
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
 use crate::membership::MembershipSnapshot;
-pub use desk_probe::DeskProbe;
+
+pub use self::desk_client::DeskProbe;
 pub use error::RenewalError;
 pub use state::RenewalState;
 

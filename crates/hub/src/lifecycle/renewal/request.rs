@@ -1,10 +1,13 @@
-//! Builds the request for new keys and a new certificate. Idempotent: keys that wait for the officers are reused,
-//! except after a leak.
+//! Builds the request for new keys and a new certificate.
+//!
+//! It is idempotent: *waiting* keys, which an earlier request has made and no roster has listed, are reused, except after a leak.
 
 use std::sync::Arc;
 
 use cresset_crypto::EncryptionKeyPair;
-use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, KeyPeriod, LogId, UnixSeconds};
+use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::roster::{EncryptionKeyEntry, HubEntry};
 use cresset_protocol::signing::{EncryptionPublicKey, MlDsa65PublicKey, P384PublicKey};
@@ -17,7 +20,7 @@ use super::connection_keys::{
 };
 use super::listing::meets_listed_key_protection;
 use super::supplement::RecoverySupplement;
-use super::{RenewalError, recovery_key, waiting_keys};
+use super::{RenewalError, recovery_key};
 use crate::lifecycle::LifecycleService;
 use crate::lifecycle::key_periods::{AHEAD_S, PERIOD_S, plan_periods};
 use crate::log::log_keys;
@@ -243,7 +246,7 @@ fn discard_waiting_keys(
     options: &RenewalOptions,
 ) -> Result<(), RenewalError> {
     // A roster that lists a destroyed key would lock this hub out, and only the operator can ask the officers.
-    let waiting = waiting_keys::list_names(lifecycle, hub)?;
+    let waiting = list_waiting_keys(lifecycle, hub)?;
     if !waiting.is_empty() && !options.discard_waiting_keys {
         return Err(RenewalError::KeysWait);
     }
@@ -330,7 +333,7 @@ fn ensure_next_log_keys(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
 ) -> Result<Option<(NextLogKeys, LogKeyNames)>, RenewalError> {
-    let Some((log, names)) = waiting_keys::find_next_log_key_names(hub)? else { return Ok(None) };
+    let Some((log, names)) = find_next_log_key_names(hub)? else { return Ok(None) };
     let keys = log_keys::ensure_log_keys(&*lifecycle.keys, &names)?;
     Ok(Some((NextLogKeys { log, keys }, names)))
 }
@@ -385,4 +388,53 @@ fn plan_future_key_periods(
         _ => now,
     };
     Ok(plan_periods(KeyPeriod(last.period.0.saturating_add(1)), from, until))
+}
+
+/// The current log, and the names of its next key pair; `None` once the log has ended.
+fn find_next_log_key_names(hub: &HubEntry) -> Result<Option<(LogId, LogKeyNames)>, KeyStoreError> {
+    let Some(log) = hub.current_log() else { return Ok(None) };
+    let is_open = log.keys.last().is_some_and(|period| period.until.is_none());
+    if !is_open {
+        return Ok(None);
+    }
+
+    let Ok(origin) = Origin::parse(&log.origin) else { return Ok(None) };
+    Ok(Some((log.id, log_keys::key_names_for_period(&origin, log.keys.len())?)))
+}
+
+/// Lists the names of the waiting keys, which the next request would reuse.
+pub(super) fn list_waiting_keys(lifecycle: &LifecycleService, hub: &HubEntry) -> Result<Vec<KeyName>, KeyStoreError> {
+    let keys = &*lifecycle.keys;
+    let membership = &lifecycle.membership;
+    let mut names = Vec::new();
+
+    for (name, key) in load_tls_keys(keys)? {
+        let digest = p384_spki_digest(&key);
+        if membership.find_first_version_with_hub(|hub| hub.tls_keys.contains(&digest)).is_none() {
+            names.push(name);
+        }
+    }
+    for (name, key) in load_authentication_keys(keys)? {
+        if membership.find_first_version_with_hub(|hub| hub.authentication_key == key).is_none() {
+            names.push(name);
+        }
+    }
+
+    // An interrupted request may have made only one half of the pair.
+    let Some((_, log)) = find_next_log_key_names(hub)? else { return Ok(names) };
+    if is_found(keys.p384(&log.p384))? {
+        names.push(log.p384);
+    }
+    if is_found(keys.ml_dsa_65(&log.ml_dsa_65))? {
+        names.push(log.ml_dsa_65);
+    }
+    Ok(names)
+}
+
+fn is_found<K>(lookup: Result<K, KeyStoreError>) -> Result<bool, KeyStoreError> {
+    match lookup {
+        Ok(_) => Ok(true),
+        Err(KeyStoreError::NotFound { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::desk_probe::DeskProbe;
+use super::desk_client::DeskProbe;
 
 /// State shared by the rotation task and the control API.
 #[derive(Debug, Default)]

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 
 use cresset_protocol::domain::AT_REST;
 
-use super::items::FILES;
-use crate::state::error::DataDirError;
-use crate::state::folder::{StateDirectory, create_private_directory};
+use crate::state::folder::{DataDirError, StateDirectory, create_private_directory};
+use crate::tables::JOURNALED_PREFIXES;
 
 const DIRECTORY: &str = "journal";
 const EXTENSION: &str = ".entry";
@@ -140,4 +139,18 @@ pub fn merge_from_backup(backups: &Path, fence_dir: &Path, data_dir: &Path) -> R
     };
     let kept: Vec<_> = FILES.into_iter().filter(has_survived).map(entry_id_for_file_path).collect();
     JournalDirectory::from_parent(backups).copy_newer_entries_to(&JournalDirectory::from_parent(fence_dir), &kept)
+}
+
+/// The files that the journal covers, by their path in the data directory. Rosters and suspensions come back from other hubs.
+pub(super) const FILES: [&str; 6] = [
+    "fence/erased-objects.cbor",
+    "national/account-changes.cbor",
+    "national/accounts.cbor",
+    "roster/brake.cbor",
+    "roster/leaving.cbor",
+    "roster/revocations.cbor",
+];
+
+pub(super) fn is_journaled_item(item: &str) -> bool {
+    JOURNALED_PREFIXES.iter().any(|prefix| item.starts_with(prefix)) || FILES.contains(&item)
 }

@@ -12,10 +12,8 @@ use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
 use super::directory::JournalDirectory;
-use super::horizon::load_horizon;
-use super::stamp::{RENEWAL_PERIOD_S, identify, read_stamp, update_stamp};
-use crate::state::error::DataDirError;
-use crate::state::folder::{create_private_directory, make_io_error_mapper};
+use super::horizon::{RENEWAL_PERIOD_S, identify, load_horizon, read_stamp, update_stamp};
+use crate::state::folder::{DataDirError, create_private_directory, make_io_error_mapper};
 
 /// How often the clock is read. It may jump, so a timer would not do.
 const LOOK_PERIOD: Duration = Duration::from_millis(500);

@@ -1,15 +1,13 @@
 //! The journal: a second copy of the rows and files that hold restrictions. It is kept in the anti-rollback fence directory and
 //! in each backup directory, to survive a restore.
 //!
-//! Features do not call it. It observes writes to the items that `items.rs` names, and gives each change a revision, which it also stores
-//! in the database. At the start, an entry with a higher revision than the database's is a change that a restore has undone, and is
-//! written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
+//! Features do not call it. It observes writes to the tables that are declared as journaled and to [`FILES`], and gives each
+//! change a revision, which it also stores in the database. At the start, an entry with a higher revision than the database's is a
+//! change that a restore has undone, and is written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
 
 mod directory;
 pub mod horizon;
-mod items;
 mod mirror;
-mod stamp;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,12 +23,10 @@ use minicbor::bytes::ByteVec;
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use self::directory::{JournalDirectory, SealedEntry, entry_id_for_file_path};
+use self::directory::{FILES, JournalDirectory, SealedEntry, entry_id_for_file_path, is_journaled_item};
 use self::horizon::newest_leaf_time;
-use self::items::{FILES, is_journaled_item};
 use self::mirror::JournalMirror;
-use super::error::DataDirError;
-use super::folder::{StateDirectory, create_private_directory};
+use super::folder::{DataDirError, StateDirectory, create_private_directory};
 use crate::tables::{JOURNALED_PREFIXES, Table};
 
 pub use directory::{is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};

@@ -9,7 +9,7 @@ use cresset_tasks::block_in_place;
 
 use super::{event, green, id, is_served, publish, withdraw};
 use crate::benign::BenignEntryOptions;
-use crate::lifecycle::restored_journal;
+use crate::lifecycle::pull;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::state::journal;
@@ -272,7 +272,7 @@ async fn a_log_that_went_on_after_the_backup_disk_was_unplugged_makes_the_hub_wa
     let compare_with_log = || {
         journal::mark_outdated(&fence_dir).unwrap();
         assert!(record_horizon(&fence_dir, Some(backups.path())).unwrap());
-        restored_journal::stop_if_log_is_newer(log);
+        pull::stop_if_log_is_newer(log);
     };
     green(&hub, 1, 1).await;
     compare_with_log();
