@@ -53,7 +53,7 @@ pub fn move_to_new_token(
         Some(pending) => pending,
         None => {
             require_empty_token(&data_dir, token)?;
-            ensure_wrapping_key(token, &wrapping)?;
+            ensure_wrapping_key(token)?;
             StandbyKeySync::restore_and_delete_snapshot(backend, config)?;
             data_dir.software_keys().set_aside_all(now)?;
             data_dir.begin_token_recovery(token, now)?
@@ -104,14 +104,13 @@ fn ensure_encryption_key(
     keys: &dyn KeyStore,
     period: KeyPeriod,
 ) -> Result<EncryptionKeyPair, DataDirError> {
-    let wrapping = wrapping_key_name()?;
-    let held = data_dir.unwrap_encryption_keys(keys, &wrapping)?;
+    let held = data_dir.unwrap_encryption_keys(keys)?;
     if let Some((_, pair)) = held.into_iter().find(|(held_period, _)| *held_period == period) {
         return Ok(pair);
     }
 
     let pair = EncryptionKeyPair::generate()?;
-    data_dir.add_encryption_key(keys, &wrapping, period, &pair)?;
+    data_dir.add_encryption_key(keys, period, &pair)?;
     Ok(pair)
 }
 

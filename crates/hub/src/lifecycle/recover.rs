@@ -112,7 +112,7 @@ fn accept_listed_recovery_key(lifecycle: &LifecycleService, given: &[EncryptionK
 
 /// Returns a warning for each kind of data that the recovery could not bring back.
 fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreError> {
-    let mut warnings = cresset_tasks::block_in_place(|| describe_losses(lifecycle.publisher.catalog()))?;
+    let mut warnings = cresset_tasks::block_in_place(|| describe_incomplete_objects(lifecycle.publisher.catalog()))?;
     warnings.extend(describe_lost_statements(lifecycle)?);
     warnings.extend(describe_lost_encryption_key(lifecycle));
     warnings.extend(cresset_tasks::block_in_place(|| describe_signing_delay(lifecycle)));
@@ -463,7 +463,7 @@ impl Loss {
 
 /// Scans the whole catalog for own objects that a restore left incomplete, and returns one warning for each kind of
 /// loss.
-fn describe_losses(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
+fn describe_incomplete_objects(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
     let mut lost = Loss::new("not served here, because the newest version is lost; publish it again or withdraw it");
     let mut partial = Loss::new("only the shared part is back; publish the file again to get the rest");
     let mut unknown_recipients =

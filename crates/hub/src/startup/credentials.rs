@@ -13,7 +13,7 @@ use super::StartError;
 use crate::config::HubConfig;
 use crate::lifecycle::renewal::connection_keys;
 use crate::membership::Membership;
-use crate::state::data_dir::{DataDir, wrapping_key_name};
+use crate::state::data_dir::DataDir;
 
 pub(super) struct HubCredentials {
     pub(super) me: HubId,
@@ -26,7 +26,7 @@ impl HubCredentials {
     pub(super) fn read(data_dir: DataDir, keys: &dyn KeyStore, clock: &Clock) -> Result<Self, StartError> {
         let me = data_dir.load_manifest()?.value().hub;
         let certificates = data_dir.load_certificates()?;
-        let encryption_keys = data_dir.unwrap_encryption_keys(keys, &wrapping_key_name()?)?;
+        let encryption_keys = data_dir.unwrap_encryption_keys(keys)?;
         let groups = data_dir.load_group_documents(keys)?;
         let membership = Membership::open(me, data_dir.clone(), certificates.root, encryption_keys, groups, clock())?;
         let chain = certificates.chain.into_iter().map(CertificateDer::from).collect();

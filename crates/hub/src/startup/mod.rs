@@ -37,7 +37,7 @@ use crate::lifecycle::{current_log, pull, succession};
 use crate::migrate::Migrator;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
-use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key_name};
+use crate::state::data_dir::{DataDir, ensure_wrapping_key};
 use crate::state::shared_keys::StandbyKeySync;
 use crate::supervisor::Supervisor;
 use crate::sync::envelopes::FetchLanes;
@@ -77,7 +77,7 @@ impl HubServices {
         if config.former_keys.is_some() {
             // The hub is moving to another HSM token. Encrypt (wrap) its stored secrets under the new one. Signing
             // keys change separately, through the roster.
-            ensure_wrapping_key(&*keys, &wrapping_key_name()?)?;
+            ensure_wrapping_key(&*keys)?;
             data_dir.rewrap_all_files(&*keys)?;
         }
 

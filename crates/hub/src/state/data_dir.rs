@@ -331,8 +331,8 @@ pub fn wrapping_key_name() -> Result<KeyName, KeyStoreError> {
     KeyName::new("wrap")
 }
 
-pub(crate) fn ensure_wrapping_key(keys: &dyn KeyStore, name: &KeyName) -> Result<(), KeyStoreError> {
-    match keys.generate_wrapping(name) {
+pub(crate) fn ensure_wrapping_key(keys: &dyn KeyStore) -> Result<(), KeyStoreError> {
+    match keys.generate_wrapping(&wrapping_key_name()?) {
         Err(KeyStoreError::AlreadyExists { .. }) => Ok(()),
         generated => generated,
     }

@@ -8,7 +8,7 @@ use cresset_protocol::limits::GROUPS_MAX;
 use cresset_protocol::membership::group::PLAINTEXT_BYTES;
 use cresset_protocol::membership::roster::GroupDocument;
 use cresset_protocol::{codec, domain};
-use cresset_token::{KeyName, KeyStore, KeyStoreError};
+use cresset_token::{KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
 
 use super::folder::DataDirError;
@@ -97,26 +97,25 @@ impl DataDir {
     pub fn add_encryption_key(
         &self,
         keys: &dyn KeyStore,
-        wrapping: &KeyName,
         period: KeyPeriod,
         pair: &EncryptionKeyPair,
     ) -> Result<(), DataDirError> {
-        let wrapped = keys.wrap(wrapping, &encryption_key_wrap_context(period), &*pair.to_secret_bytes())?;
+        let wrapped =
+            keys.wrap(&wrapping_key_name()?, &encryption_key_wrap_context(period), &*pair.to_secret_bytes())?;
         self.keys.write(&encryption_key_file_name(period), &wrapped)
     }
 
     /// Loads this hub's private encryption keys, one for each key period, oldest first. On disk each is wrapped:
-    /// encrypted under the key named `wrapping` in the key store, such as a hardware security module.
+    /// encrypted under a key in the key store, such as a hardware security module.
     pub fn unwrap_encryption_keys(
         &self,
         keys: &dyn KeyStore,
-        wrapping: &KeyName,
     ) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, DataDirError> {
         let mut out = Vec::new();
         for (period, name) in list_encryption_key_files(&self.keys)? {
             // The period is part of the decryption context, so a file renamed to another period does not decrypt.
             let secret = keys.unwrap(
-                wrapping,
+                &wrapping_key_name()?,
                 &encryption_key_wrap_context(period),
                 &self.keys.read(&name, WRAPPED_BYTES_MAX)?,
             )?;
@@ -127,9 +126,8 @@ impl DataDir {
 
     /// Rewraps every wrapped file, after which the former token is no longer needed.
     pub(crate) fn rewrap_all_files(&self, keys: &dyn KeyStore) -> Result<(), DataDirError> {
-        let wrapping = wrapping_key_name()?;
-        for (period, pair) in self.unwrap_encryption_keys(keys, &wrapping)? {
-            self.add_encryption_key(keys, &wrapping, period, &pair)?;
+        for (period, pair) in self.unwrap_encryption_keys(keys)? {
+            self.add_encryption_key(keys, period, &pair)?;
         }
         if let Some(key) = self.load_pseudonym_key(keys)? {
             self.store_pseudonym_key(keys, &key)?;

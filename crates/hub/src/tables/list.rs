@@ -124,7 +124,6 @@ tables! {
     BenignEntries as "benign values": Hub("benign/entries"), ErasedByFeature, Journaled;
     BenignLists as "imported warning lists":
         Hub("benign/list/"), NotSearched("search their files, and import a corrected one"), Journaled;
-    /// Apart from the entries, because release 0.3.0 does not know their kind, and would lose every entry in the same row.
     BenignRefusals: Hub("benign/entries-refused"), PartOf(Table::BenignEntries), Journaled;
     /// The digest of entries and refusals. A gateway process reads it after every commit of the writer.
     BenignRevision: Hub("benign/revision"), OnlyIds, Journaled;
@@ -224,7 +223,7 @@ tables! {
         Feature("transfer-in/"),
         RowsReported("the value is in a partner's roster, or in the recorded reason for skipping an object"),
         RolledBack("ask partners to resend what `cresset transfer status` lacks");
-    TransferKey: Feature("private/transfer-key/"), Absent("a key"), Journaled;
+    TransferKey: Feature("private/transfer-key/"), Absent("holds only a key"), Journaled;
     TransferMembers as "suspensions of partners' hubs":
         Feature("transfer-members/"),
         RowsReported("the value is in a suspension that a partner's officer has signed"),
@@ -272,7 +271,7 @@ tables! {
     Secrets: Hub("private/file/"), Absent("holds only keys"), Rebuilt("their files, except on PostgreSQL");
     /// By ascending numbers.
     SlotEvents:
-        Hub("slot-events/"), Absent("holds what the auditors are told"), Lost("an event that was not logged yet");
+        Hub("slot-events/"), Unreported("what the auditors are told"), Lost("an event that was not logged yet");
     Timestamps: Hub("timestamps/"), OnlyIds, Lost("checkpoints keep only their earlier and later stamps");
 
     // The catalog, and what is received.
@@ -299,7 +298,7 @@ tables! {
     AssignedVersions: Hub("intake/version/"), OnlyIds, Rebuilt("the logs");
     /// Its replay shows that a restore undid a cancellation, so that the restored holds are stopped.
     CancelledHold: Hub("hold/last-cancelled"), OnlyIds, Journaled;
-    FalsePositives: Hub("private/false-positives/"), Unreported("reported values"), Journaled;
+    FalsePositives: Hub("private/false-positives/"), OnlyIds, Journaled;
     FeedColumns:
         Hub("intake/feed-columns/"),
         Absent("holds only the layout of lists"),

@@ -7,7 +7,7 @@ use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, load_auth
 use cresset_hub::log::log_keys::{find_key_names, find_signing_periods, key_names_for_period};
 use cresset_hub::log::status::describe_wait_for_log_keys;
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::roster::PqCustody;
@@ -66,7 +66,7 @@ fn check_keys(data_dir: &DataDir, stores: &KeyStores, keys: &dyn KeyStore) -> Ve
         findings.push(Finding::ok("wrapping", cresset_token::wrapping_method(&wrapped)));
     }
     findings.push(check_signing_speed(keys, &names));
-    findings.push(check_encryption_keys(data_dir, keys, &names));
+    findings.push(check_encryption_keys(data_dir, keys));
     if let Some(former) = &stores.former {
         findings.push(check_former_token(data_dir, &*stores.current, &**former));
     }
@@ -117,7 +117,7 @@ fn list_former_token_uses(
     }
 
     // The encryption keys on disk depend on the former token until the current one can unwrap them.
-    let unwrapped = data_dir.unwrap_encryption_keys(current, &wrapping_key_name()?);
+    let unwrapped = data_dir.unwrap_encryption_keys(current);
     let is_rewrapped = unwrapped.is_ok_and(|keys| !keys.is_empty());
     if !is_rewrapped {
         needed.push("the keys that it has wrapped: start the hub once");
@@ -227,9 +227,9 @@ fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     if took > SIGN_SLOW { Finding::warn("signing", finding, remedy) } else { Finding::ok("signing", finding) }
 }
 
-fn check_encryption_keys(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
+fn check_encryption_keys(home: &DataDir, keys: &dyn KeyStore) -> Finding {
     const CHECK: &str = "encryption keys";
-    match home.unwrap_encryption_keys(keys, &names.wrapping) {
+    match home.unwrap_encryption_keys(keys) {
         Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset hub enrol request` makes them"),
         Ok(held) => Finding::ok(CHECK, format!("{} unwrapped", held.len())),
         Err(DataDirError::KeyStore(error)) => Finding::fail(

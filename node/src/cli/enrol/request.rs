@@ -10,7 +10,7 @@ use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery, self, EnrolmentParams, build_designation_evidence, parse_country};
 use cresset_hub::state::clock::system_clock;
-use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_protocol::ids::{ConsortiumId, Country, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::log::checkpoint::Origin;
@@ -194,7 +194,7 @@ fn open_or_initialise_token(
 
 /// Adds the encryption keys, the log's manifest and any software keys to the recovery file at `path`.
 fn append_keys_to_recovery_file(data_dir: &DataDir, keys: &dyn KeyStore, path: &Path) -> Result<(), NodeError> {
-    let encryption_keys = data_dir.unwrap_encryption_keys(keys, &wrapping_key_name()?)?;
+    let encryption_keys = data_dir.unwrap_encryption_keys(keys)?;
     let software_keys = data_dir.software_keys().take_snapshot(system_clock()())?;
     recovery::append_missing_parts(path, &encryption_keys, &data_dir.load_manifest()?, software_keys.as_ref())
         .map_err(EnrolError::from)?;

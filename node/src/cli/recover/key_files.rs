@@ -6,7 +6,7 @@ use cresset_api::files;
 use cresset_crypto::EncryptionKeyPair;
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
 use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
-use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
+use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_hub::state::escrow::{EscrowError, EscrowedKeys};
 use cresset_hub::state::software_keys::KeySnapshot;
 use cresset_protocol::codec::Canonical;
@@ -91,10 +91,10 @@ impl RecoveryKeys {
 
     /// Stores those encryption keys that the data directory lacks.
     pub(super) fn restore_encryption_keys(&self, data_dir: &DataDir, keys: &dyn KeyStore) -> Result<(), DataDirError> {
-        let stored_keys = data_dir.unwrap_encryption_keys(keys, &wrapping_key_name()?)?;
+        let stored_keys = data_dir.unwrap_encryption_keys(keys)?;
         for (period, pair) in &self.encryption_keys {
             if stored_keys.iter().all(|(stored_period, _)| stored_period != period) {
-                data_dir.add_encryption_key(keys, &wrapping_key_name()?, *period, pair)?;
+                data_dir.add_encryption_key(keys, *period, pair)?;
             }
         }
         Ok(())

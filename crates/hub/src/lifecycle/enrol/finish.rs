@@ -14,7 +14,6 @@ use cresset_protocol::membership::snapshot::{RosterValidity, VerifiedRoster};
 use cresset_protocol::membership::welcome::{CertificateDer, WelcomeBundle, WelcomeContent};
 use cresset_protocol::suite::Suite;
 use cresset_token::KeyStore;
-use cresset_token::csr::HubKeyNames;
 use rustls::pki_types::UnixTime;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -178,7 +177,7 @@ fn verify_welcome(
     check_addressee(&welcome, consortium, me)?;
 
     // Our private encryption keys are stored encrypted (wrapped) by a key on the HSM token.
-    let pairs = data_dir.unwrap_encryption_keys(keys, &HubKeyNames::standard()?.wrapping)?;
+    let pairs = data_dir.unwrap_encryption_keys(keys)?;
     let content = decrypt_welcome(&welcome, &pairs)?;
 
     // A packet carries the bundles of several hubs, and the rosters only once for all of them.

@@ -22,7 +22,7 @@ use cresset_protocol::membership::roster::{EncryptionKeyEntry, Endpoint};
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::signing::{EncryptionPublicKey, LogKeys};
 use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
-use cresset_token::{KeyName, KeyStore, KeyStoreError};
+use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 
 use self::recovery::RecoveryError;
@@ -234,7 +234,7 @@ pub(crate) fn build_request_with_key_supply(
         tls_key,
         authentication_key,
         log_manifest: manifest.bytes().to_vec(),
-        encryption_keys: ensure_encryption_keys(data_dir, keys, &names.wrapping, &periods)?,
+        encryption_keys: ensure_encryption_keys(data_dir, keys, &periods)?,
         recovery_key: params.recovery_key,
 
         // How the post-quantum keys are protected, and the evidence that the state has designated this hub.
@@ -300,17 +300,16 @@ fn check_manifest(
 fn ensure_encryption_keys(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
-    wrapping: &KeyName,
     periods: &[(KeyPeriod, UnixSeconds)],
 ) -> Result<Vec<EncryptionKeyEntry>, EnrolError> {
-    ensure_wrapping_key(keys, wrapping)?;
+    ensure_wrapping_key(keys)?;
 
     // A repeated request adds none, because the recovery file that must hold them may be offline by now.
-    let mut held = data_dir.unwrap_encryption_keys(keys, wrapping)?;
+    let mut held = data_dir.unwrap_encryption_keys(keys)?;
     if held.is_empty() {
         for (period, _) in periods {
             let pair = EncryptionKeyPair::generate()?;
-            data_dir.add_encryption_key(keys, wrapping, *period, &pair)?;
+            data_dir.add_encryption_key(keys, *period, &pair)?;
             held.push((*period, pair));
         }
     }

@@ -23,7 +23,7 @@ enum NewKeys {
 }
 
 impl NewKeys {
-    /// The cursor that holds the last logged period of this kind of key.
+    /// The table that holds the last logged period of this kind of key.
     fn table(&self) -> Table {
         match self {
             Self::Log { .. } => Table::LogKeyPeriods,
@@ -79,10 +79,10 @@ pub(super) fn log_key_changes(lifecycle: &LifecycleService, snapshot: &Membershi
     Ok(())
 }
 
-/// Logs that `new_keys` are in use, unless their cursor shows that this is logged already.
+/// Logs that `new_keys` are in use, unless their table shows that this is logged already.
 ///
 /// Keys change from period to period. The public log entry (leaf) that this appends tells auditors when a change
-/// took effect. The cursor is a stored mark of the last period that was logged.
+/// took effect.
 fn append_key_epoch(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
@@ -108,7 +108,6 @@ fn append_key_epoch(
 
     // Append the leaf, and only then move the mark. The writer recognises a repeated `key`, so a crash between the
     // two does not log the change twice.
-    // The name is part of the stored idempotency key.
     let name = table.prefix().trim_end_matches('/');
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
     let outcome = lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent);

@@ -29,7 +29,8 @@ use crate::tables::Table;
 #[derive(Default)]
 pub(super) struct ExpiredKeyCleaner {
     log_keys: BTreeSet<(LogId, usize)>,
-    connection_keys: ReplacedKeyCleaner,
+    /// The last roster under which no replaced connection key was left.
+    finished_roster: Option<RosterDigest>,
 }
 
 impl ExpiredKeyCleaner {
@@ -41,7 +42,7 @@ impl ExpiredKeyCleaner {
         let Some(hub) = snapshot.roster.hub(&lifecycle.me) else { return Ok(()) };
         self.destroy_expired_log_keys(lifecycle, snapshot, hub)?;
         destroy_expired_encryption_keys(lifecycle, snapshot, hub)?;
-        self.connection_keys.destroy_replaced_keys(lifecycle, snapshot, hub)
+        self.destroy_replaced_keys(lifecycle, snapshot, hub)
     }
 
     /// Destroys the signing keys of every log key period that ended before the newest checkpoint was signed.
@@ -82,6 +83,40 @@ impl ExpiredKeyCleaner {
             }
         }
 
+        Ok(())
+    }
+
+    /// Destroys the TLS and authentication keys that a roster once listed for `hub`, and that are no longer needed.
+    ///
+    /// The roster is the signed list of members and their keys. This is called repeatedly, so it remembers the roster
+    /// for which nothing is left to destroy.
+    fn destroy_replaced_keys(
+        &mut self,
+        lifecycle: &LifecycleService,
+        snapshot: &MembershipSnapshot,
+        hub: &HubEntry,
+    ) -> Result<(), RenewalError> {
+        let digest = snapshot.roster.digest();
+        // Skip a roster that is done. Also wait while two rosters conflict: the one that resolves the conflict may
+        // list the old keys again.
+        if self.finished_roster == Some(digest) || lifecycle.membership.has_roster_conflict() {
+            return Ok(());
+        }
+
+        // Wait until the TLS key in use has its certificate.
+        let current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
+        if !current.is_certified {
+            return Ok(());
+        }
+
+        // An old authentication key is kept until every active hub has the roster that replaces it.
+        let (tls_name, tls_key) = &current.tls;
+        destroy_replaced_tls_keys(lifecycle, snapshot, hub, tls_name)?;
+        let has_kept_key = destroy_replaced_authentication_keys(lifecycle, snapshot, hub)?;
+
+        // Come back to this roster if such a key was kept, or if the TLS key in use is itself no longer listed.
+        let has_keys_left = has_kept_key || !hub.tls_keys.contains(&p384_spki_digest(tls_key));
+        self.finished_roster = if has_keys_left { None } else { Some(digest) };
         Ok(())
     }
 }
@@ -146,48 +181,6 @@ fn find_oldest_replication_time(
 /// Whether the key's successor was in force at `at`.
 fn has_active_successor(hub: &HubEntry, period: KeyPeriod, at: UnixSeconds) -> bool {
     hub.encryption_keys.iter().find(|key| key.period > period).is_some_and(|next| next.active_from <= at)
-}
-
-/// Destroys replaced keys. Remembers the last roster under which none was left.
-#[derive(Default)]
-pub(super) struct ReplacedKeyCleaner {
-    finished_roster: Option<RosterDigest>,
-}
-
-impl ReplacedKeyCleaner {
-    /// Destroys the TLS and authentication keys that a roster once listed for `hub`, and that are no longer needed.
-    ///
-    /// The roster is the signed list of members and their keys. This is called repeatedly, so it remembers the roster
-    /// for which nothing is left to destroy.
-    fn destroy_replaced_keys(
-        &mut self,
-        lifecycle: &LifecycleService,
-        snapshot: &MembershipSnapshot,
-        hub: &HubEntry,
-    ) -> Result<(), RenewalError> {
-        let digest = snapshot.roster.digest();
-        // Skip a roster that is done. Also wait while two rosters conflict: the one that resolves the conflict may
-        // list the old keys again.
-        if self.finished_roster == Some(digest) || lifecycle.membership.has_roster_conflict() {
-            return Ok(());
-        }
-
-        // Wait until the TLS key in use has its certificate.
-        let current = ConnectionKeys::select_from_key_store(lifecycle, hub)?;
-        if !current.is_certified {
-            return Ok(());
-        }
-
-        // An old authentication key is kept until every active hub has the roster that replaces it.
-        let (tls_name, tls_key) = &current.tls;
-        destroy_replaced_tls_keys(lifecycle, snapshot, hub, tls_name)?;
-        let has_kept_key = destroy_replaced_authentication_keys(lifecycle, snapshot, hub)?;
-
-        // Come back to this roster if such a key was kept, or if the TLS key in use is itself no longer listed.
-        let has_keys_left = has_kept_key || !hub.tls_keys.contains(&p384_spki_digest(tls_key));
-        self.finished_roster = if has_keys_left { None } else { Some(digest) };
-        Ok(())
-    }
 }
 
 /// Destroys the TLS keys that are no longer listed, except for `tls_name`, which is in use.
@@ -285,7 +278,7 @@ mod tests {
         next_entry.tls_keys.sort_unstable();
         assert!(hub.adopt_roster(&hub.signed_roster(&body)).unwrap());
 
-        ReplacedKeyCleaner::default().destroy_replaced_keys(lifecycle, &snapshot, entry).unwrap();
+        ExpiredKeyCleaner::default().destroy_replaced_keys(lifecycle, &snapshot, entry).unwrap();
         assert!(load_tls_keys(&*lifecycle.keys).unwrap().contains(&next_key));
     }
 }

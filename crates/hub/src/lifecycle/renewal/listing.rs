@@ -13,7 +13,6 @@ use super::connection_keys::{load_authentication_keys, load_tls_keys};
 use super::{RenewalError, recovery_key};
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
-use crate::membership::MembershipSnapshot;
 
 /// The name of the log and its keys in the list of mismatches.
 pub const LOG: &str = "log";
@@ -68,15 +67,7 @@ impl HeldKeyMaterial<'_> {
     }
 }
 
-/// [`HeldKeyMaterial::find_mismatches`] for a running node, which also checks the recovery key.
-pub(super) fn find_roster_key_mismatches(
-    lifecycle: &LifecycleService,
-    snapshot: &MembershipSnapshot,
-) -> Result<Vec<&'static str>, RenewalError> {
-    find_key_mismatches_in(lifecycle, &snapshot.roster)
-}
-
-/// What any roster lists for this hub that the hub does not hold.
+/// What any roster lists for this hub that the hub does not hold, including the recovery key.
 pub fn find_key_mismatches_in(
     lifecycle: &LifecycleService,
     roster: &VerifiedRoster,

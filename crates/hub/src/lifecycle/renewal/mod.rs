@@ -102,7 +102,7 @@ fn apply_roster_keys(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot
         return Ok(());
     }
 
-    let foreign = listing::find_roster_key_mismatches(lifecycle, snapshot)?;
+    let foreign = listing::find_key_mismatches_in(lifecycle, &snapshot.roster)?;
     if !foreign.is_empty() {
         tracing::error!(
             keys = foreign.join(", "),

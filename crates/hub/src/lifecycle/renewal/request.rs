@@ -24,7 +24,6 @@ use super::{RenewalError, recovery_key};
 use crate::lifecycle::LifecycleService;
 use crate::lifecycle::key_periods::{AHEAD_S, PERIOD_S, plan_periods};
 use crate::log::log_keys;
-use crate::state::data_dir::wrapping_key_name;
 
 /// Which keys to renew.
 #[derive(Clone, Debug, Default)]
@@ -353,7 +352,7 @@ fn ensure_future_encryption_keys(
             Some(pair) => pair.clone(),
             None => {
                 let pair = EncryptionKeyPair::generate()?;
-                lifecycle.log.data_dir.add_encryption_key(&*lifecycle.keys, &wrapping_key_name()?, period, &pair)?;
+                lifecycle.log.data_dir.add_encryption_key(&*lifecycle.keys, period, &pair)?;
                 Arc::new(pair)
             }
         };

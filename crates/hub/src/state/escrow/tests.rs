@@ -34,7 +34,7 @@ impl SealedHub {
 
     fn add_encryption_key(&self, period: u64) {
         let pair = EncryptionKeyPair::generate().unwrap();
-        self.data_dir.add_encryption_key(&self.token, &wrapping_key_name().unwrap(), KeyPeriod(period), &pair).unwrap();
+        self.data_dir.add_encryption_key(&self.token, KeyPeriod(period), &pair).unwrap();
     }
 
     fn seal(&self) {
@@ -63,9 +63,7 @@ fn only_the_recovery_key_stands_in_for_the_token() {
 fn a_new_key_enters_the_escrow_and_a_destroyed_one_leaves_it() {
     let hub = SealedHub::new();
     let folder = hub.data_dir.keys_folder();
-    let count_keys = || {
-        hub.data_dir.unwrap_encryption_keys(&hub.open().unwrap(), &wrapping_key_name().unwrap()).map(|keys| keys.len())
-    };
+    let count_keys = || hub.data_dir.unwrap_encryption_keys(&hub.open().unwrap()).map(|keys| keys.len());
 
     hub.add_encryption_key(1);
     assert!(matches!(EscrowSeal::load_complete(folder, None), Err(EscrowError::Incomplete)));
