@@ -71,7 +71,7 @@ impl Follower {
 
     /// Returns a follower at the same position that reads only withdrawals and erasures, which is cheaper.
     pub(crate) fn only_removals(&self) -> Self {
-        Self { catalog: self.catalog.clone(), key: self.key.clone(), skips_stored: true }
+        Self { catalog: self.catalog.clone(), table: self.table, name: self.name.clone(), skips_stored: true }
     }
 
     /// Passes the next page of changes to `handle`, and returns whether there are more.
@@ -110,7 +110,7 @@ impl Follower {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
             stored.filter(|record| record.format == media_type).try_for_each(&handle)
         };
-        self.follow_changes(Job::new(&self.catalog.jobs, &self.key), handle).await;
+        self.follow_changes(Job::new(&self.catalog.jobs, self.table.key(&self.name)), handle).await;
     }
 
     /// Passes each withdrawal and erasure to `handle`, which may block. Runs until dropped. An error causes redelivery.
@@ -125,6 +125,6 @@ impl Follower {
             let removals = changes.iter().map(removal).collect::<Result<Vec<_>, _>>()?;
             if removals.is_empty() { Ok(()) } else { handle(&removals) }
         };
-        self.only_removals().follow_changes(Job::new(&self.catalog.jobs, &self.key), handle).await;
+        self.only_removals().follow_changes(Job::new(&self.catalog.jobs, self.table.key(&self.name)), handle).await;
     }
 }

@@ -13,7 +13,7 @@ use cresset_provenance::{Store, StoreError};
 
 use super::{Catalog, audiences, history};
 
-pub(crate) use imported::{ImportRecord, reimport_permission_row};
+pub(crate) use imported::ImportRecord;
 pub(crate) use register::Claimant;
 pub use register::{Owner, derive_source_organisation_id};
 pub use stix::{OwnershipResolver, ReplacedContent, can_have_owner, content_hash};
