@@ -169,7 +169,7 @@ pub(super) fn open_writer_frontends(config: &Config, node: &Node) -> Result<Writ
     let features = Features::open(node, accounts, folder.clone(), config, config.collect_misp_connector_configs())?;
 
     let subjects = node.services.subjects.with_gateways(features.data.clone());
-    debug_assert_eq!(subjects.list_datasets_without_gateway(), [], "add their features to `Features::data`");
+    debug_assert_eq!(subjects.list_tables_without_gateway(), [], "add their features to `Features::data`");
     // Not fatal, because a hub must start even on a full disk.
     if let Err(error) = cresset_tasks::block_in_place(|| subjects.erase_restored_items()) {
         tracing::error!(%error, "cannot erase the items that a restore brought back; the next start tries again");
