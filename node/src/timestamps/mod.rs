@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use cresset_control::export::bundle::list_timestamp_paths;
-use cresset_control::export::timestamps::row_name;
+use cresset_control::export::bundle::{list_timestamp_paths, row_name};
 use cresset_control::status::targets::TimestampStatus;
 use cresset_gateway::connector::{self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger};
 use cresset_gateway::outbound::{OutboundClient, OutboundError};
@@ -25,6 +24,7 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
+
 
 
 /// Pause while there is no new checkpoint, unless the interval is shorter.

@@ -4,24 +4,20 @@ use askama::Template;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
-use cresset_control::contacts::types::ContactEntry;
-use cresset_control::log::types::LogEntriesResponse;
+use cresset_control::contacts::ContactEntry;
+use cresset_control::log::LogEntriesResponse;
 use cresset_gateway::{ConnectorDirection, HubInfo, TargetStatus};
 use cresset_hub::benign::{DeclarationStatus, HubSites};
 use cresset_hub::history::{HistoryProgress, OutgoingHistory};
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
-use cresset_ui::{
-    CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer,
-    build_download_response, render, render_with_status,
-};
+use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, build_download_response, render, render_with_status};
 
 use crate::navigation;
-use crate::operations::{
-    AccessEntry, HealthCheck, HealthLevel, Leaf, MemberHubRow, Operations, OperatorServices, PolicyInForce,
-    TlpReleasePreview, suggest_connection_remedy,
-};
+use crate::operations::{AccessEntry, HealthCheck, HealthLevel, Leaf, MemberHubRow, Operations, OperatorServices, PolicyInForce, TlpReleasePreview, suggest_connection_remedy};
+
+
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
@@ -417,7 +413,7 @@ impl Leaf {
 
 #[cfg(test)]
 mod tests {
-    use cresset_control::log::types::LeafResponse;
+    use cresset_control::log::LeafResponse;
 
     use super::*;
 

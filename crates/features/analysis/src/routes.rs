@@ -89,7 +89,6 @@ fn build_router() -> OpenApiRouter<GatewayContext> {
 #[utoipa::path(
     post,
     path = "/search/objects",
-    operation_id = "objects",
     tag = "Search",
     request_body = SearchRequest,
     responses((status = 200, description = "A page of hits.", content((SearchPage = "application/json"), (String = "text/csv")))),
@@ -114,7 +113,6 @@ async fn search_objects(State(context): Context, caller: Caller, body: Body) -> 
 #[utoipa::path(
     post,
     path = "/search/values",
-    operation_id = "values",
     tag = "Search",
     request_body = LookupRequest,
     responses((status = 200, description = "A row for each value.", content((LookupTable = "application/json"), (String = "text/csv")))),
@@ -135,7 +133,6 @@ async fn look_up_value_list(State(context): Context, caller: Caller, body: Body)
 #[utoipa::path(
     post,
     path = "/search/profile",
-    operation_id = "subject_profile",
     tag = "Search",
     request_body = ProfileRequest,
     responses((status = 200, description = "The profile. It is also returned if no object matches.", body = SubjectProfile)),
@@ -150,7 +147,6 @@ async fn show_subject_profile(State(context): Context, caller: Caller, body: Bod
 #[utoipa::path(
     post,
     path = "/search/layer",
-    operation_id = "navigator_layer",
     tag = "Search",
     request_body = LayerRequest,
     responses((status = 200, description = "The layer, in format 4.5. Its description begins with its TLP label.", body = Object)),
@@ -170,7 +166,6 @@ async fn export_navigator_layer(State(context): Context, caller: Caller, body: B
 #[utoipa::path(
     get,
     path = "/search/related/{uuid}",
-    operation_id = "related_objects",
     tag = "Search",
     params(("uuid" = String, Path, description = "UUID of the object")),
     responses((status = 200, description = "The 20 highest-scoring related objects.", body = RelatedObjects))

@@ -123,7 +123,6 @@ impl HubFeature for ConcernService {
 #[utoipa::path(
     get,
     path = "/feeds/mine",
-    operation_id = "my_feed",
     tag = "Constituents",
     params(FeedOptions),
     responses((status = 200, description = "Empty if nothing matches, or if you have no assets.",
@@ -173,7 +172,7 @@ async fn serve_concerns_feed(
 /// Shows what concerns your organisation as a web page: open warnings, then infections, then advisories.
 ///
 /// The browser asks for a user name, which can be anything, and for a password, which is the API key.
-#[utoipa::path(get, path = "/feeds/mine/page", operation_id = "my_page", tag = "Constituents", params(PageOptions), responses(
+#[utoipa::path(get, path = "/feeds/mine/page", tag = "Constituents", params(PageOptions), responses(
     (status = 200, description = "A page without scripts.", content_type = "text/html", body = String),
     (status = "default", description = "The error, as plain text.", content_type = "text/plain", body = String)
 ))]
@@ -202,7 +201,7 @@ async fn show_concerns_page(
 }
 
 /// The style sheet of `/feeds/mine/page`.
-#[utoipa::path(get, path = "/feeds/mine/page.css", operation_id = "my_page_style", tag = "Constituents", responses(
+#[utoipa::path(get, path = "/feeds/mine/page.css", tag = "Constituents", responses(
     (status = 200, description = "The style sheet.", content_type = "text/css", body = String),
     (status = "default", description = "The error, as plain text.", content_type = "text/plain", body = String)
 ))]

@@ -31,7 +31,7 @@ pub(crate) fn router() -> OpenApiRouter<Arc<ProposalService>> {
 /// Exchanges rosters, requests and signatures with an officer.
 ///
 /// `cresset-pki` calls this route. The hub keeps only what a listed officer or an active hub has signed.
-#[utoipa::path(post, path = "/proposals/exchange", tag = "Officers", operation_id = "exchange",
+#[utoipa::path(post, path = "/proposals/exchange", tag = "Officers",
     request_body(content = String, content_type = "application/cbor"),
     responses((status = 200, description = "What the officer lacks, and why parts were refused.", content_type = "application/cbor", body = String))
 )]

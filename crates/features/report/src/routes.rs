@@ -107,7 +107,7 @@ fn router() -> OpenApiRouter<Arc<ReportService>> {
 /// The situation report, on what the account may see.
 ///
 /// Returns 503 until the hub has finished its first count. Retry later.
-#[utoipa::path(method(get, post), path = "/report", operation_id = "as_json", tag = "Report", request_body = ReportRequest,
+#[utoipa::path(method(get, post), path = "/report", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "Each figure has its `count`, and the `query` that lists its objects.", body = Object))
 )]
 async fn serve_report_json(
@@ -120,7 +120,7 @@ async fn serve_report_json(
 }
 
 /// The situation report as one printable file.
-#[utoipa::path(method(get, post), path = "/report.html", operation_id = "as_html", tag = "Report", request_body = ReportRequest,
+#[utoipa::path(method(get, post), path = "/report.html", tag = "Report", request_body = ReportRequest,
     responses((status = 200, description = "A self-contained HTML file.", body = String, content_type = "text/html"))
 )]
 async fn serve_report_html(
@@ -135,7 +135,7 @@ async fn serve_report_html(
 /// The objects behind a figure of the report.
 ///
 /// Send the figure's `query` as the query string.
-#[utoipa::path(get, path = "/report/objects", operation_id = "objects", tag = "Report",
+#[utoipa::path(get, path = "/report/objects", tag = "Report",
     params(("page" = Option<u64>, Query, description = "The page number, starting at 1. A page has 50 objects, newest first.")),
     responses((status = 200, description = "`total`, `pages` and `objects`.", body = Object))
 )]

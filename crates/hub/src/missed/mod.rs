@@ -17,6 +17,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::tables::Table;
 use crate::catalog::{Cursor, Follower};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};

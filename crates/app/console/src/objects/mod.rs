@@ -22,7 +22,7 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use cresset_analysis::exploited::ExploitedListStore;
 use cresset_analysis::pages::{RelatedObjectsCard, SEARCH};
-use cresset_control::objects::convert::convert_view;
+use cresset_control::objects::convert_view;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader};
 use cresset_hub::catalog::creator_organisation_name;
@@ -38,16 +38,15 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{
-    FormFields, Page, PageError, PageResult, PageTabs, StatusTone, Tab, ViewRequest, Viewer, build_download_response,
-    parse_object_id, redirect_to, render,
-};
+use cresset_ui::{FormFields, Page, PageError, PageResult, PageTabs, StatusTone, Tab, ViewRequest, Viewer, build_download_response, parse_object_id, redirect_to, render};
 
 use self::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
 use self::outline::TopicNameList;
 use self::sightings::ObjectSightingCounts;
 use self::units::{CLOSED, TitledObject, format_origin};
 use crate::cases::{NotesCard, find_dedicated_page_path};
+
+
 
 pub(crate) fn routes(context: &GatewayContext) -> Router {
     Router::new()

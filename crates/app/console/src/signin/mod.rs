@@ -14,14 +14,12 @@ use axum::http::{Extensions, HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Redirect};
 use axum::routing::{get, post};
 use axum_server::tls::TlsInfo;
-use cresset_control::console::types::{LinkRequest, SignInLink};
+use cresset_control::console::{LinkRequest, SignInLink};
 use cresset_gateway::accounts::{ACCOUNTS_WAIT, Account, AccountIndex};
 use cresset_hub::error::ServiceError;
-use cresset_ui::{
-    ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, SignIn, render,
-    render_with_status,
-};
+use cresset_ui::{ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, SignIn, render, render_with_status};
 use data_encoding::BASE64URL_NOPAD;
+
 
 pub(crate) use oidc::OidcProvider;
 

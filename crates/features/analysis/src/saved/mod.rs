@@ -34,7 +34,6 @@ pub(crate) fn build_router() -> OpenApiRouter<GatewayContext> {
 #[utoipa::path(
     get,
     path = "/search/saved",
-    operation_id = "saved_searches",
     tag = "Search",
     responses((status = 200, description = "The saved searches.", body = SavedSearchList))
 )]

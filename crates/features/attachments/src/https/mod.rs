@@ -233,7 +233,7 @@ fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
 }
 
 /// Reports the supported tus version, extensions and maximum size.
-#[utoipa::path(options, path = "/attachments/uploads", operation_id = "offer", tag = "Attachments",
+#[utoipa::path(options, path = "/attachments/uploads", tag = "Attachments",
     responses((status = 204, description = "See the headers `Tus-Version`, `Tus-Extension` and `Tus-Max-Size`."))
 )]
 async fn report_tus_capabilities() -> Reply {
@@ -248,7 +248,7 @@ async fn report_tus_capabilities() -> Reply {
 /// Requires `Upload-Length`, and `filename`, `kind` and `label` in `Upload-Metadata`. Optional keys are `title`, `filetype`, `to`,
 /// `group`, `only`, `about`, `recorded`, `licence`, `geometry`, `destroy_by` and `retention`. An attachment that could not be
 /// released is rejected before any content is sent.
-#[utoipa::path(post, path = "/attachments/uploads", operation_id = "create", tag = "Attachments",
+#[utoipa::path(post, path = "/attachments/uploads", tag = "Attachments",
     responses(
         (status = 201, description = "`Location` ends with the UUID of the attachment."),
         (status = 412, description = "`Tus-Resumable` is not 1.0.0."),
@@ -263,7 +263,7 @@ async fn handle_create_upload(State(routes): Service, caller: Caller, headers: H
 ///
 /// tus clients use `HEAD`. `Upload-Metadata` is echoed until the upload is finished. This request interrupts a running `PATCH`, and
 /// publishes an upload that has all its bytes.
-#[utoipa::path(get, path = "/attachments/uploads/{id}", operation_id = "progress", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(get, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients`, `queued` and `warnings`.", body = Object))
 )]
 async fn handle_progress_request(
@@ -278,7 +278,7 @@ async fn handle_progress_request(
 /// Adds bytes to an upload. The last byte publishes the attachment.
 ///
 /// The body is `application/offset+octet-stream` of any length, and continues at `Upload-Offset`. An upload expires a day after its last bytes.
-#[utoipa::path(patch, path = "/attachments/uploads/{id}", operation_id = "append", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(patch, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses(
         (status = 204, description = "The bytes up to `Upload-Offset` are durable."),
         (status = 409, description = "`Upload-Offset` does not match the upload's current offset."),
@@ -297,7 +297,7 @@ async fn handle_append_request(
 }
 
 /// Deletes an unfinished upload.
-#[utoipa::path(delete, path = "/attachments/uploads/{id}", operation_id = "terminate", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(delete, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 204, description = "The upload was deleted."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
 async fn handle_delete_request(
@@ -310,7 +310,7 @@ async fn handle_delete_request(
 }
 
 /// Runs the method named in `X-HTTP-Method-Override`, for clients that cannot send `PATCH` or `DELETE`.
-#[utoipa::path(post, path = "/attachments/uploads/{id}", operation_id = "tunnel", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
+#[utoipa::path(post, path = "/attachments/uploads/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the upload.")),
     responses((status = 204, description = "The response of the named method."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
 async fn dispatch_method_override(

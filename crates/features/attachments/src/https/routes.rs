@@ -52,7 +52,7 @@ pub(super) fn router() -> OpenApiRouter<Arc<AttachmentRoutes>> {
 }
 
 /// The attachments, newest first.
-#[utoipa::path(get, path = "/attachments", operation_id = "list", tag = "Attachments", params(AttachmentListParams),
+#[utoipa::path(get, path = "/attachments", tag = "Attachments", params(AttachmentListParams),
     responses((status = 200, description = "The attachments, each with its manifest and state. Reading TLP:RED is logged.", body = Vec<Object>))
 )]
 async fn list_attachments(
@@ -75,7 +75,7 @@ async fn list_attachments(
 }
 
 /// One attachment, with the progress of its fetch.
-#[utoipa::path(get, path = "/attachments/{id}", operation_id = "show", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
+#[utoipa::path(get, path = "/attachments/{id}", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
     responses((status = 200, description = "Its manifest, `origin`, `bytes_here`, and `state`: here, absent, fetching, failed, withheld or missing.", body = Object))
 )]
 async fn show_attachment(
@@ -93,7 +93,7 @@ async fn show_attachment(
 /// The content of an attachment, as a download.
 ///
 /// Supports `HEAD`, a single `Range` and `If-Range`. The `ETag` is the content's SHA-256. Each download is logged.
-#[utoipa::path(get, path = "/attachments/{id}/content", operation_id = "content", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
+#[utoipa::path(get, path = "/attachments/{id}/content", tag = "Attachments", params(("id" = String, Path, description = "The UUID of the attachment.")),
     responses(
         (status = 200, description = "The complete content.", content_type = "application/octet-stream", body = String),
         (status = 206, description = "The requested range.", content_type = "application/octet-stream", body = String),

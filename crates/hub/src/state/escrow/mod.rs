@@ -8,12 +8,9 @@ mod tests;
 
 use cresset_crypto::{EncryptionKeyPair, encryption_key_id, hpke_open, hpke_seal};
 use cresset_protocol::membership::roster::PqCustody;
-use cresset_protocol::signing::{
-    EncryptionPublicKey, MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, P384PublicKey,
-    P384Signature,
-};
+use cresset_protocol::signing::EncryptionPublicKey;
 use cresset_protocol::{codec, domain};
-use cresset_token::{KeyName, KeyStore, KeyStoreError};
+use cresset_token::{KeyKind, KeyName, KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 use zeroize::Zeroizing;

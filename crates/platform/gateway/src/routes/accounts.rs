@@ -42,7 +42,7 @@ pub(super) async fn list(
 
 /// The networks, domains and products that the hub's operators have registered for the caller's organisation.
 #[utoipa::path(
-    get, path = "/accounts/assets", tag = "Accounts", operation_id = "assets",
+    get, path = "/accounts/assets", tag = "Accounts",
     responses((status = 200, description = "The assets. If there are any, the caller sees only victims within them.", body = AssetLists))
 )]
 pub(super) async fn list_own_assets(caller: Caller) -> Json<AssetLists> {
@@ -65,7 +65,7 @@ pub(super) async fn add(
 
 /// Gives an account of the caller's organisation a new key.
 #[utoipa::path(
-    post, path = "/accounts/{account}/key", tag = "Accounts", operation_id = "key",
+    post, path = "/accounts/{account}/key", tag = "Accounts",
     params(("account" = String, Path, description = "The account id")), request_body = KeyRequest,
     responses((status = 200, description = "The account and its new key, which is shown only once.", body = AccountList))
 )]

@@ -55,19 +55,19 @@ pub(crate) fn authenticated_routes() -> OpenApiRouter<Arc<BuiltInRouteState>> {
 }
 
 /// Liveness check.
-#[utoipa::path(get, path = "/health/live", tag = "Server", operation_id = "live", security(()), responses((status = 200, description = "The server is running.", body = String)))]
+#[utoipa::path(get, path = "/health/live", tag = "Server", security(()), responses((status = 200, description = "The server is running.", body = String)))]
 async fn report_liveness() -> &'static str {
     "live\n"
 }
 
 /// For load balancers: whether the store can be read.
-#[utoipa::path(get, path = "/health/ready", tag = "Server", operation_id = "ready", security(()), responses((status = 200, description = "The store is readable.", body = String), (status = 503, description = "The store cannot be read.")))]
+#[utoipa::path(get, path = "/health/ready", tag = "Server", security(()), responses((status = 200, description = "The store is readable.", body = String), (status = 503, description = "The store cannot be read.")))]
 async fn report_readiness(State(access): State<Arc<AccessService>>) -> Result<&'static str, StatusCode> {
     access.is_store_readable().then_some("ready\n").ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 /// Returns this OpenAPI description.
-#[utoipa::path(get, path = "/openapi.json", tag = "Server", operation_id = "description", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
+#[utoipa::path(get, path = "/openapi.json", tag = "Server", responses((status = 200, description = "OpenAPI 3.1.", body = Value)))]
 async fn serve_openapi_description(State(state): RouteState) -> Result<Response, HttpError> {
     let description = state.description.as_ref().map_err(|error| HttpError::internal(error))?;
     Ok(Json(description).into_response())

@@ -52,7 +52,7 @@ pub(super) struct Withdrawal {
 
 /// Withdraws an object of the caller's organisation: every hub stops serving it.
 #[utoipa::path(
-    post, path = "/withdrawals", tag = "Withdrawals", operation_id = "add", request_body = NewWithdrawal,
+    post, path = "/withdrawals", tag = "Withdrawals", request_body = NewWithdrawal,
     responses((status = 200, description = "It is withdrawn. Repeating the request changes nothing.", body = Withdrawal))
 )]
 pub(super) async fn create_withdrawal(
