@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cresset_hub::tables::Table;
 use cresset_api::reading::internal_principal;
 use cresset_api::routes::require_absolute_path;
 use cresset_federation::Partners;
@@ -25,9 +26,7 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_provenance::export::{
-    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle,
-};
+use cresset_provenance::export::{BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle};
 use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::DIRECTORY;
 use serde_json::json;
@@ -36,6 +35,8 @@ use super::confirmation::{ConfirmationSnapshot, LogConfirmation};
 use super::hub_filter::HubRecordFilter;
 use super::readme::{self, BundleReadme};
 use super::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
+
+
 
 const STOPPED: &str =
     "the hub is not running, so the bundle is not signed, and lacks the latest receipts, titles and partners' rosters";
