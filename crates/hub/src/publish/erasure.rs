@@ -85,7 +85,15 @@ fn omit_matches(
 ) -> Option<Vec<u8>> {
     let schema = formats.schema(&view.share().media_type);
     let eraser = ValueEraser::new(schema, view.units(), matcher, ErasureMethod::Blank);
-    let removed_elements = find_removed_elements(view, &eraser);
+
+    // The elements that go as a whole, so that the fields nested in them must go too.
+    let mut removed_elements = BTreeSet::new();
+    for unit in view.units().iter() {
+        let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
+        if is_element && matches!(eraser.plan_unit_edit(&unit), UnitEdit::Remove) {
+            removed_elements.extend(unit.uuid.map(|uuid| uuid.0));
+        }
+    }
 
     let keep = |unit: &Unit, field: Option<&Attribute>| match field {
         None => !matches!(eraser.plan_unit_edit(unit), UnitEdit::Remove),
@@ -94,18 +102,6 @@ fn omit_matches(
         }
     };
     redact_attributes(payload, view.share(), &keep).ok()
-}
-
-/// The elements that go as a whole, so that the fields nested in them must go too.
-fn find_removed_elements(view: &VerifiedView, eraser: &ValueEraser<'_>) -> BTreeSet<[u8; 16]> {
-    let mut removed = BTreeSet::new();
-    for unit in view.units().iter() {
-        let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
-        if is_element && matches!(eraser.plan_unit_edit(&unit), UnitEdit::Remove) {
-            removed.extend(unit.uuid.map(|uuid| uuid.0));
-        }
-    }
-    removed
 }
 
 /// Placeholder for an erased value in text.
@@ -175,15 +171,12 @@ impl<'a> ValueEraser<'a> {
         if !matcher.is_in_unit(unit) {
             return UnitEdit::Keep;
         }
-        self.plan_field_edits(unit, is_removable)
-    }
 
-    /// Replaces the value in each field that has it. Where that will not do, the unit goes, or else only the field.
-    fn plan_field_edits(&self, unit: &Unit, is_removable: bool) -> UnitEdit {
+        // Replace the value in each field that has it. Where that will not do, the unit goes, or else only the field.
         let mut fields = Vec::new();
         // Skip generalised copies of values; they are recomputed from the edited fields.
         for field in unit.attributes.iter().filter(|field| field.coarser_of().is_none()) {
-            if !self.matcher.is_in_field(field) {
+            if !matcher.is_in_field(field) {
                 fields.push(field.clone());
                 continue;
             }

@@ -202,11 +202,7 @@ fn store_cases(
         entries.push(NewQueueEntry { entry: ReviewQueueCase::Own(case).to_bytes(), document });
     }
 
-    Ok(enqueue_cases(queue, &uuids, entries)?)
-}
-
-/// Queues one case for each of `uuids`, and indexes it by object, so that a later version finds its case.
-fn enqueue_cases(queue: &ReviewQueue, uuids: &[ObjectUuid], entries: Vec<NewQueueEntry>) -> Result<(), StoreError> {
+    // Queue the cases, and index them by object, so that a later version finds its case.
     let numbers = queue.store.queues.enqueue(Queue::Review, entries)?;
     for (uuid, number) in uuids.iter().zip(numbers) {
         Table::OpenReviews.open(&queue.store).set_number(uuid.hyphenated(), number.0)?;
@@ -224,7 +220,19 @@ fn build_case(
     distribution: Option<u8>,
     opened_at: Option<UnixSeconds>,
 ) -> Option<LocalReviewCase> {
-    let questions = list_questions(candidate.plan, distribution);
+    // One question for each rule that holds units for review, and one about the MISP `distribution`, if given.
+    let mut questions = Vec::new();
+    for unclear in candidate.plan.unclear() {
+        questions.push(RuleQuestion {
+            rule: unclear.rule.id.clone(),
+            words: unclear.rule.words.clone(),
+            units: unclear.units,
+        });
+    }
+    if let Some(words) = distribution.map(describe_misp_distribution) {
+        questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });
+    }
+
     if questions.is_empty() {
         return None;
     }
@@ -251,22 +259,6 @@ fn build_case(
 
 fn is_classified(marking: &Marking) -> bool {
     marking.held == Some(HeldReason::Classified) || !marking.classifications.is_empty()
-}
-
-/// One question for each rule that holds units for review, and one about the MISP `distribution`, if given.
-fn list_questions(plan: &ReleasePlan, distribution: Option<u8>) -> Vec<RuleQuestion> {
-    let mut questions = Vec::new();
-    for unclear in plan.unclear() {
-        questions.push(RuleQuestion {
-            rule: unclear.rule.id.clone(),
-            words: unclear.rule.words.clone(),
-            units: unclear.units,
-        });
-    }
-    if let Some(words) = distribution.map(describe_misp_distribution) {
-        questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });
-    }
-    questions
 }
 
 /// An object with its release plan.

@@ -50,7 +50,17 @@ fn format_label_request(source: &str, cases: &[&LocalReviewCase]) -> String {
     let _ = writeln!(text, "Dear colleagues{affiliation},\n");
     text.push_str("parts of these objects reach nobody, because nothing says how they may be shared or whose identifiers they hold:\n\n");
 
-    write_case_list(&mut text, cases);
+    // List cases in a letter. It leaves the hub, so it names objects by UUID and title only, never by a value.
+    for case in cases.iter().take(OBJECTS_LISTED) {
+        let _ = writeln!(text, "* {} {}", case.uuid.hyphenated(), case.title);
+        for question in &case.questions {
+            let _ = writeln!(text, "  {} elements: {}", question.units.len(), question.words);
+        }
+    }
+
+    if cases.len() > OBJECTS_LISTED {
+        let _ = writeln!(text, "* and {} more", cases.len() - OBJECTS_LISTED);
+    }
 
     text.push_str(
         "\nPlease add to each what is missing and publish it again, or tell us:\n\n\
@@ -64,20 +74,6 @@ fn format_label_request(source: &str, cases: &[&LocalReviewCase]) -> String {
     }
 
     text
-}
-
-/// Lists cases in a letter. It leaves the hub, so it names objects by UUID and title only, never by a value.
-fn write_case_list(text: &mut String, cases: &[&LocalReviewCase]) {
-    for case in cases.iter().take(OBJECTS_LISTED) {
-        let _ = writeln!(text, "* {} {}", case.uuid.hyphenated(), case.title);
-        for question in &case.questions {
-            let _ = writeln!(text, "  {} elements: {}", question.units.len(), question.words);
-        }
-    }
-
-    if cases.len() > OBJECTS_LISTED {
-        let _ = writeln!(text, "* and {} more", cases.len() - OBJECTS_LISTED);
-    }
 }
 
 /// The open review cases of one source organisation.

@@ -72,8 +72,12 @@ impl Publisher {
         let planned = self.plan_and_screen_manifest(user, &document, &parameters)?;
 
         // If the same manifest is waiting already, answer as for the first request.
-        if let Some(response) = self.describe_manifest_if_held(&planned)? {
-            return Ok(response);
+        for (number, held) in queue::list(self)? {
+            if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
+                let objects = vec![describe_planned_object(self, &planned)];
+                let hold = Some(describe_held_publish(self, number, &held));
+                return Ok(PublishResponse { objects, plan: None, hold });
+            }
         }
 
         // Run every check before the caller does its own work.
@@ -92,18 +96,6 @@ impl Publisher {
             object.warnings.extend(describe_recipients_without_content_key(&planned));
         }
         Ok(response)
-    }
-
-    /// The response for a manifest that is on hold already.
-    fn describe_manifest_if_held(&self, planned: &PlannedPublish) -> Result<Option<PublishResponse>, ServiceError> {
-        for (number, held) in queue::list(self)? {
-            if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
-                let objects = vec![describe_planned_object(self, planned)];
-                let hold = Some(describe_held_publish(self, number, &held));
-                return Ok(Some(PublishResponse { objects, plan: None, hold }));
-            }
-        }
-        Ok(None)
     }
 
     /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.

@@ -69,10 +69,23 @@ impl Publisher {
                 unit_position = Some(position);
             }
         }
-        match unit_position {
-            Some(position) => Ok(collect_unit_holders_with_tlp(&published, position, &labels)),
-            None => Ok(BTreeMap::new()),
+        let Some(unit_position) = unit_position else { return Ok(BTreeMap::new()) };
+
+        // The hubs that got the unit at `unit_position`, each with the strictest of the `labels` of the units that came with it.
+        let mut holders = BTreeMap::new();
+        for release in &published.releases {
+            for (index, recipient) in release.table.recipients.iter().enumerate() {
+                let given_units = release.released_units(index);
+                if !given_units.contains(&unit_position) {
+                    continue;
+                }
+
+                let given_labels = given_units.iter().filter_map(|position| labels.get(*position as usize));
+                let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
+                *strictest = given_labels.copied().fold(*strictest, Tlp::max);
+            }
         }
+        Ok(holders)
     }
 
     /// Fails if an input of a local object was withdrawn or restricted, so that the object is about to be withdrawn too.
@@ -86,26 +99,4 @@ impl Publisher {
     pub fn load_last_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
         Ok(PublishedVersion::load_newest(self, id)?.to_object_and_parameters()?.1)
     }
-}
-
-/// The hubs that got the unit at `unit_position`, each with the strictest of the `labels` of the units that came with it.
-fn collect_unit_holders_with_tlp(
-    published: &PublishedVersion,
-    unit_position: u32,
-    labels: &[Tlp],
-) -> BTreeMap<HubId, Tlp> {
-    let mut holders = BTreeMap::new();
-    for release in &published.releases {
-        for (index, recipient) in release.table.recipients.iter().enumerate() {
-            let given_units = release.released_units(index);
-            if !given_units.contains(&unit_position) {
-                continue;
-            }
-
-            let given_labels = given_units.iter().filter_map(|position| labels.get(*position as usize));
-            let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
-            *strictest = given_labels.copied().fold(*strictest, Tlp::max);
-        }
-    }
-    holders
 }

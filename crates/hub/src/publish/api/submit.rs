@@ -19,7 +19,7 @@ use crate::publish::release::dispatch::{
 };
 use crate::publish::release::report::{describe_plan_with_engine, describe_planned_object};
 use crate::publish::request::{Lane, PublishQuery};
-use crate::publish::response::{AffectedObject, EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
+use crate::publish::response::{EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
 use crate::publish::revise::republish;
 use crate::publish::versions::narrowing;
 use crate::publish::{self, PlannedPublish, PublishDocument, Publisher, derived};
@@ -109,7 +109,15 @@ impl Publisher {
         // A saved plan brings its own options; otherwise the query has them.
         let (native, mode) = if let Some(length) = query.plan_bytes {
             check_options_for_saved_plan(query, options)?;
-            self.load_plan_and_normalise_document(user, body, length).await?
+
+            // Split a body into an approved plan and its document, and normalise the document with the plan's options.
+            let plan = self.load_approved_plan(user, &split_off_prefix(&mut body, length)?)?;
+            let parameters =
+                PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
+            let (native, _) = self
+                .normalise_document_and_pin_inputs(body, IntakeOptions::from_plan(&plan.file), user, parameters)
+                .await?;
+            (native, PublishMode::Plan(Box::new(plan)))
         } else {
             let (native, parameters) =
                 self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(query)?).await?;
@@ -127,21 +135,6 @@ impl Publisher {
             hold_s: query.hold_s,
             store_unreleased: false,
         }))
-    }
-
-    /// Splits a body into an approved plan and its document, and normalises the document with the plan's options.
-    async fn load_plan_and_normalise_document(
-        self: &Arc<Self>,
-        user: Option<u32>,
-        mut body: Vec<u8>,
-        plan_bytes: u64,
-    ) -> Result<(Vec<u8>, PublishMode), ServiceError> {
-        let plan = self.load_approved_plan(user, &split_off_prefix(&mut body, plan_bytes)?)?;
-        let parameters = PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
-        let (native, _) = self
-            .normalise_document_and_pin_inputs(body, IntakeOptions::from_plan(&plan.file), user, parameters)
-            .await?;
-        Ok((native, PublishMode::Plan(Box::new(plan))))
     }
 
     /// Publishes a gateway's document unchanged, without a user or approvals. Objects without a recipient are still stored locally.
@@ -319,7 +312,8 @@ fn dry_run(
 
     // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
     if query.plan_out || plans.len() == 1 {
-        check_no_plan_is_refused(service, &plans)?;
+        plans.iter().try_for_each(suppressed::check_content_and_inputs)?;
+        plans.iter().try_for_each(|planned| repeat::check_destroy_by(service, planned))?;
     }
 
     // Work out the effects on earlier versions, and on other stored objects.
@@ -333,37 +327,23 @@ fn dry_run(
     // Describe each object, and warn of conflicts with publishes that are still waiting.
     let mut objects = Vec::with_capacity(plans.len());
     for planned in &plans {
-        objects.push(describe_dry_run(service, planned, forecasts.next().unwrap_or_default())?);
+        let mut affected = forecasts.next().unwrap_or_default();
+        let own_effect =
+            narrowing::describe_withdrawals_caused_by_version(service, planned, RepublishEffect::Replaced)?;
+        if !own_effect.withdrawn_from.is_empty() || !own_effect.derived.is_empty() {
+            affected.insert(0, own_effect);
+        }
+
+        let mut object = PublishedObject { affected, ..describe_planned_object(service, planned) };
+        if let Err(error) = repeat::check_destroy_by(service, planned) {
+            object.refused.get_or_insert(error.to_string());
+        }
+        objects.push(object);
     }
     StillHeld::find(service, &plans).add_warnings(&mut objects);
 
     let plan = if query.plan_out { Some(encode_plan(service, &plans, parameters)?) } else { None };
     Ok(PublishResponse { objects, plan, hold: None })
-}
-
-/// Fails if any plan would be refused for its content, its inputs or its destroy-by time.
-fn check_no_plan_is_refused(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), ServiceError> {
-    plans.iter().try_for_each(suppressed::check_content_and_inputs)?;
-    plans.iter().try_for_each(|planned| repeat::check_destroy_by(service, planned))?;
-    Ok(())
-}
-
-/// Describes one object of a dry run. `affected` has the other stored objects that it changes.
-fn describe_dry_run(
-    service: &Publisher,
-    planned: &PlannedPublish,
-    mut affected: Vec<AffectedObject>,
-) -> Result<PublishedObject, ServiceError> {
-    let own_effect = narrowing::describe_withdrawals_caused_by_version(service, planned, RepublishEffect::Replaced)?;
-    if !own_effect.withdrawn_from.is_empty() || !own_effect.derived.is_empty() {
-        affected.insert(0, own_effect);
-    }
-
-    let mut object = PublishedObject { affected, ..describe_planned_object(service, planned) };
-    if let Err(error) = repeat::check_destroy_by(service, planned) {
-        object.refused.get_or_insert(error.to_string());
-    }
-    Ok(object)
 }
 
 /// Reads `--label` and `--distribution`.

@@ -2,7 +2,6 @@
 //! signatures.
 
 use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
-use cresset_provenance::Prefetch;
 use cresset_provenance::log_writer::Lane;
 
 use super::leaves::{ObjectLeaves, derive_publish_key};
@@ -34,36 +33,34 @@ pub fn execute_plans(
             (planned.plan.object, planned.parsed.object.units.octets())
         });
     for batch in batches {
-        prepare_and_submit_batch(&mut pipeline, batch, parameters);
+        if batch.iter().any(|(_, planned)| pipeline.pending_objects.contains(&planned.plan.object)) {
+            // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
+            pipeline.submit_and_wait_for_all();
+        }
+
+        let plans = batch.iter().map(|(_, planned)| planned);
+        let keys = plans
+            .clone()
+            .flat_map(|planned| planned.plan.views.iter().map(|view| derive_publish_key(&planned.parsed.object, view)));
+        let _prefetch = service
+            .store
+            .prefetch_publish_states(keys)
+            .and(service.store.prefetch_records(plans.map(|planned| planned.plan.object)));
+
+        // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
+        let writer = pipeline.writer;
+        let prepared_batch = parallel::PUBLISH.map(batch, |(position, mut planned)| {
+            let prepared = prepare_append(service, writer, &mut planned, parameters, KeyGrants::Forbidden);
+            (position, planned, prepared)
+        });
+
+        for (position, planned, prepared) in prepared_batch {
+            submit_prepared_log_entries(&mut pipeline, position, planned, prepared, None, parameters);
+        }
     }
 
     pipeline.submit_and_wait_for_all();
     pipeline.outcomes.into_values().collect()
-}
-
-/// Prepares a batch of plans, each with its place in the document, and submits them in order.
-fn prepare_and_submit_batch(
-    pipeline: &mut AppendPipeline<'_>,
-    batch: Vec<(usize, PlannedPublish)>,
-    parameters: &PublishParameters,
-) {
-    if batch.iter().any(|(_, planned)| pipeline.pending_objects.contains(&planned.plan.object)) {
-        // Wait for the object's pending append, because the seed of its attribute tree may come from the stored copy.
-        pipeline.submit_and_wait_for_all();
-    }
-
-    // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
-    let writer = pipeline.writer;
-    let service = pipeline.service;
-    let _prefetch = prefetch_batch(service, &batch);
-    let prepared_batch = parallel::PUBLISH.map(batch, |(position, mut planned)| {
-        let prepared = prepare_append(service, writer, &mut planned, parameters, KeyGrants::Forbidden);
-        (position, planned, prepared)
-    });
-
-    for (position, planned, prepared) in prepared_batch {
-        submit_prepared_log_entries(pipeline, position, planned, prepared, None, parameters);
-    }
 }
 
 /// Logs "superseded" notices for versions that are in the log already. The caller holds the locks on their objects.
@@ -93,17 +90,6 @@ pub(in crate::publish) fn log_supersession_notices(
 fn choose_lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
     let has_room = outstanding < WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
     if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
-}
-
-fn prefetch_batch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Prefetch {
-    let plans = batch.iter().map(|(_, planned)| planned);
-    let keys = plans
-        .clone()
-        .flat_map(|planned| planned.plan.views.iter().map(|view| derive_publish_key(&planned.parsed.object, view)));
-    service
-        .store
-        .prefetch_publish_states(keys)
-        .and(service.store.prefetch_records(plans.map(|planned| planned.plan.object)))
 }
 
 /// Hands one object's prepared log entries to the log writer, or records why there are none. The outcome ends up in

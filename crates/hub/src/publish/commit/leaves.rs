@@ -87,7 +87,16 @@ pub(in crate::publish) fn build_object_leaves(
     // A large object is indexed for search on a second thread, while this one encrypts.
     thread::scope(|scope| {
         let object = &planned.parsed.object;
-        let finish_index = start_indexing(scope, service, object);
+
+        let identity = ObjectIdentity {
+            uuid: object.uuid,
+            version: object.version,
+            origin: service.me,
+            format: &object.media_type,
+        };
+        let is_large = object.units.values() >= parallel::THREAD_VALUES_MIN;
+        let finish_index =
+            parallel::start(scope, is_large, move || service.catalog.build_index_data(identity, &object.units));
         let source = build_view_source(service, planned, has_versions)?;
         let base = if has_versions { preload_previous_version(service, object)? } else { None };
         let mut append = build_release_and_views(service, snapshot, maker, planned, &source, base.as_ref())?;
@@ -102,19 +111,6 @@ pub(in crate::publish) fn build_object_leaves(
         }
         Ok(append)
     })
-}
-
-/// Returns a function that gives an object's index entries. A large object is indexed on a second thread meanwhile,
-/// while the caller hashes and encrypts it.
-fn start_indexing<'scope>(
-    scope: &'scope thread::Scope<'scope, '_>,
-    service: &'scope Publisher,
-    object: &'scope CtiObject,
-) -> impl FnOnce() -> Result<ObjectIndexData, StoreError> {
-    let identity =
-        ObjectIdentity { uuid: object.uuid, version: object.version, origin: service.me, format: &object.media_type };
-    let is_large = object.units.values() >= parallel::THREAD_VALUES_MIN;
-    parallel::start(scope, is_large, move || service.catalog.build_index_data(identity, &object.units))
 }
 
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
@@ -192,7 +188,11 @@ impl ViewBuilder<'_> {
                     append.granted.push(audience.key.clone());
                     append.leaves.push(grant_leaf);
                 }
-                encrypt_announced_view(service, maker, view, content, &audience.key)?
+                let record = build_blinded_record(content.share, content.audit)?;
+                let draft = maker.draft_envelope(view.relay.into(), &record.opening, &content.payload);
+                let mut body = service.store.envelopes.spool()?;
+                let header = encrypt_for_audience(&draft, &audience.key, &mut body)?;
+                maker.build_announced_leaf(LeafKind::Publish, record, &header, body.finish()?)
             }
             DeliveryMode::Direct => encrypt_direct_view(maker, snapshot, view, content)?,
         };
@@ -244,20 +244,6 @@ struct ViewContent<'v> {
     share: Vec<u8>,
     audit: Vec<u8>,
     payload: OutgoingView<'v>,
-}
-
-fn encrypt_announced_view(
-    service: &Publisher,
-    maker: &LeafMaker<'_>,
-    view: &PlannedView,
-    content: ViewContent<'_>,
-    key: &AudienceKey,
-) -> Result<NewLeaf, PublishError> {
-    let record = build_blinded_record(content.share, content.audit)?;
-    let draft = maker.draft_envelope(view.relay.into(), &record.opening, &content.payload);
-    let mut body = service.store.envelopes.spool()?;
-    let header = encrypt_for_audience(&draft, key, &mut body)?;
-    Ok(maker.build_announced_leaf(LeafKind::Publish, record, &header, body.finish()?))
 }
 
 /// A per-recipient view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.

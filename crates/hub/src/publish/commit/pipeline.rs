@@ -41,21 +41,6 @@ struct SubmittedAppend {
     response: Receiver<AppendResponse>,
 }
 
-impl QueuedAppend {
-    /// Splits it into the request for the log writer, and the handle on which its response arrives.
-    fn into_request(self) -> (AppendRequest, SubmittedAppend) {
-        let Self { position, planned, append: ObjectLeaves { leaves, views, .. } } = self;
-        let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
-        let (sender, response) = sync_channel(1);
-        let request = AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) };
-
-        // Stays `Unavailable` if the writer stops without responding.
-        let answer = AppendResponse::Unavailable;
-        let published = SubmittedPublish { planned, views, release: 0, leaf_hashes, answer };
-        (request, SubmittedAppend { position, published, response })
-    }
-}
-
 /// Appends in flight, in order.
 pub(in crate::publish) struct AppendPipeline<'a> {
     pub(in crate::publish) service: &'a Publisher,
@@ -138,9 +123,16 @@ impl<'a> AppendPipeline<'a> {
                 continue;
             }
 
-            let (request, submitted) = queued.into_request();
+            let QueuedAppend { position, planned, append: ObjectLeaves { leaves, views, .. } } = queued;
+            let leaf_hashes = leaves.iter().map(|leaf| leaf.entry.leaf.hash().to_string()).collect();
+            let (sender, response) = sync_channel(1);
+            let request = AppendRequest { leaves, reply: Box::new(move |answer| drop(sender.send(answer))) };
+
+            // Stays `Unavailable` if the writer stops without responding.
+            let answer = AppendResponse::Unavailable;
+            let published = SubmittedPublish { planned, views, release: 0, leaf_hashes, answer };
             requests.push(request);
-            round.push(submitted);
+            round.push(SubmittedAppend { position, published, response });
         }
         self.service.log.writer.append_all(requests, self.lane);
         round

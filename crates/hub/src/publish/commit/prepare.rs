@@ -89,7 +89,16 @@ pub(in crate::publish) fn prepare_append<'a>(
     // A repeated publish may leave nothing to log.
     let changes = plan_log_changes_and_redeliver(service, planned, parameters)?;
     if !changes.logs_version && changes.notices.is_empty() {
-        return finish_without_append(service, planned, changes.previous);
+        // Complete a plan that adds nothing to the log.
+        return match changes.previous {
+            Some(PreviousPublish { leaf }) => {
+                // Record the inputs even for a repeated publish, so that a user can add ones that were omitted the first time.
+                derived::record_and_recheck_inputs(service, planned)?;
+                Ok(PrepareOutcome::Repeated(leaf))
+            }
+            None if planned.store_unreleased => Ok(PrepareOutcome::Repeated(None)),
+            None => Ok(PrepareOutcome::Nothing),
+        };
     }
 
     // Approval and quality matter only for content that leaves this hub.
@@ -151,7 +160,15 @@ fn plan_log_changes_and_redeliver(
     let mut previous = find_previous_publish(service, planned)?;
     let releases_nothing = planned.plan.releases_nothing();
 
-    let (records, has_versions) = load_and_check_own_records(service, planned)?;
+    // Read the records once: most objects of a feed are new, and each lookup costs a seek.
+    let mut records = service.store.catalog.object_records(&planned.plan.object)?;
+    let has_versions = !records.is_empty();
+    records.retain(|record| record.origin == service.me);
+
+    if !records.is_empty() {
+        check_import_status_unchanged(service, planned)?;
+    }
+    check_not_withdrawn(planned, &records)?;
 
     // A file that differs only in formatting is a repeat too: take over the stored digest, and look again.
     if has_versions && previous.is_none() && adopt_digest_if_reformatted(service, planned)? {
@@ -198,40 +215,6 @@ fn redeliver_if_newest(
     Ok(requeue_planned_views(service, planned)?)
 }
 
-/// Returns this hub's records of an object, and whether any hub's are stored. Fails if they bar the plan.
-fn load_and_check_own_records(
-    service: &Publisher,
-    planned: &PlannedPublish,
-) -> Result<(Vec<ObjectRecord>, bool), PublishError> {
-    // Read the records once: most objects of a feed are new, and each lookup costs a seek.
-    let mut records = service.store.catalog.object_records(&planned.plan.object)?;
-    let has_versions = !records.is_empty();
-    records.retain(|record| record.origin == service.me);
-
-    if !records.is_empty() {
-        check_import_status_unchanged(service, planned)?;
-    }
-    check_not_withdrawn(planned, &records)?;
-    Ok((records, has_versions))
-}
-
-/// Completes a plan that adds nothing to the log.
-fn finish_without_append(
-    service: &Publisher,
-    planned: &PlannedPublish,
-    previous: Option<PreviousPublish>,
-) -> Result<PrepareOutcome, PublishError> {
-    match previous {
-        Some(PreviousPublish { leaf }) => {
-            // Record the inputs even for a repeated publish, so that a user can add ones that were omitted the first time.
-            derived::record_and_recheck_inputs(service, planned)?;
-            Ok(PrepareOutcome::Repeated(leaf))
-        }
-        None if planned.store_unreleased => Ok(PrepareOutcome::Repeated(None)),
-        None => Ok(PrepareOutcome::Nothing),
-    }
-}
-
 /// Builds all log entries (leaves) of one publish, in this order: the new version, notices to hubs that have an
 /// older version but do not get this one, and entries that end earlier releases which it restricts. They go into
 /// one append, so that a crash cannot separate them.
@@ -259,22 +242,9 @@ fn build_publish_log_entries(
         release.publish_key = Some(PublishKey(release.entry.leaf.hash().0));
     }
 
-    add_supersession_notices(service, snapshot, maker, planned, &changes.notices, &mut append)?;
-    append.leaves.extend(supersessions);
-    Ok(append)
-}
-
-/// Adds the "superseded" notices. A failed one must not block the version, and is retried as a missed update.
-fn add_supersession_notices(
-    service: &Publisher,
-    snapshot: &MembershipSnapshot,
-    maker: &LeafMaker<'_>,
-    planned: &mut PlannedPublish,
-    notices: &[SupersessionNotice],
-    append: &mut ObjectLeaves,
-) -> Result<(), PublishError> {
-    for notice in notices {
-        let Err(error) = add_notice_leaves(service, snapshot, maker, notice, append) else { continue };
+    // Add the "superseded" notices. A failed one must not block the version, and is retried as a missed update.
+    for notice in &changes.notices {
+        let Err(error) = add_notice_leaves(service, snapshot, maker, notice, &mut append) else { continue };
         if append.leaves.is_empty() {
             return Err(error);
         }
@@ -284,7 +254,9 @@ fn add_supersession_notices(
             holders.notified = false;
         }
     }
-    Ok(())
+
+    append.leaves.extend(supersessions);
+    Ok(append)
 }
 
 /// Like [`prepare_append`], for a notice alone. Key grants are allowed.

@@ -97,7 +97,13 @@ pub(in crate::publish) fn build_view_source<'p>(
     let (root, source) = if let Some(foreign) = planned.foreign.as_deref() {
         (foreign.view.share().object_root, ViewSource::Foreign(foreign))
     } else {
-        let tree = AttributeTree::build(object, choose_seed(service, planned, has_versions)?)?;
+        // The seed of an attribute tree. A version that was published before needs the same, or its root would change.
+        let seed = match planned.seed.clone() {
+            Some(seed) => seed,
+            None if has_versions => load_or_derive_seed(service, object)?,
+            None => service.secrets.derive_tree_seed(object),
+        };
+        let tree = AttributeTree::build(object, seed)?;
         (tree.object_root(), ViewSource::Tree(Box::new(tree)))
     };
 
@@ -105,19 +111,6 @@ pub(in crate::publish) fn build_view_source<'p>(
         reject_conflicting_version_content(service, object, root)?;
     }
     Ok(source)
-}
-
-/// The seed of an attribute tree. A version that was published before needs the same, or its root would change.
-fn choose_seed(
-    service: &Publisher,
-    planned: &PlannedPublish,
-    has_versions: bool,
-) -> Result<AttributeSeed, PublishError> {
-    match planned.seed.clone() {
-        Some(seed) => Ok(seed),
-        None if has_versions => load_or_derive_seed(service, &planned.parsed.object),
-        None => Ok(service.secrets.derive_tree_seed(&planned.parsed.object)),
-    }
 }
 
 /// Reuses the seed of an already published version, so that releasing it to more hubs yields the same root.

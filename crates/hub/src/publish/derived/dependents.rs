@@ -100,14 +100,7 @@ fn is_version_served(service: &Publisher, object: &ObjectRef) -> Result<bool, St
 
 /// The stored versions that are derived from any version of an object, later ones first.
 pub(crate) fn find_direct_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
-    let mut dependents = find_declared_dependents(service, input)?;
-    dependents.extend(find_discovered_dependents(service, input)?);
-    dependents.reverse();
-    Ok(dependents)
-}
-
-/// The versions whose publisher at this hub named the input.
-fn find_declared_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
+    // The versions whose publisher at this hub named the input.
     let mut dependents = Vec::new();
     for declared in lineage::load_dependents(&service.store, input)? {
         let versions = load_own_versions(&service.catalog, &declared.uuid)?;
@@ -115,12 +108,8 @@ fn find_declared_dependents(service: &Publisher, input: &ObjectUuid) -> Result<V
             dependents.push(Dependent { record, source: declared.source, is_declared: true });
         }
     }
-    Ok(dependents)
-}
 
-/// The versions for which the input was discovered when they were stored.
-fn find_discovered_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
-    let mut dependents = Vec::new();
+    // The versions for which the input was discovered when they were stored.
     for row in Table::DiscoveredDependents.open(&service.store).list_cbor::<DiscoveredDependent>(format!("{input}/"))? {
         let copies = service.store.catalog.object_records(&row.object.uuid)?;
         let Some(record) = copies.into_iter().find(|copy| copy.object == row.object) else { continue };
@@ -130,6 +119,8 @@ fn find_discovered_dependents(service: &Publisher, input: &ObjectUuid) -> Result
             dependents.push(Dependent { record: record.clone(), source, is_declared: false });
         }
     }
+
+    dependents.reverse();
     Ok(dependents)
 }
 
@@ -209,24 +200,21 @@ pub(crate) fn load_parents(service: &Publisher, record: &ObjectRecord) -> Result
     for parent in named {
         // The parent of an imported object is its own entry in a partner's log.
         let Some(origin) = snapshot.roster.hub_by_log(&parent.log).map(|hub| hub.id) else { continue };
-        parents.push(resolve_parent(store, parent.log, parent.leaf, origin)?);
+
+        // Look up the position and the version of a leaf, if this hub has mirrored it.
+        let index = match store.logs.index_of(&parent.log, &parent.leaf) {
+            Err(StoreError::UnknownLog { .. }) => None,
+            index => index?,
+        };
+
+        let version = match index {
+            Some(index) => find_version_at_leaf(store, &parent.log, index)?,
+            None => None,
+        };
+        let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
+        parents.push(Parent { log: parent.log, leaf: parent.leaf, index, origin, source });
     }
     Ok(parents)
-}
-
-/// Looks up the position and the version of a leaf, if this hub has mirrored it.
-fn resolve_parent(store: &Store, log: LogId, leaf: NodeHash, origin: HubId) -> Result<Parent, StoreError> {
-    let index = match store.logs.index_of(&log, &leaf) {
-        Err(StoreError::UnknownLog { .. }) => None,
-        index => index?,
-    };
-
-    let version = match index {
-        Some(index) => find_version_at_leaf(store, &log, index)?,
-        None => None,
-    };
-    let source = version.map(|(uuid, version)| LineageSource { uuid, version, origin });
-    Ok(Parent { log, leaf, index, origin, source })
 }
 
 /// Whether no derived object is known.

@@ -64,7 +64,12 @@ impl ValidatedSources {
         let newer = versions.last().filter(|record| record.object.version != source.version);
         let used = versions.iter().find(|record| record.object.version == source.version);
         for record in used.into_iter().chain(newer) {
-            self.add_minimum_marking(service, source.uuid, record)?;
+            // Record the top-level marking of an input's version as a minimum, unless that version is withdrawn.
+            if record.standing != ObjectStatus::Withdrawn
+                && let Some(class) = load_container_class(&service.catalog, record)?
+            {
+                self.floors.entry(class).or_insert(source.uuid);
+            }
         }
 
         // Later versions may also restrict single parts, which the derived object could quote.
@@ -74,21 +79,6 @@ impl ValidatedSources {
         }
 
         self.sources.insert(source);
-        Ok(())
-    }
-
-    /// Records the top-level marking of an input's version as a minimum, unless that version is withdrawn.
-    fn add_minimum_marking(
-        &mut self,
-        service: &Publisher,
-        input: ObjectUuid,
-        record: &ObjectRecord,
-    ) -> Result<(), PublishError> {
-        if record.standing != ObjectStatus::Withdrawn
-            && let Some(class) = load_container_class(&service.catalog, record)?
-        {
-            self.floors.entry(class).or_insert(input);
-        }
         Ok(())
     }
 

@@ -68,30 +68,19 @@ impl RaisedParts {
         }
         raised.has_gaps |= later.next().is_some();
 
-        raised.add_unreadable_versions(catalog, source, base, &copies, now)?;
-        Ok(raised)
-    }
-
-    /// Adds the markings of later versions that were refused or lost.
-    ///
-    /// Only their strictest marking is known, and it may be that of any part. That holds after further versions too, which may have
-    /// dropped the part.
-    fn add_unreadable_versions(
-        &mut self,
-        catalog: &Catalog,
-        source: &LineageSource,
-        base: &ObjectRecord,
-        copies: &[ObjectRecord],
-        now: UnixSeconds,
-    ) -> Result<(), StoreError> {
+        // Add the markings of later versions that were refused or lost.
+        //
+        // Only their strictest marking is known, and it may be that of any part. That holds after further versions too, which may have
+        // dropped the part.
         // Such a marking counts only if it is stricter than the last readable version before it.
-        for (version, class) in list_unreadable_versions(catalog, source, base, copies)? {
+        for (version, class) in list_unreadable_versions(catalog, source, base, &copies)? {
             let before = copies.iter().rfind(|copy| copy.object.version < version).unwrap_or(base);
             if decode_strictest_class(before).is_none_or(|known| !may_quote(&known, &class, now)) {
-                self.assumed.insert(class);
+                raised.assumed.insert(class);
             }
         }
-        Ok(())
+
+        Ok(raised)
     }
 
     /// Compares a source with a version that is not published yet.
@@ -138,11 +127,6 @@ impl RaisedParts {
         Ok(classes.is_empty() || classes.iter().any(is_too_open))
     }
 
-    fn add_raised_marking(&mut self, before: Tlp, after: &MarkingClass) {
-        let known = self.markings.entry(after.clone()).or_insert(before);
-        *known = before.min(*known);
-    }
-
     /// Adds the markings that a later version raises on fields of `base`.
     fn add_raised_markings(
         &mut self,
@@ -158,17 +142,8 @@ impl RaisedParts {
         if base_classes.iter().all(|before| later_classes.iter().all(|after| may_quote(before, after, now))) {
             return Ok(());
         }
-        self.record_raised_fields(catalog, base, later_units, now)
-    }
 
-    /// Opens both versions, and compares the markings of each field of `base`.
-    fn record_raised_fields(
-        &mut self,
-        catalog: &Catalog,
-        base: &ObjectRecord,
-        later_units: impl FnOnce() -> Result<Option<Units>, StoreError>,
-        now: UnixSeconds,
-    ) -> Result<(), StoreError> {
+        // Open both versions, and compare the markings of each field of `base`.
         // One version at a time, since either may be large.
         let hasher = RandomState::new();
         let schema = catalog.formats.schema(&base.format);
@@ -199,7 +174,8 @@ impl RaisedParts {
                 continue;
             }
             for new in new_classes.iter().filter(|new| !old_classes.contains(new)) {
-                self.add_raised_marking(old.tlp, new);
+                let known = self.markings.entry(new.clone()).or_insert(old.tlp);
+                *known = old.tlp.min(*known);
             }
         }
     }

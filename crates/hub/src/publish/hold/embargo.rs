@@ -71,10 +71,18 @@ impl EmbargoSchedule {
                 break;
             }
 
-            if !try_release_and_log_failure(service, uuid) {
-                continue;
+            // A transient failure is retried, and a permanent one is only logged.
+            let is_done = match release_after_embargo(service, uuid) {
+                Ok(is_done) => is_done,
+                Err(error) if error.is_transient() => false,
+                Err(error) => {
+                    tracing::error!(object = %uuid.hyphenated(), %error, "cannot release an object at the end of its embargo");
+                    true
+                }
+            };
+            if is_done {
+                self.ends.remove(uuid);
             }
-            self.ends.remove(uuid);
         }
         Ok(())
     }
@@ -120,18 +128,6 @@ fn load_embargoed_version(service: &Publisher, record: &ObjectRecord) -> Result<
     let table = ReleaseAudit::from_bytes(&logged.audit).ok();
     let table = table.filter(|table| table.situation.now < end && table.groups_of_recipients().is_empty());
     Ok(table.map(|table| EmbargoedVersion { end, table, overrides: Overrides::of_record(&logged.audit) }))
-}
-
-/// Tries to release a due object, and logs a permanent failure. Returns `false` if it must be retried.
-fn try_release_and_log_failure(service: &Publisher, uuid: &ObjectUuid) -> bool {
-    match release_after_embargo(service, uuid) {
-        Ok(is_done) => is_done,
-        Err(error) if error.is_transient() => false,
-        Err(error) => {
-            tracing::error!(object = %uuid.hyphenated(), %error, "cannot release an object at the end of its embargo");
-            true
-        }
-    }
 }
 
 /// Releases the current version with its original addressing. Returns `false` if it must be retried.

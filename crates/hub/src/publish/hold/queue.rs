@@ -16,7 +16,6 @@ use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use minicbor::{Decode, Encode};
 use parking_lot::MutexGuard;
 use thiserror::Error;
-use zeroize::Zeroizing;
 
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
@@ -266,7 +265,12 @@ fn replan_and_execute_held_publish(
 ) -> Result<(), HeldReleaseError> {
     check_may_release(service, held)?;
 
-    let packed = load_packed_document(service, number)?;
+    let packed = match service.store.queues.document(Queue::Hold, number) {
+        Ok(Some(packed)) => packed,
+        Ok(None) | Err(StoreError::Erased) => return Err(HeldReleaseError::AlreadyHandled),
+        Err(error @ StoreError::DataKeys { .. }) => return Err(HeldReleaseError::Permanent(error.to_string())),
+        Err(error) => return Err(HeldReleaseError::Transient(error.to_string())),
+    };
     let (file, native) = unpack_plan_and_document(&packed)
         .ok_or_else(|| HeldReleaseError::Permanent("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
@@ -315,15 +319,6 @@ fn check_may_release(service: &Publisher, held: &HeldPublish) -> Result<(), Held
         .require_confirmed_roster(service.log.now())
         .map_err(|refusal| HeldReleaseError::Transient(refusal.message))?;
     service.log.leaving.check_not_leaving().map_err(|refusal| HeldReleaseError::Permanent(refusal.message))
-}
-
-fn load_packed_document(service: &Publisher, number: QueueNumber) -> Result<Zeroizing<Vec<u8>>, HeldReleaseError> {
-    match service.store.queues.document(Queue::Hold, number) {
-        Ok(Some(packed)) => Ok(packed),
-        Ok(None) | Err(StoreError::Erased) => Err(HeldReleaseError::AlreadyHandled),
-        Err(error @ StoreError::DataKeys { .. }) => Err(HeldReleaseError::Permanent(error.to_string())),
-        Err(error) => Err(HeldReleaseError::Transient(error.to_string())),
-    }
 }
 
 fn classify_error(error: PublishError) -> HeldReleaseError {

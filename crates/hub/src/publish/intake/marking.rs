@@ -46,18 +46,15 @@ pub(in crate::publish) fn apply_detectors(
 
     answers.apply_roles(format, &mut parsed.object);
 
-    add_repeat_warnings(parsed, repeats.listed, repeats.further);
-    Ok(())
-}
-
-/// Warns of each `listed` repeat of a restricted value, and once of all `further` ones.
-fn add_repeat_warnings(parsed: &mut ParsedObject, listed: Vec<RepeatedValue>, further: usize) {
-    for RepeatedValue { unit, type_name, source, restriction } in listed {
+    // Warn of each `listed` repeat of a restricted value, and once of all `further` ones.
+    for RepeatedValue { unit, type_name, source, restriction } in repeats.listed {
         parsed.warnings.push(Warning::Repeats { unit, type_name, source_unit: source, restriction });
     }
-    if further > 0 {
-        parsed.warnings.push(Warning::MoreRepeats(further));
+    if repeats.further > 0 {
+        parsed.warnings.push(Warning::MoreRepeats(repeats.further));
     }
+
+    Ok(())
 }
 
 fn differs_only_in_licences(marking: &Marking, container: &Marking) -> bool {

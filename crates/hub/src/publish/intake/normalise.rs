@@ -103,7 +103,9 @@ pub(in crate::publish) fn screen_and_identify_edition(
     let erased_values = service.suppressions.suppressed_values();
     let screener = service.suppressions.create_screener_unless_list_empty()?.map(RefCell::new);
 
-    let findings = WithdrawalFindings::default();
+    // The callback cannot fail, so a failed lookup leaves the row out and is reported afterwards.
+    let withdrawn = RefCell::new(BTreeSet::new());
+    let failure = Cell::new(None);
     let is_erased = |text: &str| {
         if !erased_values.is_empty() && erased_values.is_in_content(text) {
             return true;
@@ -111,7 +113,14 @@ pub(in crate::publish) fn screen_and_identify_edition(
 
         // Other hubs' erasures are known here only through their withdrawals.
         let Some(screener) = &screener else { return false };
-        findings.record_lookup_and_decide_omission(screener.borrow_mut().find_withdrawn_object_containing_text(text))
+        match screener.borrow_mut().find_withdrawn_object_containing_text(text) {
+            Ok(None) => return false,
+            Ok(Some(object)) => {
+                withdrawn.borrow_mut().insert(object);
+            }
+            Err(error) => failure.set(Some(error)),
+        }
+        true
     };
 
     let no_list_error = || PublishError::Intake(IntakeError::new("a feed must be a list", "send the list itself"));
@@ -121,38 +130,10 @@ pub(in crate::publish) fn screen_and_identify_edition(
     answers.raise_labels_to(label.unwrap_or(Tlp::Clear));
 
     let edition = list.into_answered_edition(&secret, owner, &is_erased, Some(&answers));
-    let withdrawn = findings.into_result()?;
-    Ok(ScreenedEdition { edition: edition.ok_or_else(no_list_error)?, withdrawn })
-}
-
-/// The withdrawals that the values of a list match. It uses cells, because the parser's callback can neither fail
-/// nor mutate.
-#[derive(Default)]
-struct WithdrawalFindings {
-    withdrawn: RefCell<BTreeSet<ObjectUuid>>,
-    failure: Cell<Option<StoreError>>,
-}
-
-impl WithdrawalFindings {
-    /// Records the lookup of one value. Returns whether the value must be left out.
-    fn record_lookup_and_decide_omission(&self, lookup: Result<Option<ObjectUuid>, StoreError>) -> bool {
-        match lookup {
-            Ok(None) => return false,
-            Ok(Some(object)) => {
-                self.withdrawn.borrow_mut().insert(object);
-            }
-            Err(error) => self.failure.set(Some(error)),
-        }
-        true
+    if let Some(error) = failure.into_inner() {
+        return Err(error.into());
     }
-
-    /// The withdrawn objects, unless a failed lookup has made them unreliable.
-    fn into_result(self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        match self.failure.into_inner() {
-            Some(error) => Err(error),
-            None => Ok(self.withdrawn.into_inner()),
-        }
-    }
+    Ok(ScreenedEdition { edition: edition.ok_or_else(no_list_error)?, withdrawn: withdrawn.into_inner() })
 }
 
 /// Normalises a document, and writes the operator's label, distribution and a version into each event that needs
@@ -288,12 +269,20 @@ fn assign_version_by_content(
     // Fingerprint the content together with the publisher's overrides: changing either makes a new version.
     let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
     let last_assigned = load_assigned_version(service, uuid)?;
-    let newest = NewestVersion::load(service, uuid, options)?;
+
+    // The newest stored version is outdated if it lacks a requested marking, or is an edition due for renewal.
+    let mut newest = None;
+    let mut is_outdated = false;
+    if let Some(record) = load_own_versions(&service.catalog, uuid)?.pop() {
+        newest = Some(record.object.version.0);
+        is_outdated = lacks_requested_marking(service, &record, options)?;
+        is_outdated |= is_feed_edition_stale(service, &record)?;
+    }
 
     // The same content keeps its number. But a withdrawn version is never released again, so content that an
     // operator has since allowed needs a new one.
     if let Some((version, assigned_digest)) = &last_assigned
-        && newest.allows_reuse_of(*version)
+        && (Some(*version) > newest || (Some(*version) == newest && !is_outdated))
         && !service.suppressions.is_republication_allowed(uuid, ObjectVersion(*version))
         && *assigned_digest == digest
     {
@@ -301,7 +290,7 @@ fn assign_version_by_content(
     }
 
     // Otherwise take the current time, but stay above every earlier version.
-    let last = newest.number.max(last_assigned.map(|(version, _)| version));
+    let last = newest.max(last_assigned.map(|(version, _)| version));
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
 
     // Remember the choice: the version as 8 bytes, followed by the fingerprint.
@@ -309,29 +298,6 @@ fn assign_version_by_content(
         .open(&service.store)
         .set(uuid.hyphenated(), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
-}
-
-/// The newest local version of an object.
-#[derive(Default)]
-struct NewestVersion {
-    /// `None` if no version is stored.
-    number: Option<u64>,
-    /// Even unchanged content needs a later version.
-    is_outdated: bool,
-}
-
-impl NewestVersion {
-    fn load(service: &Publisher, uuid: &ObjectUuid, options: IntakeOptions) -> Result<Self, StoreError> {
-        let Some(record) = load_own_versions(&service.catalog, uuid)?.pop() else { return Ok(Self::default()) };
-        let is_unmarked = lacks_requested_marking(service, &record, options)?;
-        let is_due = is_feed_edition_stale(service, &record)?;
-        Ok(Self { number: Some(record.object.version.0), is_outdated: is_unmarked || is_due })
-    }
-
-    /// Whether an assigned number is not published yet, or is the newest and not outdated.
-    fn allows_reuse_of(&self, assigned: u64) -> bool {
-        Some(assigned) > self.number || (Some(assigned) == self.number && !self.is_outdated)
-    }
 }
 
 /// Whether the options ask for a marking that a stored version does not have.

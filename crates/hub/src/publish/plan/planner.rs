@@ -53,39 +53,26 @@ pub(in crate::publish) fn plan_objects(
     let format = service.find_format(parameters.media_type.as_deref());
 
     // These options become part of the markings, so they must be applied before policy decides.
-    apply_marking_options(service, &mut objects, parameters)?;
-    let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
-
-    add_quality_findings(service, parameters, &mut plans);
-
-    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        explain_and_flag_unreleased_plans(format, native, &mut plans, parameters)?;
-    }
-    Ok(plans)
-}
-
-/// Runs the quality checks on all plans in parallel, and records the findings in each.
-fn add_quality_findings(service: &Publisher, parameters: &PublishParameters, plans: &mut [PlannedPublish]) {
-    let schema = service.find_format(parameters.media_type.as_deref()).schema();
-    let benign_values = service.benign.get_or_rebuild_guard();
-    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
-        planned.quality = service.checks.check_object(&benign_values, schema, &planned.parsed.object, &planned.plan);
-    });
-}
-
-/// Writes the destroy-by time and the consent to private matching into the objects' markings.
-fn apply_marking_options(
-    service: &Publisher,
-    objects: &mut [ParsedObject],
-    parameters: &PublishParameters,
-) -> Result<(), PublishError> {
     for parsed in objects.iter_mut() {
         destroy_by::apply_earliest_destroy_by(service, &mut parsed.object, parameters)?;
     }
     for parsed in objects.iter_mut().filter(|parsed| marking::is_matching_requested(&parsed.object, parameters)) {
         marking::add_matching_purpose(&mut parsed.object)?;
     }
-    Ok(())
+
+    let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
+
+    // Run the quality checks on all plans in parallel, and record the findings in each.
+    let schema = format.schema();
+    let benign_values = service.benign.get_or_rebuild_guard();
+    parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
+        planned.quality = service.checks.check_object(&benign_values, schema, &planned.parsed.object, &planned.plan);
+    });
+
+    if plans.iter().any(|planned| planned.plan.releases_nothing()) {
+        explain_and_flag_unreleased_plans(format, native, &mut plans, parameters)?;
+    }
+    Ok(plans)
 }
 
 /// Records in each plan without recipients why it has none, and whether its object is stored all the same.
@@ -100,7 +87,11 @@ fn explain_and_flag_unreleased_plans(
             continue;
         }
 
-        let mut obstacle = explain_unreleased(planned, &event, parameters);
+        let stated = find_stated_tlp(planned, &event);
+        let mut obstacle = find_obstacle_options_cannot_fix(planned)
+            .unwrap_or_else(|| explain_obstacle_with_remedies(planned, &event, parameters, stated));
+        obstacle.stated = stated;
+
         let is_matchable = marking::is_matching_requested(&planned.parsed.object, parameters);
         if is_matchable {
             // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
@@ -237,18 +228,6 @@ const HANDLING_RULES: [&str; 7] = [
 const REVIEW_COMMAND: &str = "cresset review answer ID --label COLOUR --reason TEXT";
 const WHY_NOT_COMMAND: &str = "cresset policy why-not FILE HUB";
 
-/// Explains a plan that releases nothing.
-fn explain_unreleased(
-    planned: &PlannedPublish,
-    event: &IntakeSummary,
-    parameters: &PublishParameters,
-) -> ReleaseObstacle {
-    let stated = find_stated_tlp(planned, event);
-    let obstacle = find_obstacle_options_cannot_fix(planned)
-        .unwrap_or_else(|| explain_obstacle_with_remedies(planned, event, parameters, stated));
-    ReleaseObstacle { stated, ..obstacle }
-}
-
 fn new_obstacle(reason: &str, command: Option<&str>) -> ReleaseObstacle {
     ReleaseObstacle { reason: reason.to_owned(), command: command.map(str::to_owned), distribution: None, stated: None }
 }
@@ -313,14 +292,6 @@ impl Remedies {
         self.options.push(option.to_owned());
     }
 
-    fn format_command(&self, event: &IntakeSummary) -> String {
-        let options = self.options.join(" ");
-        match event.label {
-            StatedLabel::Unreadable => format!("cresset review answer ID {options} --reason TEXT"),
-            _ => format!("cresset publish {options} FILE"),
-        }
-    }
-
     /// Suggests `--label` if that would help. Returns the TLP that it takes from the event's text, if it does.
     fn suggest_label(&mut self, event: &IntakeSummary, needs_label: bool, assumed: Tlp) -> Option<Tlp> {
         match event.label {
@@ -337,15 +308,6 @@ impl Remedies {
             _ => {}
         }
         None
-    }
-
-    /// Suggests `--to` if an event with this label goes only to named hubs.
-    fn suggest_recipients(&mut self, label: Option<Tlp>) {
-        if let Some(label) = label
-            && label > Tlp::Green
-        {
-            self.add_remedy(&format!("{label} goes only to hubs that you name"), "--to HUB");
-        }
     }
 }
 
@@ -377,8 +339,11 @@ fn explain_obstacle_with_remedies(
     }
 
     // Would naming the recipients?
-    if !is_addressed {
-        remedies.suggest_recipients(label);
+    if !is_addressed
+        && let Some(label) = label
+        && label > Tlp::Green
+    {
+        remedies.add_remedy(&format!("{label} goes only to hubs that you name"), "--to HUB");
     }
 
     // If no option would help, quote the rules that withheld it.
@@ -386,9 +351,15 @@ fn explain_obstacle_with_remedies(
         return new_obstacle(&list_container_rules(planned).join("; "), Some(WHY_NOT_COMMAND));
     }
 
+    let options = remedies.options.join(" ");
+    let command = match event.label {
+        StatedLabel::Unreadable => format!("cresset review answer ID {options} --reason TEXT"),
+        _ => format!("cresset publish {options} FILE"),
+    };
+
     ReleaseObstacle {
         reason: remedies.reasons.join(", and "),
-        command: Some(remedies.format_command(event)),
+        command: Some(command),
 
         // For TLP:RED, the distribution is not reported as something that the operator can override.
         distribution: if stated == Some(Tlp::Red) { None } else { blocking_distribution },

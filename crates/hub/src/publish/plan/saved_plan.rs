@@ -91,8 +91,16 @@ enum Markings {
     MayChange,
 }
 
-/// Recovers the parameters with which a plan was made.
-fn restore_parameters(file: &PlanFile) -> Result<PublishParameters, StalePlanError> {
+/// Plans a document again, checks the result against the saved plan, and attaches that plan's approvals.
+fn replan_and_attach_approvals(
+    service: &Publisher,
+    native: &[u8],
+    approved: &ApprovedPlan,
+    markings: Markings,
+) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
+    let ApprovedPlan { file, publisher, approvers } = approved;
+
+    // Recover the parameters with which a plan was made.
     let first = file.objects.first().ok_or(StalePlanError::Document)?;
     let mut parameters = PublishParameters::from_release_audit(&first.table, first.overrides);
     parameters.amendments = file
@@ -102,18 +110,7 @@ fn restore_parameters(file: &PlanFile) -> Result<PublishParameters, StalePlanErr
         .collect();
     parameters.media_type.clone_from(&file.media_type);
     parameters.derived_from = DerivationInputs::from_plan(file).map(Box::new);
-    Ok(parameters)
-}
 
-/// Plans a document again, checks the result against the saved plan, and attaches that plan's approvals.
-fn replan_and_attach_approvals(
-    service: &Publisher,
-    native: &[u8],
-    approved: &ApprovedPlan,
-    markings: Markings,
-) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    let file = &approved.file;
-    let parameters = restore_parameters(file)?;
     let mut plans = parse_and_plan(service, native, &parameters)?;
     if plans.len() != file.objects.len() {
         return Err(StalePlanError::Document.into());
@@ -121,7 +118,15 @@ fn replan_and_attach_approvals(
 
     for (saved, current) in file.objects.iter().zip(&mut plans) {
         check_against_saved_plan(approved, saved, current, markings)?;
-        attach_approval(approved, saved, current);
+
+        // Name the publisher and the approvers in an object's audit record.
+        if let Some(overrides) = &mut current.overrides {
+            overrides.user = *publisher;
+        }
+        current.plan.audit.approval = match *publisher {
+            Some(user) if !approvers.is_empty() => Some(saved.approval(file.roster, user, approvers)),
+            _ => None,
+        };
     }
     Ok((plans, parameters))
 }
@@ -149,18 +154,6 @@ fn check_against_saved_plan(
         return Err(StalePlanError::Roster.into());
     }
     Ok(())
-}
-
-/// Names the publisher and the approvers in an object's audit record.
-fn attach_approval(approved: &ApprovedPlan, saved: &PlannedObject, current: &mut PlannedPublish) {
-    let ApprovedPlan { file, publisher, approvers } = approved;
-    if let Some(overrides) = &mut current.overrides {
-        overrides.user = *publisher;
-    }
-    current.plan.audit.approval = match *publisher {
-        Some(user) if !approvers.is_empty() => Some(saved.approval(file.roster, user, approvers)),
-        _ => None,
-    };
 }
 
 /// How long a plan can be approved and executed, in seconds.

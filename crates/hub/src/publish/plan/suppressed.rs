@@ -5,8 +5,6 @@ use std::collections::HashMap;
 use cresset_interop::FormatCategory;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::Tlp;
-use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 
 use crate::order::PublishParameters;
@@ -116,7 +114,14 @@ fn find_less_restricted_version(service: &Publisher, later: &CtiObject) -> Resul
     }
     let Some(view) = service.catalog.open_if_readable(&served.object)? else { return Ok(None) };
 
-    let labels = collect_element_labels(view.units());
+    // The strictest TLP of each element, by UUID and type.
+    let mut labels = HashMap::new();
+    for unit in view.units().iter() {
+        let Some(uuid) = unit.uuid else { continue };
+        let strictest = labels.entry((uuid, unit.type_name.clone())).or_insert(unit.marking.tlp);
+        *strictest = unit.marking.tlp.max(*strictest);
+    }
+
     let erased = service.suppressions.suppressed_values();
     for unit in later.units.iter() {
         let Some(uuid) = unit.uuid else { continue };
@@ -129,17 +134,6 @@ fn find_less_restricted_version(service: &Publisher, later: &CtiObject) -> Resul
         }
     }
     Ok(None)
-}
-
-/// The strictest TLP of each element, by UUID and type.
-fn collect_element_labels(units: &Units) -> HashMap<(ObjectUuid, String), Tlp> {
-    let mut labels = HashMap::new();
-    for unit in units.iter() {
-        let Some(uuid) = unit.uuid else { continue };
-        let strictest = labels.entry((uuid, unit.type_name.clone())).or_insert(unit.marking.tlp);
-        *strictest = unit.marking.tlp.max(*strictest);
-    }
-    labels
 }
 
 /// Opens review cases for the plans with open questions. Returns the cases to close once the publish has succeeded.

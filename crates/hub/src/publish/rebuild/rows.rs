@@ -19,8 +19,6 @@ use crate::publish::supersede::notices::notice_idempotency_key;
 use crate::publish::versions::history::rebuild_stored_object;
 use crate::tables::Table;
 
-
-
 pub(super) fn restore_release_rows(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };
     if release.is_import() {

@@ -338,7 +338,11 @@ fn put_on_hold(
 ) -> Result<PublishResponse, ServiceError> {
     // The release checks these again, but only now can the publisher be told of a refusal.
     for planned in &mut plans {
-        attach_preview_and_check_plan(service, planned, parameters)?;
+        publish::attach_supersession_preview(service, planned, parameters)?;
+        suppressed::check_content_and_inputs(planned)?;
+        repeat::check_destroy_by(service, planned)?;
+        publish::check_second_person_approval(service, planned)?;
+        publish::check_quality(service, planned)?;
     }
     let objects = plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
 
@@ -362,20 +366,6 @@ fn put_on_hold(
     }
 
     Ok(PublishResponse { objects, plan: None, hold: Some(describe_held_publish(service, number, &held)) })
-}
-
-/// Runs the checks that the release of a held object will repeat.
-fn attach_preview_and_check_plan(
-    service: &Publisher,
-    planned: &mut PlannedPublish,
-    parameters: &PublishParameters,
-) -> Result<(), ServiceError> {
-    publish::attach_supersession_preview(service, planned, parameters)?;
-    suppressed::check_content_and_inputs(planned)?;
-    repeat::check_destroy_by(service, planned)?;
-    publish::check_second_person_approval(service, planned)?;
-    publish::check_quality(service, planned)?;
-    Ok(())
 }
 
 /// Marks the versions that must be stored although they go to no hub. A dry run and a release both decide it here.
@@ -417,18 +407,7 @@ fn release_now(
 
     // Only a retry reads the document again, so save memory while its views are encrypted.
     request.native.compress_if_large_and_unshared();
-    let (objects, refused) = execute_plans_and_describe_outcomes(service, plans, parameters)?;
 
-    resolved_cases.close(&service.review, &refused)?;
-    Ok(PublishResponse { objects, plan: None, hold: None })
-}
-
-/// Executes plans, and returns a description of each outcome and the UUIDs of the refused objects.
-fn execute_plans_and_describe_outcomes(
-    service: &Publisher,
-    plans: Vec<PlannedPublish>,
-    parameters: &PublishParameters,
-) -> Result<(Vec<PublishedObject>, BTreeSet<ObjectUuid>), ServiceError> {
     let is_single_object = plans.len() == 1;
     let mut objects = Vec::new();
     let mut refused = BTreeSet::new();
@@ -442,5 +421,7 @@ fn execute_plans_and_describe_outcomes(
             }
         }
     }
-    Ok((objects, refused))
+
+    resolved_cases.close(&service.review, &refused)?;
+    Ok(PublishResponse { objects, plan: None, hold: None })
 }

@@ -146,16 +146,8 @@ impl Simulation<'_> {
         {
             return Ok(());
         }
-        self.record_change_and_queue_dependents(task, &mut next, content)
-    }
 
-    /// Records that a document changes, and queues its dependents, which may change too.
-    fn record_change_and_queue_dependents(
-        &mut self,
-        task: &Task,
-        next: &mut NextVersion,
-        content: Arc<OpenedStixDocument>,
-    ) -> Result<(), ServiceError> {
+        // Record that a document changes, and queue its dependents, which may change too.
         let Task { document: uuid, position, .. } = *task;
         let service = self.lookup.service;
 
@@ -232,7 +224,13 @@ impl NextVersion {
 
         // Mark and plan it like a new document, addressed like the stored one.
         let parameters = build_next_parameters(service, uuid, (current, version))?;
-        let planned = apply_markings_and_plan_object(lookup, &native, &parameters)?;
+
+        let snapshot = service.membership.snapshot();
+        let engine = service.policy.engine_for_release(&snapshot).map_err(PublishError::from)?;
+        let objects = crate::publish::intake::related::parse_and_mark_with_lookup(lookup, &engine, &native)?;
+        let planned = plan_objects(service, &snapshot, &engine, &native, objects, &parameters)?.pop();
+        let planned =
+            planned.ok_or_else(|| ServiceError::integrity_error("planning the document produced no result"))?;
 
         // Note whether it became stricter or wider, and whether a reviewer has decided to keep parts at this hub.
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
@@ -273,20 +271,6 @@ impl NextVersion {
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
         Ok(AffectedObject { objects, ..narrowing::describe_withdrawals_caused_by_version(service, planned, effect)? })
     }
-}
-
-/// Marks one STIX document against what `lookup` finds, and plans its release.
-fn apply_markings_and_plan_object(
-    lookup: &mut StixLookup<'_>,
-    native: &[u8],
-    parameters: &PublishParameters,
-) -> Result<PlannedPublish, ServiceError> {
-    let service = lookup.service;
-    let snapshot = service.membership.snapshot();
-    let engine = service.policy.engine_for_release(&snapshot).map_err(PublishError::from)?;
-    let objects = crate::publish::intake::related::parse_and_mark_with_lookup(lookup, &engine, native)?;
-    let planned = plan_objects(service, &snapshot, &engine, native, objects, parameters)?.pop();
-    planned.ok_or_else(|| ServiceError::integrity_error("planning the document produced no result"))
 }
 
 /// Whether an error is caused by the document itself, so that retrying would not help.

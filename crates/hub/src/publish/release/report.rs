@@ -31,18 +31,8 @@ pub(crate) fn describe_planned_object(service: &Publisher, planned: &PlannedPubl
     if object.refused.is_none() {
         object.queued = service.find_disconnected_recipients(planned);
     }
-    add_journal_warnings(service, planned, &mut object);
 
-    if let Some(reason) = &mut object.not_released
-        && let Some(command) = &mut reason.command
-    {
-        insert_case_number(service, planned, command);
-    }
-    object
-}
-
-/// Warns of what the journal has failed to record about a release.
-fn add_journal_warnings(service: &Publisher, planned: &PlannedPublish, object: &mut PublishedObject) {
+    // Warn of what the journal has failed to record about a release.
     if planned.has_unjournaled_openings {
         object.warnings.push(
             "the journal does NOT record this release, so its TLP:RED parts may be impossible to withdraw after a lost disk; \
@@ -58,15 +48,15 @@ fn add_journal_warnings(service: &Publisher, planned: &PlannedPublish, object: &
                 .to_owned(),
         );
     }
-}
 
-/// If a suggested command answers a review case, fills in the case's number.
-fn insert_case_number(service: &Publisher, planned: &PlannedPublish, command: &mut String) {
-    if command.contains(" ID ")
+    if let Some(reason) = &mut object.not_released
+        && let Some(command) = &mut reason.command
+        && command.contains(" ID ")
         && let Ok(Some(number)) = review::find_open_case_number(&service.review, &planned.plan.object)
     {
         *command = command.replace(" ID ", &format!(" {} ", number.0));
     }
+    object
 }
 
 /// Turns a plan, policy's decision on which hub gets which parts (units) of an object, into the report that the
@@ -80,6 +70,12 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         None => empty_unit_label(index),
     };
     let delivery_mode = |hub: &HubPlan| Some(plan.views.get(hub.view?)?.carriage);
+
+    let unclear = plan.unclear().into_iter().map(|question| UnclearUnits {
+        rule: question.rule.id.clone(),
+        words: question.rule.words.clone(),
+        units: question.units,
+    });
 
     // Say now if it will be refused for erased or withdrawn content, or because of one of its sources.
     let refusal = crate::publish::plan::suppressed::check_content_and_inputs(planned).err();
@@ -97,12 +93,16 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         refused: refusal.map(|error| error.to_string()),
 
         // What needs a person: parts for review, and rules that demand a second approval.
-        unclear: describe_units_awaiting_review(planned),
+        unclear: unclear.collect(),
         second_person: describe_second_person_rules(&plan.audit, engine),
         quality: planned.quality.clone(),
         warnings: collect_warnings(planned),
         overridden: planned.collect_interventions().map(|interventions| interventions.to_string()),
-        not_released: describe_not_released_reason(planned),
+        not_released: planned.obstacle.clone().map(|obstacle| NotReleasedReason {
+            reason: obstacle.reason,
+            command: obstacle.command,
+            kept_here: planned.is_kept_here,
+        }),
 
         // What becomes of earlier versions at other hubs.
         earlier: describe_earlier_versions(planned),
@@ -111,22 +111,6 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         inputs: planned.derivation.sources().map(BTreeSet::len).filter(|count| *count > 0),
         feed: None,
     }
-}
-
-/// The units that wait for a review, by the rule that asks for it.
-fn describe_units_awaiting_review(planned: &PlannedPublish) -> Vec<UnclearUnits> {
-    let unclear = planned.plan.unclear().into_iter().map(|question| UnclearUnits {
-        rule: question.rule.id.clone(),
-        words: question.rule.words.clone(),
-        units: question.units,
-    });
-    unclear.collect()
-}
-
-/// Why an object goes to no hub, if that is so.
-fn describe_not_released_reason(planned: &PlannedPublish) -> Option<NotReleasedReason> {
-    let obstacle = planned.obstacle.clone()?;
-    Some(NotReleasedReason { reason: obstacle.reason, command: obstacle.command, kept_here: planned.is_kept_here })
 }
 
 fn describe_earlier_versions(planned: &PlannedPublish) -> Vec<EarlierVersion> {
@@ -180,7 +164,9 @@ pub fn describe_saved_plan(service: &Publisher, object: &PlannedObject) -> Publi
     let table = &object.table;
 
     // A saved plan has no content, so each unit is described only by its type and its TLP label.
-    let tlps = list_unit_tlps(table);
+    let classes = table.unit_classes().map(|class| table.classes.get(class as usize));
+    // One whose class is missing counts as TLP:RED.
+    let tlps: Vec<Tlp> = classes.map(|class| class.map_or(Tlp::Red, |class| class.tlp)).collect();
     let names: Vec<_> = object.unit_names().collect();
     let label_unit = |index: u32| match (names.get(index as usize), tlps.get(index as usize)) {
         (Some(name), Some(tlp)) => build_unit_label(index, name.kind, &name.type_name, *tlp),
@@ -198,12 +184,6 @@ pub fn describe_saved_plan(service: &Publisher, object: &PlannedObject) -> Publi
         overridden: object.overrides.map(|overrides| overrides.to_string()),
         ..PublishedObject::default()
     }
-}
-
-/// The TLP of each unit. One whose class is missing counts as TLP:RED.
-fn list_unit_tlps(table: &ReleaseAudit) -> Vec<Tlp> {
-    let classes = table.unit_classes().map(|class| table.classes.get(class as usize));
-    classes.map(|class| class.map_or(Tlp::Red, |class| class.tlp)).collect()
 }
 
 /// A view with TLP:RED in it is delivered directly. `None` if the hub gets nothing.
@@ -233,20 +213,16 @@ fn describe_hub_releases(
             None => (hub.released.iter().map(|unit| label_unit(*unit)).collect(), describe_held_units(hub, label_unit)),
         };
 
-        let carrier = to_delivery_method(delivery_mode(hub));
+        let carrier = match delivery_mode(hub) {
+            Some(DeliveryMode::Audience) => DeliveryMethod::Audience,
+            Some(DeliveryMode::Direct) => DeliveryMethod::Direct,
+            None => DeliveryMethod::Nothing,
+        };
         let country = hub.country.to_string();
         let domain = hub.domain.clone();
         releases.push(HubRelease { country, domain, released, held, carrier });
     }
     releases
-}
-
-fn to_delivery_method(mode: Option<DeliveryMode>) -> DeliveryMethod {
-    match mode {
-        Some(DeliveryMode::Audience) => DeliveryMethod::Audience,
-        Some(DeliveryMode::Direct) => DeliveryMethod::Direct,
-        None => DeliveryMethod::Nothing,
-    }
 }
 
 fn describe_held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]> {
@@ -339,7 +315,21 @@ fn describe_published_object(
     published: &SubmittedPublish,
 ) -> Result<PublishedObject, ServiceError> {
     let append = extract_append_position(service, &published.answer)?;
-    let views = describe_views(service, published, &append);
+
+    // The recipients, size and log position of each view.
+    let snapshot = service.membership.snapshot();
+    let mut views = Vec::new();
+    for leaf in &published.views {
+        let Some(view) = published.planned.plan.views.get(leaf.view) else { continue };
+        views.push(PublishedView {
+            recipients: list_countries(&snapshot, &view.hubs),
+            units: view.units.len(),
+            bytes: leaf.bytes,
+            direct: view.carriage == DeliveryMode::Direct,
+            leaf: describe_leaf(service, published, &append, leaf.position),
+        });
+    }
+
     let release = Some(describe_leaf(service, published, &append, published.release));
     let mut object = PublishedObject { views, release, ..describe_planned_object(service, &published.planned) };
 
@@ -365,23 +355,6 @@ fn find_recipients_lacking_republished_object(
     let mut queued = service.find_unacknowledged_recipients(uuid)?;
     queued.retain(|hub| hub.reason != QueueReason::Sending);
     Ok(queued)
-}
-
-/// The recipients, size and log position of each view.
-fn describe_views(service: &Publisher, published: &SubmittedPublish, append: &AppendPosition) -> Vec<PublishedView> {
-    let snapshot = service.membership.snapshot();
-    let mut views = Vec::new();
-    for leaf in &published.views {
-        let Some(view) = published.planned.plan.views.get(leaf.view) else { continue };
-        views.push(PublishedView {
-            recipients: list_countries(&snapshot, &view.hubs),
-            units: view.units.len(),
-            bytes: leaf.bytes,
-            direct: view.carriage == DeliveryMode::Direct,
-            leaf: describe_leaf(service, published, append, leaf.position),
-        });
-    }
-    views
 }
 
 pub fn describe_held_publish(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldResponse {

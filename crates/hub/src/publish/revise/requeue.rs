@@ -59,7 +59,14 @@ pub(crate) fn replace_review_case(
 ) -> Result<(), PublishError> {
     let format = service.find_format(case.order.media_type.as_deref());
     let overrides = case.overrides.unwrap_or_default();
-    let options = recover_intake_options(case);
+
+    // The intake options with which the document of a review case was published.
+    let options = IntakeOptions {
+        label: overrides.label,
+        distribution: overrides.distribution.map(|(_, to)| to),
+        matchable: case.order.matchable,
+        destroy_by: None,
+    };
 
     let (native, amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
     let parameters = PublishParameters { amendments, ..case.order.clone() };
@@ -72,15 +79,4 @@ pub(crate) fn replace_review_case(
     service.store.queues.remove(Queue::Review, &[number])?;
     let resolved_cases = suppressed::open_review_cases(service, &native, &plans, &parameters, operator)?;
     Ok(resolved_cases.close(&service.review, &BTreeSet::new())?)
-}
-
-/// The intake options with which the document of a review case was published.
-fn recover_intake_options(case: &LocalReviewCase) -> IntakeOptions {
-    let overrides = case.overrides.unwrap_or_default();
-    IntakeOptions {
-        label: overrides.label,
-        distribution: overrides.distribution.map(|(_, to)| to),
-        matchable: case.order.matchable,
-        destroy_by: None,
-    }
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::ParsedObject;
-use cresset_policy::{Addressing, Engine, Overrides, ReleaseAudit};
+use cresset_policy::{Addressing, Engine, Overrides};
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRef;
@@ -106,7 +106,18 @@ fn replan_newest_version(
     engine.label(&mut object);
 
     // Plan it with the earlier options, and with the earlier seed so that its root stays the same.
-    let parameters = merge_release_parameters(service, behind, table)?;
+    let record = service.store.logs.audit_part(&copy.log, copy.index)?;
+    let overrides = record.and_then(|record| Overrides::of_record(&record.audit));
+
+    let mut parameters = PublishParameters { urgent: false, ..PublishParameters::from_release_audit(table, overrides) };
+
+    // Address it to everyone that any release of the version was addressed to.
+    for other in &behind.tables {
+        parameters.addressing.to.extend(&other.named);
+        parameters.addressing.groups.extend(&other.situation.addressed_groups);
+        parameters.addressing.only &= other.situation.only;
+    }
+
     let parsed = ParsedObject { object, warnings: Vec::new() };
     let planned = plan_for_intended_hubs(service, behind, snapshot, engine, parsed, parameters)?;
     Ok(planned.map(|planned| PlannedPublish { seed: view.seed().cloned(), ..planned }))
@@ -132,25 +143,6 @@ fn plan_for_intended_hubs(
     let to = hubs.filter(|hub| !behind.find_classes_intended_for_hub(engine, hub).is_empty()).collect();
     parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
     Ok(plan_already_marked_object(service, planned.parsed, &parameters)?.pop())
-}
-
-/// The parameters of the release `table`, addressed to everyone that any release of the version was addressed to.
-fn merge_release_parameters(
-    service: &Publisher,
-    behind: &HubsBehind,
-    table: &ReleaseAudit,
-) -> Result<PublishParameters, StoreError> {
-    let copy = behind.newest.object;
-    let record = service.store.logs.audit_part(&copy.log, copy.index)?;
-    let overrides = record.and_then(|record| Overrides::of_record(&record.audit));
-
-    let mut parameters = PublishParameters { urgent: false, ..PublishParameters::from_release_audit(table, overrides) };
-    for other in &behind.tables {
-        parameters.addressing.to.extend(&other.named);
-        parameters.addressing.groups.extend(&other.situation.addressed_groups);
-        parameters.addressing.only &= other.situation.only;
-    }
-    Ok(parameters)
 }
 
 /// Tells the reachable hubs that are still behind that their version is superseded.

@@ -141,7 +141,16 @@ fn normalise_and_validate_revision(
     parameters: PublishParameters,
     floors: &MinimumMarkings,
 ) -> Result<RevisedDocument, ServiceError> {
-    let RevisedDocument { document, mut parameters } = normalise_revision(service, uuid, document, parameters)?;
+    // Run a revision through intake with the operator's earlier label, which not every format keeps in its units.
+    let format = service.find_format(parameters.media_type.as_deref());
+    let overrides = load_own_overrides(service, uuid)?;
+    let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
+
+    let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
+    for amendment in amendments.values_mut() {
+        amendment.warning = None;
+    }
+    let mut parameters = PublishParameters { amendments, ..parameters };
 
     for planned in crate::publish::parse_and_plan(service, &document, &parameters)? {
         let next = &planned.parsed.object;
@@ -159,24 +168,6 @@ fn normalise_and_validate_revision(
         }
     }
     Ok(RevisedDocument { document, parameters })
-}
-
-/// Runs a revision through intake with the operator's earlier label, which not every format keeps in its units.
-fn normalise_revision(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    document: Vec<u8>,
-    parameters: PublishParameters,
-) -> Result<RevisedDocument, ServiceError> {
-    let format = service.find_format(parameters.media_type.as_deref());
-    let overrides = load_own_overrides(service, uuid)?;
-    let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
-
-    let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
-    for amendment in amendments.values_mut() {
-        amendment.warning = None;
-    }
-    Ok(RevisedDocument { document, parameters: PublishParameters { amendments, ..parameters } })
 }
 
 /// The objects that a local version is derived from, if any are recorded.

@@ -56,7 +56,8 @@ pub(crate) fn record_outdated_holders(
         // Permanent errors are reported when the plan is executed.
         Err(_) => SupersessionPlan::default(),
     };
-    planned.is_kept_here = planned.plan.releases_nothing() && supersession.stores_version_or_sends_notices();
+    planned.is_kept_here =
+        planned.plan.releases_nothing() && (supersession.stores_version || !supersession.notices.is_empty());
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
     planned.remaining_holders = repeat::find_holders_exceeding_plan(service, planned)?;
@@ -141,7 +142,15 @@ fn add_supersession_notices(
     let version = planned.plan.version;
 
     // Split the hubs into those that get something of this version, and those that may need a notice.
-    let (recipients, mut candidates) = split_recipients_from_other_hubs(planned);
+    let mut recipients = BTreeSet::new();
+    let mut candidates = BTreeSet::new();
+    for hub in &planned.plan.hubs {
+        if hub.view.is_some() {
+            recipients.insert(hub.hub);
+        } else {
+            candidates.insert(hub.hub);
+        }
+    }
 
     // If this version was published before, its new recipients may have got a notice then.
     if records.last().is_some_and(|record| record.object.version == version) {
@@ -165,20 +174,6 @@ fn add_supersession_notices(
         }
     }
     Ok(())
-}
-
-/// The hubs that get a view of a planned version, and those that get nothing.
-fn split_recipients_from_other_hubs(planned: &PlannedPublish) -> (BTreeSet<HubId>, BTreeSet<HubId>) {
-    let mut recipients = BTreeSet::new();
-    let mut others = BTreeSet::new();
-    for hub in &planned.plan.hubs {
-        if hub.view.is_some() {
-            recipients.insert(hub.hub);
-        } else {
-            others.insert(hub.hub);
-        }
-    }
-    (recipients, others)
 }
 
 /// Fails if a recipient got a notice under the planned version's number, since it cannot get content under it too.
@@ -206,11 +201,6 @@ pub(in crate::publish) fn choose_notice_version(held: ObjectVersion, new: Object
 }
 
 impl SupersessionPlan {
-    /// Whether executing the plan has an effect even if the version goes to no hub.
-    fn stores_version_or_sends_notices(&self) -> bool {
-        self.stores_version || !self.notices.is_empty()
-    }
-
     /// Adds the notice that tells `holders` of a later version.
     pub(in crate::publish) fn add_notice_for_holders(
         &mut self,
@@ -254,7 +244,12 @@ impl SupersessionPlan {
         hubs: BTreeSet<HubId>,
     ) -> Result<(), PublishError> {
         let plan = &notice.planned.plan;
-        let is_sent = was_sent_to_all(service, &notice)?;
+
+        // Whether a notice has views, and each of them was sent before.
+        let mut is_sent = !plan.views.is_empty();
+        for view in &plan.views {
+            is_sent &= was_notice_sent(service, &plan.object, notice.held, &view.hubs)?;
+        }
 
         // Notices go out automatically, so none can be sent that needs a second person's approval. An emergency
         // stop blocks them too.
@@ -277,16 +272,6 @@ impl SupersessionPlan {
             self.holders.push(holders);
         }
     }
-}
-
-/// Whether a notice has views, and each of them was sent before.
-fn was_sent_to_all(service: &Publisher, notice: &SupersessionNotice) -> Result<bool, PublishError> {
-    let plan = &notice.planned.plan;
-    let mut is_sent = !plan.views.is_empty();
-    for view in &plan.views {
-        is_sent &= was_notice_sent(service, &plan.object, notice.held, &view.hubs)?;
-    }
-    Ok(is_sent)
 }
 
 /// Rejects a stricter label on an already stored version. It cannot be applied, and must not look like "nothing to release".

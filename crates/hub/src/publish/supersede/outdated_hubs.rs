@@ -40,7 +40,23 @@ impl HubsBehind {
         }
 
         let copies = records.iter().filter(|copy| copy.object.version == newest.object.version);
-        let (lacking, tables) = find_nonrecipients_and_release_tables(service, copies)?;
+
+        // The other members that got none of these copies, and the decision tables of the copies' releases.
+        let snapshot = service.membership.snapshot();
+        let members = snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing() && hub.id != service.me);
+        let mut lacking: BTreeSet<HubId> = members.map(|hub| hub.id).collect();
+
+        let mut tables = Vec::new();
+        for copy in copies {
+            match load_recipients(&service.catalog, copy)? {
+                Recipients::Recorded(copy_tables) => tables.extend(copy_tables),
+                Recipients::Unknown(known) => lacking.retain(|hub| !known.contains(hub)),
+            }
+        }
+        for hub in tables.iter().flat_map(|table| table.groups_of_recipients().into_values()).flatten() {
+            lacking.remove(&hub);
+        }
+
         let mut holders = Vec::new();
         if oldest.object.version < newest.object.version {
             holders = group_by_newest_version(service, &records, lacking.clone())?;
@@ -117,28 +133,6 @@ impl HubsBehind {
         let mut recipients = self.tables.iter().flat_map(|table| &table.recipients);
         recipients.any(|recipient| recipient.hub == *hub && recipient.status != HubStatus::Active)
     }
-}
-
-/// The other members that got none of these copies, and the decision tables of the copies' releases.
-fn find_nonrecipients_and_release_tables<'r>(
-    service: &Publisher,
-    copies: impl Iterator<Item = &'r ObjectRecord>,
-) -> Result<(BTreeSet<HubId>, Vec<ReleaseAudit>), StoreError> {
-    let snapshot = service.membership.snapshot();
-    let members = snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing() && hub.id != service.me);
-    let mut lacking: BTreeSet<HubId> = members.map(|hub| hub.id).collect();
-
-    let mut tables = Vec::new();
-    for copy in copies {
-        match load_recipients(&service.catalog, copy)? {
-            Recipients::Recorded(copy_tables) => tables.extend(copy_tables),
-            Recipients::Unknown(known) => lacking.retain(|hub| !known.contains(hub)),
-        }
-    }
-    for hub in tables.iter().flat_map(|table| table.groups_of_recipients().into_values()).flatten() {
-        lacking.remove(&hub);
-    }
-    Ok((lacking, tables))
 }
 
 /// The classes that any of these releases gave to a hub.

@@ -173,28 +173,21 @@ pub(in crate::publish) fn load_current_object_and_parameters(
     };
 
     for release in &published.releases {
-        widen_addressing(&mut addressing, &release.table);
+        // Add the hubs and groups that a release was addressed to.
+        addressing.to.extend(&release.table.named);
+        addressing.groups.extend(&release.table.situation.addressed_groups);
+        addressing.only &= release.table.situation.only;
     }
 
-    let parameters = PublishParameters { addressing, urgent, ..infer_parameters(&parsed.object) };
-    Ok((parsed.object, parameters))
-}
-
-/// The publish options that follow from an object itself.
-fn infer_parameters(object: &CtiObject) -> PublishParameters {
-    PublishParameters {
-        media_type: Some(object.media_type.clone()),
-        destroy_by: object.marking.destroy_by,
-        matchable: object.marking.purposes.contains(MATCHABLE_PURPOSE),
+    let parameters = PublishParameters {
+        addressing,
+        urgent,
+        media_type: Some(parsed.object.media_type.clone()),
+        destroy_by: parsed.object.marking.destroy_by,
+        matchable: parsed.object.marking.purposes.contains(MATCHABLE_PURPOSE),
         ..Default::default()
-    }
-}
-
-/// Adds the hubs and groups that a release was addressed to.
-fn widen_addressing(addressing: &mut Addressing, release: &ReleaseAudit) {
-    addressing.to.extend(&release.named);
-    addressing.groups.extend(&release.situation.addressed_groups);
-    addressing.only &= release.situation.only;
+    };
+    Ok((parsed.object, parameters))
 }
 
 /// Rebuilds the object of a local version, with its original markings. `None` unless the view is complete.

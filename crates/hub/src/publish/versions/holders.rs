@@ -39,33 +39,24 @@ pub(in crate::publish) fn group_by_newest_version(
     // Go from newest to oldest, and take each hub out of `hubs` at the first version that it was given.
     let mut by_version = BTreeMap::new();
     for record in records.iter().rev().filter(|record| pruned.may_be_any_hubs_newest(record.object.version)) {
-        move_recipients_into_version_group(service, record, &mut hubs, &mut by_version)?;
+        // Move those of `hubs` that were given a copy into the group of its version.
+        let version = record.object.version;
+        for release in load_releases(&service.catalog, record)? {
+            let recipients: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
+            if recipients.is_empty() {
+                continue;
+            }
+
+            let is_served = is_served_by_holders(service, record, &release.class)?;
+            let holders = VersionHolders { version, class: release.class, hubs: BTreeSet::new(), is_served };
+            by_version.entry(version).or_insert(holders).hubs.extend(recipients);
+        }
+
         if hubs.is_empty() {
             break;
         }
     }
     Ok(by_version.into_values().collect())
-}
-
-/// Moves those of `hubs` that were given a copy into the group of its version.
-fn move_recipients_into_version_group(
-    service: &Publisher,
-    record: &ObjectRecord,
-    hubs: &mut BTreeSet<HubId>,
-    by_version: &mut BTreeMap<ObjectVersion, VersionHolders>,
-) -> Result<(), StoreError> {
-    let version = record.object.version;
-    for release in load_releases(&service.catalog, record)? {
-        let recipients: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
-        if recipients.is_empty() {
-            continue;
-        }
-
-        let is_served = is_served_by_holders(service, record, &release.class)?;
-        let holders = VersionHolders { version, class: release.class, hubs: BTreeSet::new(), is_served };
-        by_version.entry(version).or_insert(holders).hubs.extend(recipients);
-    }
-    Ok(())
 }
 
 /// The recipients of one release, and the class of its top-level unit.
@@ -133,31 +124,22 @@ impl PrunedEditions {
             return Ok(cache);
         }
 
-        cache.cache_pruned_edition_recipients(catalog, records, last_pruned)?;
+        // Add the recipients of the editions up to `last_pruned` that the cache lacks.
+        for record in records {
+            let version = record.object.version;
+            if Some(version) <= cache.last || version > last_pruned {
+                continue;
+            }
+            for release in load_releases(catalog, record)? {
+                cache.newest.extend(release.hubs.into_iter().map(|hub| (hub, version)));
+            }
+        }
+        cache.last = Some(last_pruned);
+
         if !catalog.store.is_read_only() {
             rows.set_cbor(feed.hyphenated(), &cache)?;
         }
         Ok(cache)
-    }
-
-    /// Adds the recipients of the editions up to `last_pruned` that the cache lacks.
-    fn cache_pruned_edition_recipients(
-        &mut self,
-        catalog: &Catalog,
-        records: &[ObjectRecord],
-        last_pruned: ObjectVersion,
-    ) -> Result<(), StoreError> {
-        for record in records {
-            let version = record.object.version;
-            if Some(version) <= self.last || version > last_pruned {
-                continue;
-            }
-            for release in load_releases(catalog, record)? {
-                self.newest.extend(release.hubs.into_iter().map(|hub| (hub, version)));
-            }
-        }
-        self.last = Some(last_pruned);
-        Ok(())
     }
 
     /// Whether this can be the newest version that some hub was given.

@@ -172,16 +172,8 @@ fn find_class_changes(
     if units.len() != new_table.unit_classes().count() {
         return Ok(None);
     }
-    Ok(Some(collect_changed_class_pairs(&old_index, old_table, &units, new_table)))
-}
 
-/// Looks up each new unit in the old version, and returns its old and new class if their markings differ.
-fn collect_changed_class_pairs(
-    old_index: &ClassIndex<u64>,
-    old_table: &ReleaseAudit,
-    units: &Units,
-    new_table: &ReleaseAudit,
-) -> BTreeSet<(u32, u32)> {
+    // Look up each new unit in the old version, and note its old and new class if their markings differ.
     let mut changed = BTreeSet::new();
     for (unit, new_class) in units.iter().zip(new_table.unit_classes()) {
         let Some(new_marking) = new_table.classes.get(new_class as usize) else { continue };
@@ -193,7 +185,7 @@ fn collect_changed_class_pairs(
             changed.extend(old_classes.into_iter().map(|old_class| (old_class, new_class)));
         }
     }
-    changed
+    Ok(Some(changed))
 }
 
 /// [`find_class_changes`] from the tables alone: a class that has gained units may have gained them from any other.

@@ -63,7 +63,17 @@ impl QualityChecks {
             ..QualityFindings::default()
         };
         for (position, unit) in object.units.numbered(&released) {
-            add_unit_findings(&mut findings, guard, schema, position as usize, &unit);
+            // Report a unit's values that are on a warning list or, failing that, a benign one.
+            let position = position as usize;
+            let listed = find_warning_list_matches(guard.warning_lists(), schema, position, &unit);
+            if !listed.is_empty() {
+                let room = LISTED_MAX - findings.listed.len();
+                findings.listed.extend(listed.into_iter().take(room));
+            } else if findings.guarded.len() < LISTED_MAX
+                && let Some((value, reason)) = guard.check_unit(schema, &unit)
+            {
+                findings.guarded.push(GuardedValue { position, value: value.to_string(), reason: reason.to_string() });
+            }
         }
 
         findings
@@ -84,19 +94,6 @@ impl QualityChecks {
     pub(crate) fn hold_window_s<'a>(&self, mut objects: impl Iterator<Item = &'a QualityFindings>) -> u64 {
         let is_listed = objects.any(|quality| !quality.listed.is_empty());
         if is_listed { self.hold_s.max(self.hold_listed_s) } else { self.hold_s }
-    }
-}
-
-/// Reports a unit's values that are on a warning list or, failing that, a benign one.
-fn add_unit_findings(findings: &mut QualityFindings, guard: &Guard, schema: &dyn Schema, position: usize, unit: &Unit) {
-    let listed = find_warning_list_matches(guard.warning_lists(), schema, position, unit);
-    if !listed.is_empty() {
-        let room = LISTED_MAX - findings.listed.len();
-        findings.listed.extend(listed.into_iter().take(room));
-    } else if findings.guarded.len() < LISTED_MAX
-        && let Some((value, reason)) = guard.check_unit(schema, unit)
-    {
-        findings.guarded.push(GuardedValue { position, value: value.to_string(), reason: reason.to_string() });
     }
 }
 

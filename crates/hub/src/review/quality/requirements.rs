@@ -62,7 +62,16 @@ fn report_missing_label(choice: &str, labels: &BTreeSet<String>) -> Option<Quali
 
 /// Finds indicators that have no first-seen and last-seen times, either themselves or on their enclosing object.
 fn find_undated_indicators(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
-    let undated = list_undated_positions(schema, units);
+    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && has_first_and_last_seen(schema, unit));
+    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| unit_path(&unit).map(<[_]>::to_vec)).collect();
+
+    let mut undated = Vec::new();
+    for (position, unit) in units.iter().enumerate() {
+        if schema.is_for_detection(&unit) && !has_first_and_last_seen(schema, &unit) && !is_in_object(&unit, &dated) {
+            undated.push(position);
+        }
+    }
+
     if undated.is_empty() {
         return None;
     }
@@ -76,20 +85,6 @@ fn find_undated_indicators(schema: &dyn Schema, units: &Units) -> Option<Quality
         advice: "add the times to each indicator, or to the object that contains it".to_owned(),
         units: undated,
     })
-}
-
-/// The positions of the indicators without times.
-fn list_undated_positions(schema: &dyn Schema, units: &Units) -> Vec<usize> {
-    let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && has_first_and_last_seen(schema, unit));
-    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| unit_path(&unit).map(<[_]>::to_vec)).collect();
-
-    let mut undated = Vec::new();
-    for (position, unit) in units.iter().enumerate() {
-        if schema.is_for_detection(&unit) && !has_first_and_last_seen(schema, &unit) && !is_in_object(&unit, &dated) {
-            undated.push(position);
-        }
-    }
-    undated
 }
 
 /// Whether an attribute belongs to an object with one of these paths.

@@ -146,7 +146,11 @@ impl Submission {
         mut request: ReleaseRequest,
     ) -> Result<(PublishResponse, FeedChange), ServiceError> {
         if let Some(organisation) = self.sender.organisation() {
-            claim_feed(service, self.edition.uuid, organisation)?;
+            // An edition that came back from other hubs after a restore has no claim.
+            let object = self.edition.uuid;
+            service.assign_to_organisation(&object, &organisation)?;
+            let claim = OwnershipClaim { organisation, object, media_type: EDITION_MEDIA_TYPE, version: None };
+            service.claim_object(&claim)?;
         }
 
         if let PublishMode::Order(parameters) = &mut request.mode {
@@ -175,7 +179,15 @@ impl Submission {
         service.check_may_publish()?;
         let (draft, last_view) = self.plan_and_open_last(service, &request)?;
         if self.can_wait_beside_last(service, &request, &draft.parameters)? {
-            return self.queue_for_review(service, &request, &draft);
+            // Open the edition's review case without storing it, so that other hubs keep the last one.
+            open_review_cases(service, &request.native.bytes(), &draft.plans, &draft.parameters, request.publisher)?
+                .close(&service.review, &BTreeSet::new())?;
+            self.warnings.push("other hubs keep the last edition until the review is answered".to_owned());
+
+            let objects = draft.plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
+            let mut change = self.last.count_unchanged(service, &self.edition)?;
+            change.counts.held = self.edition.values.len();
+            return Ok((PublishResponse { objects, plan: None, hold: None }, change));
         }
         let change = self.judge(service, &draft.plans, last_view)?;
         let response = hold_or_commit(service, &request, draft)?;
@@ -215,23 +227,6 @@ impl Submission {
         let last_view = self.last.open(service)?;
         self.judge(service, &plans, last_view)?;
         Ok(true)
-    }
-
-    /// Opens the edition's review case without storing it, so that other hubs keep the last one.
-    fn queue_for_review(
-        &mut self,
-        service: &Publisher,
-        request: &ReleaseRequest,
-        draft: &DocumentPlans,
-    ) -> Result<(PublishResponse, FeedChange), ServiceError> {
-        open_review_cases(service, &request.native.bytes(), &draft.plans, &draft.parameters, request.publisher)?
-            .close(&service.review, &BTreeSet::new())?;
-        self.warnings.push("other hubs keep the last edition until the review is answered".to_owned());
-
-        let objects = draft.plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
-        let mut change = self.last.count_unchanged(service, &self.edition)?;
-        change.counts.held = self.edition.values.len();
-        Ok((PublishResponse { objects, plan: None, hold: None }, change))
     }
 
     /// Plans the edition, while a second thread decrypts the last one.
@@ -334,12 +329,6 @@ impl Submission {
         }
         Ok(())
     }
-}
-
-fn claim_feed(service: &Publisher, feed: ObjectUuid, organisation: ObjectUuid) -> Result<(), ServiceError> {
-    // An edition that came back from other hubs after a restore has no claim.
-    service.assign_to_organisation(&feed, &organisation)?;
-    service.claim_object(&OwnershipClaim { organisation, object: feed, media_type: EDITION_MEDIA_TYPE, version: None })
 }
 
 /// The last edition's destroy-by time, for a tenth of the retention period. It is part of every unit, so a new one changes them all.

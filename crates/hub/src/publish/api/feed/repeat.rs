@@ -18,7 +18,7 @@ use crate::publish::commit::prepare;
 use crate::publish::hold::queue;
 use crate::publish::intake::{destroy_by, numbering};
 use crate::publish::release::report::describe_held_publish;
-use crate::publish::response::{HoldResponse, PublishResponse, PublishedObject};
+use crate::publish::response::{PublishResponse, PublishedObject};
 use crate::publish::supersede::outdated_hubs::{collect_classes_given_to_hub, find_permitted_classes};
 
 /// Recognises a feed's list (an edition) that is submitted a second time, for the same recipients and under the
@@ -42,19 +42,7 @@ pub(super) fn answer_or_redeliver_repeated_edition(
         return Ok(is_repeat.then_some(response));
     }
 
-    let hold = find_identical_hold(service, &engine, uuid, version, parameters, hold_s)?;
-    Ok(hold.map(|hold| PublishResponse { hold: Some(hold), ..response }))
-}
-
-/// The waiting publish of this edition to the same recipients. None counts if the request wants no wait (`hold_s` of 0).
-fn find_identical_hold(
-    service: &Publisher,
-    engine: &Engine,
-    uuid: ObjectUuid,
-    version: ObjectVersion,
-    parameters: &PublishParameters,
-    hold_s: Option<u64>,
-) -> Result<Option<HoldResponse>, ServiceError> {
+    // The waiting publish of this edition to the same recipients. None counts if the request wants no wait (`hold_s` of 0).
     for (number, held) in queue::list(service)? {
         let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
         if hold_s == Some(0) || !is_waiting {
@@ -62,8 +50,8 @@ fn find_identical_hold(
         }
 
         let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
-        if plan.objects.iter().all(|object| release_matches_policy_and_addressing(&object.table, engine, parameters)) {
-            return Ok(Some(describe_held_publish(service, number, &held)));
+        if plan.objects.iter().all(|object| release_matches_policy_and_addressing(&object.table, &engine, parameters)) {
+            return Ok(Some(PublishResponse { hold: Some(describe_held_publish(service, number, &held)), ..response }));
         }
     }
     Ok(None)
@@ -140,21 +128,6 @@ pub(super) fn force_new_version_if_stricter(
     let version = ObjectVersion(version);
 
     // Holds come first, so that one that is released meanwhile is found among the copies.
-    let has_wider_hold = has_less_restricted_held_edition(service, feed, version, parameters)?;
-    let has_wider_copy = has_less_restricted_released_edition(service, feed, version, parameters)?;
-    if has_wider_hold || has_wider_copy {
-        numbering::forget_content_digest(service, &feed, version)?;
-    }
-    Ok(has_wider_hold || has_wider_copy)
-}
-
-/// Whether an edition is on hold under wider options than `parameters`.
-fn has_less_restricted_held_edition(
-    service: &Publisher,
-    feed: ObjectUuid,
-    version: ObjectVersion,
-    parameters: &PublishParameters,
-) -> Result<bool, ServiceError> {
     let mut is_stricter = false;
     for (number, held) in queue::list(service)? {
         if held.refused.is_none()
@@ -165,17 +138,7 @@ fn has_less_restricted_held_edition(
                 plan.objects.iter().any(|object| is_stricter_than_release(service, parameters, &object.table));
         }
     }
-    Ok(is_stricter)
-}
 
-/// Whether an edition was released under wider options than `parameters`.
-fn has_less_restricted_released_edition(
-    service: &Publisher,
-    feed: ObjectUuid,
-    version: ObjectVersion,
-    parameters: &PublishParameters,
-) -> Result<bool, ServiceError> {
-    let mut is_stricter = false;
     for copy in load_own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
         is_stricter |= match load_recipients(&service.catalog, copy)? {
             Recipients::Recorded(tables) => {
@@ -185,6 +148,10 @@ fn has_less_restricted_released_edition(
             // A restore has lost the options of that release, so assume that they were wider.
             Recipients::Unknown(_) => true,
         };
+    }
+
+    if is_stricter {
+        numbering::forget_content_digest(service, &feed, version)?;
     }
     Ok(is_stricter)
 }

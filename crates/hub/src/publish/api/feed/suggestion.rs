@@ -25,8 +25,18 @@ pub(in crate::publish) fn find_similar_published_lists(
     };
 
     let terms = Vec::from_iter(list.sample(SAMPLE).into_iter().map(SearchTerm::Exact));
+
+    // The first few objects for which the index lists at least three quarters of the terms.
+    let mut hits = BTreeMap::<ObjectUuid, usize>::new();
+    for candidates in service.catalog.find_candidates_per_term(&terms)? {
+        for uuid in candidates.unwrap_or_default() {
+            *hits.entry(uuid).or_default() += 1;
+        }
+    }
+    hits.retain(|_, count| *count * 4 >= terms.len() * 3);
+
     let mut similar = Vec::new();
-    for uuid in find_objects_matching_most_terms(service, &terms)? {
+    for uuid in hits.into_keys().take(CANDIDATES_MAX) {
         // A value can have several units, such as its tags.
         let units_max = 4 * list.value_count() as u64;
         let Some(record) = service.catalog.current_version(&uuid)?.live() else { continue };
@@ -39,16 +49,4 @@ pub(in crate::publish) fn find_similar_published_lists(
         }
     }
     Ok(similar)
-}
-
-/// The first few objects for which the index lists at least three quarters of the terms.
-fn find_objects_matching_most_terms(service: &Publisher, terms: &[SearchTerm]) -> Result<Vec<ObjectUuid>, StoreError> {
-    let mut hits = BTreeMap::<ObjectUuid, usize>::new();
-    for candidates in service.catalog.find_candidates_per_term(terms)? {
-        for uuid in candidates.unwrap_or_default() {
-            *hits.entry(uuid).or_default() += 1;
-        }
-    }
-    hits.retain(|_, count| *count * 4 >= terms.len() * 3);
-    Ok(hits.into_keys().take(CANDIDATES_MAX).collect())
 }

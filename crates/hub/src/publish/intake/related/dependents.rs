@@ -83,24 +83,26 @@ pub(crate) fn find_affected_documents(
     // Only objects that are new or marked anew can change other documents.
     let (owner, since) = lookup.find_owner_and_first_stored(&changed.uuid())?;
     let comparisons = compare_with_earlier_copies(&mut lookup, changed, graph, owner, since)?;
-    let sources = group_changed_nodes_by_link(graph, &comparisons);
+
+    let mut sources = SourcesByLink::new();
+    for (node, comparison) in graph.nodes().zip(&comparisons) {
+        if !comparison.must_propagate() {
+            continue;
+        }
+        for link in node.dependents(comparison.has_same_marking == Some(true)) {
+            sources.entry(link).or_default().push(node);
+        }
+    }
 
     // The index gives candidates. Each must be opened to see whether it really may change.
     let mut candidates = find_documents_that_may_inherit(&mut lookup, changed, graph, owner, &sources)?;
     candidates.retain(|document, _| !is_done(document));
-    filter_reachable_candidates(&lookup, candidates, &sources)
-}
 
-/// Opens each candidate, and keeps those that the changed objects can reach through a link.
-fn filter_reachable_candidates(
-    lookup: &StixLookup<'_>,
-    candidates: LinkedDocuments,
-    sources: &SourcesByLink<'_>,
-) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    // Open each candidate, and keep those that the changed objects can reach through a link.
     let mut affected = BTreeSet::new();
     for (holder, links) in candidates.into_values() {
         let Some(candidate) = lookup.open(&holder)? else { continue };
-        if links.iter().any(|link| may_change_through_link(sources, *link, &candidate.graph)) {
+        if links.iter().any(|link| may_change_through_link(&sources, *link, &candidate.graph)) {
             affected.insert(holder.uuid);
         }
     }
@@ -109,19 +111,6 @@ fn filter_reachable_candidates(
 
 /// The changed objects of a document, under each link by which other documents may depend on them.
 type SourcesByLink<'g> = BTreeMap<Link, Vec<&'g Node>>;
-
-fn group_changed_nodes_by_link<'g>(graph: &'g Graph, comparisons: &[EarlierCopyComparison]) -> SourcesByLink<'g> {
-    let mut sources = SourcesByLink::new();
-    for (node, comparison) in graph.nodes().zip(comparisons) {
-        if !comparison.must_propagate() {
-            continue;
-        }
-        for link in node.dependents(comparison.has_same_marking == Some(true)) {
-            sources.entry(link).or_default().push(node);
-        }
-    }
-    sources
-}
 
 /// Asks the index for the stored STIX documents that may inherit a handling rule (marking) from the `changed` one.
 /// `sources` are its changed objects by link, the index key that finds documents which contain or refer to an id.
@@ -146,37 +135,18 @@ fn find_documents_that_may_inherit(
 
     // Walk the documents of each link. A marking that applies only to this copy leaves independent copies alone.
     let links = BTreeSet::from_iter(sources.keys().copied());
-    let mut collector = CandidateCollector { owner, candidates: LinkedDocuments::new(), references: HashMap::new() };
+    let mut candidates = LinkedDocuments::new();
+    let mut references = HashMap::<Link, usize>::new();
     lookup.visit_linked_documents(&links, &changed.uuid(), |link, holder| {
         if is_marked_locally(&link.id) && holder.has_id_in_set(service, IdSet::Independent, &link.id) {
             return VisitControl::Next;
         }
 
         let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
-        collector.add_document_if_affected(link, nodes, holder)
-    })?;
-    Ok(collector.candidates)
-}
 
-/// Collects the documents that a change by `owner` can influence.
-struct CandidateCollector {
-    owner: Owner,
-    candidates: LinkedDocuments,
-    /// For each link, how many candidates were found through a mere reference.
-    references: HashMap<Link, usize>,
-}
-
-impl CandidateCollector {
-    /// Adds a linked document if the changed `nodes` can influence it. Returns whether to go on with this link.
-    fn add_document_if_affected(
-        &mut self,
-        link: Link,
-        nodes: &[&Node],
-        holder: &Rc<StixDocumentHandle>,
-    ) -> VisitControl {
-        let count = self.references.entry(link).or_default();
-        if may_affect_linked_document(self.owner, holder.owner, link, nodes) {
-            add_linked_document(&mut self.candidates, link, holder);
+        let count = references.entry(link).or_default();
+        if may_affect_linked_document(owner, holder.owner, link, nodes) {
+            add_linked_document(&mut candidates, link, holder);
 
             // An id may be named by very many documents, so the walk is limited. A restriction must reach them all,
             // however, so only mere references count towards the limit.
@@ -184,7 +154,8 @@ impl CandidateCollector {
         }
 
         if *count >= NAMED_COPIES_MAX { VisitControl::Stop } else { VisitControl::Next }
-    }
+    })?;
+    Ok(candidates)
 }
 
 /// Whether the changed `nodes` of `owner` can influence a linked document of `other`. Whether another owner's
@@ -279,7 +250,12 @@ fn compare_with_earlier_copies(
     since: FirstStoredAt,
 ) -> Result<Vec<EarlierCopyComparison>, StoreError> {
     let mut comparisons = vec![EarlierCopyComparison::default(); graph.nodes().count()];
-    let nodes_by_id = group_nodes_by_id(graph);
+
+    // The nodes of each id, with their positions in the graph.
+    let mut nodes_by_id = HashMap::<_, Vec<_>>::new();
+    for (position, node) in graph.nodes().enumerate() {
+        nodes_by_id.entry(node.uuid).or_default().push((position, node));
+    }
 
     // First compare with the document's own previous version.
     if let Some(previous) = open_previous_version(lookup.service, changed)? {
@@ -301,15 +277,6 @@ fn compare_with_earlier_copies(
         }
     }
     Ok(comparisons)
-}
-
-/// The nodes of each id, with their positions in the graph.
-fn group_nodes_by_id(graph: &Graph) -> HashMap<ObjectUuid, Vec<(usize, &Node)>> {
-    let mut nodes_by_id = HashMap::<_, Vec<_>>::new();
-    for (position, node) in graph.nodes().enumerate() {
-        nodes_by_id.entry(node.uuid).or_default().push((position, node));
-    }
-    nodes_by_id
 }
 
 /// Opens the version before a changed document, if that is this hub's STIX.

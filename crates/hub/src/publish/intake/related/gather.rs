@@ -227,18 +227,14 @@ impl ContextCollector<'_, '_, '_> {
         // If the limit was reached, a skipped document may have different restrictions, so search each variant separately.
         for (link, counts) in counts_by_link {
             if link.has_variants() && counts.max_count() >= document_limit_for_link(&link) {
-                self.select_by_variant(&mut selector, link)?;
+                // Select documents for each variant of a link, with a limit for each.
+                let mut counts_by_variant = HashMap::<usize, VisitCounts>::new();
+                self.lookup.visit_documents_by_variant(link, &self.uuid, |variant, holder| {
+                    selector.select_within_limit(counts_by_variant.entry(variant).or_default(), link, holder)
+                })?;
             }
         }
         self.select_triggering_document(&mut selector, links)
-    }
-
-    /// Selects documents for each variant of a link, with a limit for each.
-    fn select_by_variant(&mut self, selector: &mut DocumentSelector<'_>, link: Link) -> Result<(), StoreError> {
-        let mut counts_by_variant = HashMap::<usize, VisitCounts>::new();
-        self.lookup.visit_documents_by_variant(link, &self.uuid, |variant, holder| {
-            selector.select_within_limit(counts_by_variant.entry(variant).or_default(), link, holder)
-        })
     }
 
     /// Selects the document that triggered the re-marking, regardless of the limits.
@@ -271,7 +267,15 @@ impl ContextCollector<'_, '_, '_> {
 
     /// Adds the objects of the found documents to the context, opening each document once.
     fn add_documents(&mut self, found: DependencyDocuments) -> Result<(), StoreError> {
-        let first_publishers = self.find_first_publishers(&found);
+        // Who published each id first, and when, among this document and the found ones.
+        let mut first_publishers = FirstPublishers::new();
+        for (holder, links) in found.values() {
+            for link in links.iter().filter(|link| is_version_link(link)) {
+                let first = first_publishers.entry(link.id).or_insert((self.since, self.owner));
+                *first = (holder.since, holder.owner).min(*first);
+            }
+        }
+
         for (holder, mut links) in found.into_values() {
             if !holder.owner.may_change(self.owner) {
                 links.retain(|link| self.may_inherit_restriction_via_link(&holder, link, &first_publishers));
@@ -284,18 +288,6 @@ impl ContextCollector<'_, '_, '_> {
             }
         }
         Ok(())
-    }
-
-    /// Who published each id first, and when, among this document and the found ones.
-    fn find_first_publishers(&self, found: &DependencyDocuments) -> FirstPublishers {
-        let mut first_publishers = FirstPublishers::new();
-        for (holder, links) in found.values() {
-            for link in links.iter().filter(|link| is_version_link(link)) {
-                let first = first_publishers.entry(link.id).or_insert((self.since, self.owner));
-                *first = (holder.since, holder.owner).min(*first);
-            }
-        }
-        first_publishers
     }
 
     /// Another owner counts only through an id that it published first, or a reference that predates the object.
@@ -328,22 +320,18 @@ impl ContextCollector<'_, '_, '_> {
             for node in select_linked_nodes(&content.graph, link) {
                 // A STIX report is linked to every object that it lists, so it may be found many times. Add it once.
                 if added_nodes.insert((std::ptr::from_ref(node), is_version)) {
-                    self.add_object(content, owner, link, node);
+                    // Add a stored object to the context, with as much influence as its `owner` has.
+                    if owner.may_change(self.owner) {
+                        self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Trusted);
+                    } else if !is_version_link(&link) || node.is_definition() {
+                        self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Foreign);
+                    } else if !node.is_shared() {
+                        self.context.add_outline_from(&content.graph, node, &content.units);
+                    }
+                    self.definitions.extend(&node.definitions);
                 }
             }
         }
-    }
-
-    /// Adds a stored object to the context, with as much influence as its `owner` has.
-    fn add_object(&mut self, content: &OpenedStixDocument, owner: Owner, link: Link, node: &Node) {
-        if owner.may_change(self.owner) {
-            self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Trusted);
-        } else if !is_version_link(&link) || node.is_definition() {
-            self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Foreign);
-        } else if !node.is_shared() {
-            self.context.add_outline_from(&content.graph, node, &content.units);
-        }
-        self.definitions.extend(&node.definitions);
     }
 }
 

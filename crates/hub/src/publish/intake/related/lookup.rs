@@ -31,33 +31,26 @@ impl StixDocumentHandle {
     /// Whether `set` contains `id`. `false` for an unreadable document; the caller gets the error when opening it.
     pub(crate) fn has_id_in_set(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
         match &self.source {
-            StixDocumentSource::Request(content) => is_in_opened_document_set(content, set, id),
-            StixDocumentSource::Stored(record) => is_in_stored_set(service, record, set, id),
+            StixDocumentSource::Request(content) => match set {
+                IdSet::Independent => content.graph.independent_ids().contains(id),
+                IdSet::Local => content.graph.marks_locally(id, &content.units),
+                IdSet::Raised => content.graph.versions(id).any(|node| content.graph.is_raised(node, &content.units)),
+            },
+            StixDocumentSource::Stored(record) => {
+                // Look up an id in a stored document. Its sets are cached, so that it need not be opened for each id.
+                let load_ids = || {
+                    let content = open_stored_document(service, record).ok()??;
+                    Some(Arc::new(match set {
+                        IdSet::Independent => content.graph.independent_ids().clone(),
+                        IdSet::Local => content.graph.local_ids(&content.units),
+                        IdSet::Raised => content.graph.raised_ids(&content.units),
+                    }))
+                };
+                let ids = service.related.id_sets.0.optionally_get_with((record.object, set), load_ids);
+                ids.is_some_and(|ids| ids.contains(id))
+            }
         }
     }
-}
-
-/// Looks up an id in a document that is open already.
-fn is_in_opened_document_set(content: &OpenedStixDocument, set: IdSet, id: &ObjectUuid) -> bool {
-    match set {
-        IdSet::Independent => content.graph.independent_ids().contains(id),
-        IdSet::Local => content.graph.marks_locally(id, &content.units),
-        IdSet::Raised => content.graph.versions(id).any(|node| content.graph.is_raised(node, &content.units)),
-    }
-}
-
-/// Looks up an id in a stored document. Its sets are cached, so that it need not be opened for each id.
-fn is_in_stored_set(service: &Publisher, record: &ObjectRecord, set: IdSet, id: &ObjectUuid) -> bool {
-    let load_ids = || {
-        let content = open_stored_document(service, record).ok()??;
-        Some(Arc::new(match set {
-            IdSet::Independent => content.graph.independent_ids().clone(),
-            IdSet::Local => content.graph.local_ids(&content.units),
-            IdSet::Raised => content.graph.raised_ids(&content.units),
-        }))
-    };
-    let ids = service.related.id_sets.0.optionally_get_with((record.object, set), load_ids);
-    ids.is_some_and(|ids| ids.contains(id))
 }
 
 enum StixDocumentSource {
@@ -196,7 +189,16 @@ impl<'s> StixLookup<'s> {
         links: &BTreeSet<Link>,
         except: &ObjectUuid,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        let ids = self.refresh_cache_and_list_ids(links, except);
+        // The distinct ids among `links`, without those that are remembered to have no document other than `except`.
+        // What is remembered holds only while the same document is left out.
+        if self.unlinked_except != Some(*except) {
+            self.unlinked_except = Some(*except);
+            self.unlinked_ids.clear();
+        }
+
+        let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
+        ids.dedup();
+        ids.retain(|id| !self.unlinked_ids.contains(id));
 
         let mut indexed_ids = BTreeSet::new();
         for (id, documents) in ids.iter().zip(self.service.catalog.find_documents_per_id(&ids)?) {
@@ -212,20 +214,6 @@ impl<'s> StixLookup<'s> {
             }
         }
         Ok(indexed_ids)
-    }
-
-    /// The distinct ids among `links`, without those that are remembered to have no document other than `except`.
-    fn refresh_cache_and_list_ids(&mut self, links: &BTreeSet<Link>, except: &ObjectUuid) -> Vec<ObjectUuid> {
-        // What is remembered holds only while the same document is left out.
-        if self.unlinked_except != Some(*except) {
-            self.unlinked_except = Some(*except);
-            self.unlinked_ids.clear();
-        }
-
-        let mut ids = Vec::from_iter(links.iter().map(|link| link.id));
-        ids.dedup();
-        ids.retain(|id| !self.unlinked_ids.contains(id));
-        ids
     }
 
     /// Looks up all these documents but `except`, and returns whether any is live.

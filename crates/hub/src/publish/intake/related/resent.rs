@@ -104,28 +104,17 @@ fn renumber_document(
     if !is_same_file || review::is_reviewed(&service.review, &uuid, newest)? {
         return Ok(None);
     }
-    rewrite_with_inherited_restrictions(service, &engine, document, newest, &stored.units, is_matchable).map(Some)
-}
 
-/// Rewrites a document so that it keeps inherited restrictions: as version `newest` if possible, or else as the next.
-fn rewrite_with_inherited_restrictions(
-    service: &Publisher,
-    engine: &Engine,
-    document: &[u8],
-    newest: ObjectVersion,
-    stored: &Units,
-    is_matchable: bool,
-) -> Result<(ObjectVersion, Vec<u8>), PublishError> {
     // It is a repeat too if it differs only by restrictions that the stored version has inherited.
     let restate = |version| graph::renumbered(document, version, true).map_err(PublishError::Parse);
     let restated = restate(newest)?;
-    if graph::are_marked_alike(stored, &parse_marked_units(service, engine, &restated, is_matchable)?) {
-        return Ok((newest, restated));
+    if graph::are_marked_alike(&stored.units, &parse_marked_units(service, &engine, &restated, is_matchable)?) {
+        return Ok(Some((newest, restated)));
     }
 
     // The markings of a version are immutable, so it becomes the next one.
     let next = ObjectVersion(newest.0.saturating_add(VERSION_STEP));
-    Ok((next, restate(next)?))
+    Ok(Some((next, restate(next)?)))
 }
 
 /// The units of a document, marked as a release would now.

@@ -150,7 +150,19 @@ impl<'a> ImportFilter<'a> {
             return Err(unusable_error("the partner's roster does not list the origin hub"));
         };
         let principal = to_hub_principal(hub);
-        let situation = self.build_context(object.kind, OriginHub { hub: hub.id, country: hub.country }, origin);
+
+        // The facts for policy. Across an air gap, this hub stands in for the sender, which is in the same organisation.
+        let situation = DecisionContext {
+            owner: true,
+            own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),
+            object: ObjectFacts {
+                kind: object.kind,
+                origin: Some(OriginHub { hub: hub.id, country: hub.country }),
+                logged: Some(origin.time),
+                anchoring: Some(Anchoring::Signed),
+            },
+            ..DecisionContext::new(self.service.log.now(), self.own_country)
+        };
 
         // Equally marked units form a class, and share one decision. No objection means that it is admitted.
         let UnitClassification { classes, container, by_unit } =
@@ -164,21 +176,6 @@ impl<'a> ImportFilter<'a> {
 
         let is_admitted = |class: usize| objections.get(class).is_some_and(Option::is_none);
         Ok(by_unit.into_iter().map(is_admitted).collect())
-    }
-
-    /// The facts for policy. Across an air gap, this hub stands in for the sender, which is in the same organisation.
-    fn build_context(&self, kind: ObjectKind, hub: OriginHub, origin: &VerifiedOrigin) -> DecisionContext {
-        DecisionContext {
-            owner: true,
-            own_hub: Some(if self.is_bridge() { self.service.me } else { self.source.sender }),
-            object: ObjectFacts {
-                kind,
-                origin: Some(hub),
-                logged: Some(origin.time),
-                anchoring: Some(Anchoring::Signed),
-            },
-            ..DecisionContext::new(self.service.log.now(), self.own_country)
-        }
     }
 
     /// The reason to reject units of a class, if any. A rule that requires review also rejects, as there is no envelope to queue.
@@ -292,18 +289,15 @@ impl<'a> ImportFilter<'a> {
             };
 
         let accepted = redacted.redact_erased_values(self.service).map_err(unusable_error)?;
-        self.recompute_marking(accepted)
-    }
 
-    /// Gives a view's share the marking of the remaining units. Lists and retention use it, and it must not reveal a removed unit.
-    fn recompute_marking(&self, foreign: ForeignView) -> Result<ForeignView, ImportRejection> {
-        let strictest = foreign.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
+        // Give a view's share the marking of the remaining units. Lists and retention use it, and it must not reveal a removed unit.
+        let strictest = accepted.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
         let share =
-            foreign.build_share(strictest.ok_or_else(|| forbidden_error("no content remains after filtering"))?);
-        if share == *foreign.view.share() {
-            return Ok(foreign);
+            accepted.build_share(strictest.ok_or_else(|| forbidden_error("no content remains after filtering"))?);
+        if share == *accepted.view.share() {
+            return Ok(accepted);
         }
-        ForeignView::read(self.service, &share, foreign.payload).map_err(unusable_error)
+        ForeignView::read(self.service, &share, accepted.payload).map_err(unusable_error)
     }
 }
 

@@ -202,7 +202,14 @@ fn propagate_markings(
     queue_dependents(service, new, &mut queue)?;
     let changed = update_markings_of_queued_documents(service, queue)?;
 
-    mark_version_propagated(service, new.object, &changed);
+    // Mark a version as propagated. The memory is bounded: forgetting a version only repeats its lookups.
+    let mut progress = service.related.progress.lock();
+    if progress.done.len() >= DONE_MAX {
+        progress.done.clear();
+        progress.marked_at.clear();
+    }
+    progress.done.insert(new.object, changed.clone());
+
     Ok(changed)
 }
 
@@ -213,23 +220,16 @@ fn find_cached_propagation_result(service: &Publisher, version: &ObjectRef) -> O
     service.related.progress.lock().done.get(version).cloned()
 }
 
-/// Marks a version as propagated. The memory is bounded: forgetting a version only repeats its lookups.
-fn mark_version_propagated(service: &Publisher, version: ObjectRef, changed: &BTreeSet<ObjectUuid>) {
-    let mut progress = service.related.progress.lock();
-    if progress.done.len() >= DONE_MAX {
-        progress.done.clear();
-        progress.marked_at.clear();
-    }
-    progress.done.insert(version, changed.clone());
-}
-
 /// Queues the documents that a new version may change.
 fn queue_dependents(
     service: &Publisher,
     new: &ObjectRecord,
     queue: &mut VecDeque<PropagationTask>,
 ) -> Result<(), StoreError> {
-    for document in find_outdated_dependents(service, new)? {
+    // The documents that a stored version may change, and that have not been re-marked since.
+    let has_seen =
+        |document: &ObjectUuid| service.related.progress.lock().was_marked_after(document, new.object.index.0);
+    for document in dependents::find_affected_documents(service, ChangedDocument::Stored(new), has_seen)? {
         queue.push_back(PropagationTask { document, cause: new.object.uuid, index: new.object.index.0 });
     }
     Ok(())
@@ -307,13 +307,6 @@ fn update_markings_if_outdated(
     progress.marked_at.insert(document, size);
     progress.done.extend(marked.iter().map(|marked| (marked.record.object, BTreeSet::new())));
     Ok(marked)
-}
-
-/// The documents that a stored version may change, and that have not been re-marked since.
-fn find_outdated_dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let has_seen =
-        |document: &ObjectUuid| service.related.progress.lock().was_marked_after(document, record.object.index.0);
-    dependents::find_affected_documents(service, ChangedDocument::Stored(record), has_seen)
 }
 
 /// Recomputes the handling rules (markings) of one of our STIX documents after a change in another, `cause`, and

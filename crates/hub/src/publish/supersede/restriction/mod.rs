@@ -76,7 +76,13 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
     }
 
     let successor = Successor::from_plan(service, planned);
-    let effect = successor.compute_effect_on_version(&copies, version)?;
+
+    // Add up who loses what over all `copies` of an earlier version, which may have been released several times.
+    let mut effect = Effect::default();
+    for copy in copies.iter().filter(|copy| copy.object.version == version) {
+        successor.accumulate_effect_on_copy(copy, &mut effect)?;
+    }
+
     if !effect.is_restriction() {
         return Ok(None);
     }
@@ -236,15 +242,6 @@ impl<'a> Successor<'a> {
             unshared: (!self.is_announced).then_some(version),
             direct: direct.into_iter().map(|hub| (hub, version)).collect(),
         }
-    }
-
-    /// Adds up who loses what over all `copies` of an earlier version, which may have been released several times.
-    fn compute_effect_on_version(&self, copies: &[ObjectRecord], version: ObjectVersion) -> Result<Effect, StoreError> {
-        let mut effect = Effect::default();
-        for copy in copies.iter().filter(|copy| copy.object.version == version) {
-            self.accumulate_effect_on_copy(copy, &mut effect)?;
-        }
-        Ok(effect)
     }
 
     /// Adds to `effect` what the planned version takes away from each release of an earlier copy.
@@ -435,17 +432,13 @@ fn collect_content_keys(schema: &dyn Schema, unit: &Unit, depth: Depth) -> Vec<C
     }
 
     if depth == Depth::Texts {
-        add_text_keys(schema, unit, &mut keys);
-    }
-    keys
-}
-
-fn add_text_keys(schema: &dyn Schema, unit: &Unit, keys: &mut Vec<ContentKey>) {
-    for fingerprint in fingerprint::in_unit(schema, unit) {
-        if let Fingerprint::Text(digest) = fingerprint {
-            keys.push(hash_stable_key(&digest));
+        for fingerprint in fingerprint::in_unit(schema, unit) {
+            if let Fingerprint::Text(digest) = fingerprint {
+                keys.push(hash_stable_key(&digest));
+            }
         }
     }
+    keys
 }
 
 fn hash_stable_key(content: &impl Hash) -> ContentKey {
