@@ -173,7 +173,7 @@ impl RaisedParts {
             if new_classes.iter().any(|new| may_quote(old, new, now)) {
                 continue;
             }
-            for new in new_classes.iter().filter(|new| !old_classes.contains(new)) {
+            for &new in new_classes.iter().filter(|new| !old_classes.contains(new)) {
                 let known = self.markings.entry(new.clone()).or_insert(old.tlp);
                 *known = old.tlp.min(*known);
             }
